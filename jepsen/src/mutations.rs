@@ -210,7 +210,7 @@ pub const BUGS: [Bug; 19] = [
         frequent_snapshots: false,
         lasting: false,
         edits: &[Edit {
-            file: "node/cluster/members/src/require_member.rs",
+            file: "node/cluster/members/src/transport/require_member.rs",
             good: "            Ok(None) => Ok(AuthenticatedPeer {\n",
             bad: "            Ok(_) => Ok(AuthenticatedPeer {\n",
         }],
@@ -258,7 +258,7 @@ pub const BUGS: [Bug; 19] = [
         frequent_snapshots: false,
         lasting: true,
         edits: &[Edit {
-            file: "node/cluster/members/src/freshness.rs",
+            file: "node/cluster/members/src/health/freshness.rs",
             good: "self.freshness.confirmed_at().map(|at| at.elapsed())",
             bad: "self.freshness.confirmed_at().map(|_| Duration::ZERO)",
         }],
@@ -270,7 +270,7 @@ pub const BUGS: [Bug; 19] = [
         frequent_snapshots: false,
         lasting: true,
         edits: &[Edit {
-            file: "node/cluster/members/src/edges.rs",
+            file: "node/cluster/members/src/edge/edges.rs",
             good: "        let edges = async {\n",
             bad: "        let revision = revision.min(Revision::ZERO);\n        let edges = async {\n",
         }],

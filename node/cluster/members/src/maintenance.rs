@@ -3,15 +3,16 @@
 //! A node without a leader checks whether it was removed.
 
 use crate::{
-    absent_edges, beat,
-    cluster::Cluster,
-    dead_nodes::DeadNodes,
-    empty_members, exclusion, former_members,
-    member_records::{self, Admitted},
-    restored_twice, state_log,
-    token::Role,
-    voters::{CAUGHT_UP_ENTRIES, VOTERS_MAX, VoterChange},
-    watch,
+    credentials::token::Role,
+    edge::absent_edges,
+    health::{state_log, watch},
+    membership::{
+        dead_nodes::DeadNodes,
+        voters::{CAUGHT_UP_ENTRIES, VOTERS_MAX, VoterChange},
+    },
+    records::member_records::{self, Admitted},
+    recovery::{empty_members, exclusion, former_members, restored_twice},
+    state::{beat, cluster::Cluster},
 };
 use std::{
     collections::{BTreeSet, HashMap},

@@ -1,6 +1,6 @@
 //! Authorities and identities for the tests of this crate.
 
-use crate::{
+use crate::credentials::{
     authority::{Authority, NodeKey},
     identity::NodeIdentity,
     peer::PeerIdentity,

@@ -6,19 +6,21 @@ mod interrupted_changes;
 mod slow_links;
 
 use crate::{
-    authority::{Authority, NodeKey},
-    cluster::{Cluster, ClusterAddresses},
-    cluster_secret::ClusterSecret,
-    connect::PeerConnector,
-    data_dir::DataDir,
-    identity::NodeIdentity,
+    credentials::{
+        authority::{Authority, NodeKey},
+        cluster_secret::ClusterSecret,
+        data_dir::DataDir,
+        identity::NodeIdentity,
+        peer::PeerIdentity,
+        token::Role,
+    },
+    joining::start_files::Seed,
     maintenance,
-    member_records::{self, NodeRow},
-    peer::PeerIdentity,
-    port,
-    start_files::Seed,
+    records::member_records::{self, NodeRow},
+    services::port,
+    state::cluster::{Cluster, ClusterAddresses},
     testing,
-    token::Role,
+    transport::connect::PeerConnector,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,7 +1,7 @@
 //! What the last member says when the others return with empty data directories.
 
 use super::{SECRET, TestCluster, runtime, until};
-use crate::{cluster_secret::ClusterSecret, empty_node::EmptyNode};
+use crate::{credentials::cluster_secret::ClusterSecret, joining::empty_node::EmptyNode};
 
 #[test]
 fn the_survivor_says_that_the_others_are_empty_and_what_to_do() {

@@ -1,7 +1,7 @@
 //! A recovery fences the members that the recovered node has never heard of.
 
 use super::{Node, TestCluster, record, until};
-use crate::{recover, token::Role};
+use crate::{credentials::token::Role, recovery::recover};
 use std::collections::BTreeSet;
 
 /// One id is below the revision at which the recovered cluster continues, and one is above it.

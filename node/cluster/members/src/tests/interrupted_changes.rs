@@ -2,9 +2,9 @@
 
 use super::{TestCluster, has, record, until};
 use crate::{
-    member_records::{self, Tombstone},
-    token::Role,
-    voters::VoterChange,
+    credentials::token::Role,
+    membership::voters::VoterChange,
+    records::member_records::{self, Tombstone},
 };
 use std::{
     collections::BTreeSet,

@@ -1,7 +1,7 @@
 //! A transfer goes on for as long as bytes arrive, and the verdict names the node that waits for it.
 
 use super::{TestCluster, has, record, runtime, until};
-use crate::token::Role;
+use crate::credentials::token::Role;
 use std::{collections::BTreeMap, future::ready, io, net::SocketAddr, time::Duration};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _, copy, duplex},

@@ -1,0 +1,306 @@
+//! The node's data directory: `node.lock`, `identity/node.json`, and `removed.json` once the node was removed
+//! for good. Everything else in it (Raft's log, the state) belongs to the store.
+//!
+//! The lock is held by the kernel and ends with the process; the process id in the file is only for the
+//! message. Every error names the path and says what to do. Nothing is written before everything was checked.
+
+use crate::credentials::{
+    durable::{create_private_dir, write_private},
+    fingerprint::Fingerprint,
+    identity::{IdentityError, NodeIdentity},
+    peer::PeerIdentity,
+};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use std::{
+    fs::{self, File, OpenOptions, TryLockError},
+    io::{self, ErrorKind, Write},
+    os::unix::fs::{OpenOptionsExt, PermissionsExt},
+    path::{Path, PathBuf},
+    process,
+    sync::OnceLock,
+};
+use thiserror::Error;
+use uuid::Uuid;
+
+const LOCK_FILE: &str = "node.lock";
+const IDENTITY_DIR: &str = "identity";
+const IDENTITY_FILE: &str = "node.json";
+const REMOVAL_FILE: &str = "removed.json";
+/// Made and removed to see which mode a new file gets.
+const MODE_TEST_FILE: &str = "mode.test";
+/// Permissions of users outside owner and group. The group is allowed because container platforms give a
+/// volume to a group.
+const OTHERS: u32 = 0o007;
+
+#[derive(Debug, Error)]
+pub enum DataDirError {
+    #[error("cannot {action} {}: {source}; check that it exists and that this user may", path.display())]
+    Io {
+        action: &'static str,
+        path: PathBuf,
+        #[source]
+        source: io::Error,
+    },
+    #[error(
+        "data directory {} is in use by {holder}: stop it first (`troop stop`), or give this node its own --data-dir",
+        path.display()
+    )]
+    InUse {
+        path: PathBuf,
+        /// The process that holds the lock, if known.
+        holder: String,
+    },
+    #[error("{} was written by a newer version of troop (format {found}): start that version or a newer one", path.display())]
+    NewerFormat { path: PathBuf, found: u64 },
+    #[error(
+        "{} is damaged: restore it from a backup, or move the data directory away and join the node again",
+        path.display()
+    )]
+    Damaged {
+        path: PathBuf,
+        #[source]
+        source: IdentityError,
+    },
+    /// Every user on the machine could read the private key.
+    #[error("{} is open to every user (mode {mode:o}): run `chmod 600` on it", path.display())]
+    OpenToOthers { path: PathBuf, mode: u32 },
+    #[error("{} belongs to {found}, not to {wanted}: give this node its own --data-dir, or leave out the token", path.display())]
+    OtherOwner {
+        path: PathBuf,
+        found: PeerIdentity,
+        wanted: String,
+    },
+    #[error(
+        "{} belongs to {node}, which was removed from its cluster: to join again as a new node, give it an empty --data-dir",
+        path.display()
+    )]
+    Removed { path: PathBuf, node: PeerIdentity },
+}
+
+/// Written to the directory of a removed node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Removal {
+    pub cluster_id: Uuid,
+    pub node_id: u64,
+    /// When the node learned that it was removed.
+    pub removed_at_ms: u64,
+}
+
+/// A locked data directory. Other processes cannot open it while this value exists.
+#[derive(Debug)]
+pub struct DataDir {
+    path: PathBuf,
+    _lock: File,
+    /// Whether the file system has modes; looked up when a file is open to others.
+    has_modes: OnceLock<bool>,
+}
+
+impl DataDir {
+    /// Opens and locks the directory. Creates it if it is missing.
+    pub fn open(path: impl Into<PathBuf>) -> Result<Self, DataDirError> {
+        let path = path.into();
+        create_private_dir(&path).map_err(io_error("create", &path))?;
+        let lock = lock(&path)?;
+        Ok(DataDir {
+            path,
+            _lock: lock,
+            has_modes: OnceLock::new(),
+        })
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The stored identity; `None` in a new directory. Fails if the node was removed.
+    pub fn load_identity(&self) -> Result<Option<NodeIdentity>, DataDirError> {
+        if let Some(removal) = self.removal()? {
+            return Err(DataDirError::Removed {
+                path: self.path.clone(),
+                node: PeerIdentity {
+                    cluster_id: removal.cluster_id,
+                    node_id: removal.node_id,
+                    is_edge: false,
+                },
+            });
+        }
+        self.stored_identity()
+    }
+
+    /// Like [`DataDir::load_identity`], but fails if the identity does not belong to the cluster of a join
+    /// token.
+    pub fn load_identity_of(&self, ca: Fingerprint) -> Result<Option<NodeIdentity>, DataDirError> {
+        let Some(found) = self.load_identity()? else {
+            return Ok(None);
+        };
+        if found.joined_with(ca) {
+            Ok(Some(found))
+        } else {
+            Err(self.other_owner(&found, "the cluster of the join token".into()))
+        }
+    }
+
+    /// Stores the identity. The same node with a new certificate or name replaces the stored one; another
+    /// node is refused.
+    pub fn save_identity(&self, identity: &NodeIdentity) -> Result<(), DataDirError> {
+        if let Some(found) = self.load_identity()?
+            && found.peer_identity() != identity.peer_identity()
+        {
+            return Err(self.other_owner(&found, identity.peer_identity().to_string()));
+        }
+        self.replace_identity(identity)
+    }
+
+    /// Stores the identity, whichever was there. The state of the former one must be gone.
+    pub(crate) fn replace_identity(&self, identity: &NodeIdentity) -> Result<(), DataDirError> {
+        let dir = self.path.join(IDENTITY_DIR);
+        create_private_dir(&dir).map_err(io_error("create", &dir))?;
+        let file = dir.join(IDENTITY_FILE);
+        write_private(&file, identity.to_json().expose()).map_err(io_error("write", &file))?;
+        self.check_mode(&file)
+    }
+
+    /// Makes this the directory of no node. The state must be gone.
+    pub(crate) fn forget_identity(&self) -> Result<(), DataDirError> {
+        for file in [
+            self.path.join(IDENTITY_DIR).join(IDENTITY_FILE),
+            self.path.join(REMOVAL_FILE),
+        ] {
+            if file.exists() {
+                fs::remove_file(&file).map_err(io_error("delete", &file))?;
+            }
+        }
+        Ok(())
+    }
+
+    pub fn removal(&self) -> Result<Option<Removal>, DataDirError> {
+        let file = self.path.join(REMOVAL_FILE);
+        read(&file)?.map(|text| parse(&file, &text)).transpose()
+    }
+
+    /// Records that the node was removed: it never starts from this directory again.
+    pub fn mark_removed(&self, removal: Removal) -> Result<(), DataDirError> {
+        let file = self.path.join(REMOVAL_FILE);
+        let text = serde_json::to_vec_pretty(&removal).expect("invariant: numbers and ids are JSON");
+        write_private(&file, &text).map_err(io_error("write", &file))
+    }
+
+    fn stored_identity(&self) -> Result<Option<NodeIdentity>, DataDirError> {
+        let file = self.path.join(IDENTITY_DIR).join(IDENTITY_FILE);
+        let Some(text) = read(&file)? else { return Ok(None) };
+        self.check_mode(&file)?;
+        NodeIdentity::from_json(&text)
+            .map(Some)
+            .map_err(|source| not_readable(&file, source))
+    }
+
+    /// Refuses a file that is open to every user. Some file systems have no modes, such as SMB and the mounts of Docker
+    /// Desktop: there, nothing could be done about it.
+    fn check_mode(&self, file: &Path) -> Result<(), DataDirError> {
+        let metadata = fs::metadata(file).map_err(io_error("look at", file))?;
+        let mode = metadata.permissions().mode() & 0o777;
+        if mode & OTHERS == 0 || !self.has_modes()? {
+            return Ok(());
+        }
+        Err(DataDirError::OpenToOthers {
+            path: file.to_owned(),
+            mode,
+        })
+    }
+
+    fn has_modes(&self) -> Result<bool, DataDirError> {
+        if let Some(known) = self.has_modes.get() {
+            return Ok(*known);
+        }
+        let test = self.path.join(MODE_TEST_FILE);
+        let mode = mode_of_new_file(&test).map_err(io_error("write", &test))?;
+        let has_modes = mode & OTHERS == 0;
+        if !has_modes {
+            tracing::warn!(
+                data_dir = %self.path.display(),
+                "the file system of the data directory has no file modes; the keys in it are readable for everyone who can \
+                 read the directory"
+            );
+        }
+        Ok(*self.has_modes.get_or_init(|| has_modes))
+    }
+
+    fn other_owner(&self, found: &NodeIdentity, wanted: String) -> DataDirError {
+        DataDirError::OtherOwner {
+            path: self.path.clone(),
+            found: found.peer_identity(),
+            wanted,
+        }
+    }
+}
+
+fn lock(dir: &Path) -> Result<File, DataDirError> {
+    let path = dir.join(LOCK_FILE);
+    // Not truncated: until the lock is ours, the file holds the process id of the holder.
+    let mut file = OpenOptions::new()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(0o600)
+        .open(&path)
+        .map_err(io_error("open", &path))?;
+    match file.try_lock() {
+        Ok(()) => {}
+        Err(TryLockError::WouldBlock) => {
+            return Err(DataDirError::InUse {
+                path: dir.to_owned(),
+                holder: holder(&path),
+            });
+        }
+        Err(TryLockError::Error(source)) => return Err(io_error("lock", &path)(source)),
+    }
+    file.set_len(0)
+        .and_then(|()| writeln!(file, "{}", process::id()))
+        .map_err(io_error("write", &path))?;
+    Ok(file)
+}
+
+/// The mode of a new file that only its owner should be able to read.
+fn mode_of_new_file(path: &Path) -> io::Result<u32> {
+    write_private(path, b"")?;
+    let mode = fs::metadata(path)?.permissions().mode();
+    fs::remove_file(path)?;
+    Ok(mode)
+}
+
+fn holder(lock_file: &Path) -> String {
+    let pid = fs::read_to_string(lock_file).unwrap_or_default();
+    match pid.trim().parse::<u32>() {
+        Ok(pid) => format!("process {pid}"),
+        Err(_) => "another process".into(),
+    }
+}
+
+fn read(file: &Path) -> Result<Option<Vec<u8>>, DataDirError> {
+    match fs::read(file) {
+        Ok(text) => Ok(Some(text)),
+        Err(e) if e.kind() == ErrorKind::NotFound => Ok(None),
+        Err(e) => Err(io_error("read", file)(e)),
+    }
+}
+
+fn parse<T: DeserializeOwned>(file: &Path, text: &[u8]) -> Result<T, DataDirError> {
+    serde_json::from_slice(text).map_err(|e| not_readable(file, e.into()))
+}
+
+fn not_readable(file: &Path, source: IdentityError) -> DataDirError {
+    let path = file.to_owned();
+    match source {
+        IdentityError::NewerFormat { found } => DataDirError::NewerFormat { path, found },
+        source => DataDirError::Damaged { path, source },
+    }
+}
+
+fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DataDirError {
+    let path = path.to_owned();
+    move |source| DataDirError::Io { action, path, source }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,445 @@
+//! A node's identity: certificate, private key, and the authorities it trusts, first the one that signed the
+//! certificate. They are checked to fit together when the value is made. Cluster id and node id are read from
+//! the certificate and stored nowhere else.
+//!
+//! The JSON form has a format number that is read before anything else: older versions refuse a newer one.
+
+use crate::credentials::{
+    authority::{NodeCertificate, NodeKey},
+    fingerprint::Fingerprint,
+    peer::{PEER_DNS_NAME, PeerIdentity, peer_identity},
+    secret::Secret,
+    trust::PeerVerifier,
+};
+use rcgen::KeyPair;
+use rustls_pki_types::{
+    CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName, UnixTime, pem::PemObject,
+};
+use serde::{Deserialize, Serialize};
+use std::{ops::Range, time::Duration};
+use thiserror::Error;
+use troop_client::ServerCheck as _;
+use troop_store::feature_level::FIRST_LEVEL;
+use uuid::Uuid;
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+/// The newest format. It has the same fields as the first one. It is written from feature level 2 on, because
+/// versions that only know the first one do not check the level.
+const FORMAT: u64 = 2;
+const FIRST_FORMAT: u64 = 1;
+/// Authorities of the past whose join tokens may still be in the settings of the node. One is replaced every
+/// few years.
+const FORMER_AUTHORITIES_MAX: usize = 16;
+
+#[derive(Debug, Error)]
+pub enum IdentityError {
+    #[error("it has format {found}; this version of troop knows up to {FORMAT}")]
+    NewerFormat { found: u64 },
+    #[error("it does not parse: {0}")]
+    Text(#[from] serde_json::Error),
+    #[error("its {0} does not parse")]
+    Part(&'static str),
+    #[error("its certificate names no node")]
+    NotANode,
+    #[error("its private key does not fit its certificate")]
+    OtherKey,
+    #[error("its certificate was not signed by its authority")]
+    OtherAuthority(#[source] rustls::Error),
+}
+
+/// The JSON form.
+#[derive(Serialize, Deserialize)]
+struct Document {
+    format: u64,
+    name: String,
+    certificate: String,
+    /// The authority that signed the certificate, and then others that the node trusts.
+    ca: String,
+    key: Secret<String>,
+    /// Fingerprints of earlier authorities.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    former: Vec<String>,
+}
+
+/// Only the format number, which is read first.
+#[derive(Deserialize)]
+struct Format {
+    format: u64,
+}
+
+#[derive(Clone, Debug)]
+pub struct NodeIdentity {
+    peer: PeerIdentity,
+    name: String,
+    pem: NodeCertificate,
+    certificate: CertificateDer<'static>,
+    /// Never empty.
+    authorities: Vec<CertificateDer<'static>>,
+    former: Vec<Fingerprint>,
+    key_der: Secret<Vec<u8>>,
+    key_pem: Secret<String>,
+    format: u64,
+}
+
+impl NodeIdentity {
+    /// Fails when certificate, key and authority do not fit together.
+    pub fn new(name: String, certificate: NodeCertificate, key: NodeKey) -> Result<Self, IdentityError> {
+        Self::from_parts(name, certificate, key.into_pem())
+    }
+
+    fn from_parts(
+        name: String,
+        pem: NodeCertificate,
+        key_pem: Secret<String>,
+    ) -> Result<Self, IdentityError> {
+        let certificate = certificate_of(&pem.certificate_pem, "certificate")?;
+        let authorities = authorities_of(&pem.ca_pem)?;
+        let pair = KeyPair::from_pem(key_pem.expose()).map_err(|_| IdentityError::Part("private key"))?;
+        let peer = peer_identity(&certificate).ok_or(IdentityError::NotANode)?;
+        check_key(&certificate, &pair)?;
+        check_authority(&certificate, &authorities[0], peer.cluster_id)?;
+        Ok(NodeIdentity {
+            peer,
+            name,
+            pem,
+            certificate,
+            authorities,
+            former: Vec::new(),
+            key_der: Secret::new(pair.serialize_der()),
+            key_pem,
+            format: FIRST_FORMAT,
+        })
+    }
+
+    /// The same node with a new certificate.
+    pub(crate) fn renewed(&self, certificate: NodeCertificate, key: NodeKey) -> Result<Self, IdentityError> {
+        let mut renewed = Self::new(self.name.clone(), certificate, key)?;
+        renewed.former.clone_from(&self.former);
+        renewed.format = self.format;
+        let before = self.ca_fingerprint();
+        if renewed.ca_fingerprint() != before {
+            renewed.former.retain(|former| *former != before);
+            renewed.former.push(before);
+            let surplus = renewed.former.len().saturating_sub(FORMER_AUTHORITIES_MAX);
+            renewed.former.drain(..surplus);
+        }
+        Ok(renewed)
+    }
+
+    /// The same node with another name.
+    pub(crate) fn named(&self, name: &str) -> Self {
+        NodeIdentity {
+            name: name.to_owned(),
+            ..self.clone()
+        }
+    }
+
+    /// The same certificate, with `others` as the trusted authorities besides the one that signed it.
+    pub(crate) fn trusting(&self, others: &[String]) -> Result<Self, IdentityError> {
+        let issuer = pem_of(&self.pem.ca_pem).next().unwrap_or_default();
+        let mut changed = self.clone();
+        changed.pem.ca_pem = std::iter::once(issuer)
+            .chain(others.iter().map(String::as_str))
+            .map(|pem| format!("{}\n", pem.trim()))
+            .collect();
+        changed.authorities = authorities_of(&changed.pem.ca_pem)?;
+        Ok(changed)
+    }
+
+    /// The same identity in the format that belongs to a feature level.
+    pub(crate) fn at_level(&self, level: u32) -> Self {
+        let format = if level > FIRST_LEVEL { FORMAT } else { FIRST_FORMAT };
+        NodeIdentity {
+            format,
+            ..self.clone()
+        }
+    }
+
+    pub(crate) fn format(&self) -> u64 {
+        self.format
+    }
+
+    /// The JSON form, private key included.
+    pub fn to_json(&self) -> Secret<Vec<u8>> {
+        let document = Document {
+            format: self.format,
+            name: self.name.clone(),
+            certificate: self.pem.certificate_pem.clone(),
+            ca: self.pem.ca_pem.clone(),
+            key: self.key_pem.clone(),
+            former: self.former.iter().map(Fingerprint::to_string).collect(),
+        };
+        Secret::new(serde_json::to_vec_pretty(&document).expect("invariant: strings and a number are JSON"))
+    }
+
+    pub fn from_json(text: &[u8]) -> Result<Self, IdentityError> {
+        let Format { format: found } = serde_json::from_slice(text)?;
+        if !(FIRST_FORMAT..=FORMAT).contains(&found) {
+            return Err(IdentityError::NewerFormat { found });
+        }
+        let document: Document = serde_json::from_slice(text)?;
+        let pem = NodeCertificate {
+            certificate_pem: document.certificate,
+            ca_pem: document.ca,
+        };
+        let former = document.former.iter().map(|former| former.parse());
+        let former = former.collect::<Result<_, _>>();
+        Ok(NodeIdentity {
+            former: former.map_err(|_| IdentityError::Part("list of former authorities"))?,
+            format: found,
+            ..Self::from_parts(document.name, pem, document.key)?
+        })
+    }
+
+    pub fn cluster_id(&self) -> Uuid {
+        self.peer.cluster_id
+    }
+
+    pub fn node_id(&self) -> u64 {
+        self.peer.node_id
+    }
+
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The identity that its certificate states.
+    pub fn peer_identity(&self) -> PeerIdentity {
+        self.peer
+    }
+
+    /// The fingerprint in join tokens of its cluster.
+    pub fn ca_fingerprint(&self) -> Fingerprint {
+        Fingerprint::of_certificate(self.ca_der())
+    }
+
+    /// Whether a join token with this fingerprint is for its cluster, or was when the node joined.
+    pub(crate) fn joined_with(&self, ca: Fingerprint) -> bool {
+        self.ca_fingerprint() == ca || self.former.contains(&ca)
+    }
+
+    /// The fingerprint of the node's own certificate.
+    pub(crate) fn certificate_fingerprint(&self) -> Fingerprint {
+        Fingerprint::of_certificate(&self.certificate)
+    }
+
+    /// The authority that signed its certificate.
+    pub fn ca_der(&self) -> &CertificateDer<'static> {
+        &self.authorities[0]
+    }
+
+    /// All authorities that it trusts.
+    pub fn authorities(&self) -> &[CertificateDer<'static>] {
+        &self.authorities
+    }
+
+    /// From when to when its certificate is valid, in milliseconds since 1970.
+    pub(crate) fn validity_ms(&self) -> Range<u64> {
+        validity_ms(&self.certificate)
+            .expect("invariant: the certificate was parsed when the identity was made")
+    }
+
+    /// The chain for handshakes. It includes the authority, for callers that know only its fingerprint.
+    pub fn certificate_chain(&self) -> Vec<CertificateDer<'static>> {
+        vec![self.certificate.clone(), self.ca_der().clone()]
+    }
+
+    pub fn private_key(&self) -> PrivateKeyDer<'static> {
+        PrivatePkcs8KeyDer::from(self.key_der.expose().clone()).into()
+    }
+}
+
+/// The certificates in a text, each with its own markers.
+fn pem_of(text: &str) -> impl Iterator<Item = &str> {
+    const END: &str = "-----END CERTIFICATE-----";
+    text.split_inclusive(END).filter(|pem| pem.ends_with(END))
+}
+
+fn authorities_of(text: &str) -> Result<Vec<CertificateDer<'static>>, IdentityError> {
+    const PART: &str = "authority's certificate";
+    let found = pem_of(text).map(|pem| certificate_of(pem, PART));
+    let found = found.collect::<Result<Vec<_>, _>>()?;
+    if found.is_empty() {
+        return Err(IdentityError::Part(PART));
+    }
+    Ok(found)
+}
+
+/// From when to when a certificate is valid, in milliseconds since 1970.
+pub(crate) fn validity_ms(certificate: &CertificateDer<'_>) -> Result<Range<u64>, IdentityError> {
+    let certificate = parsed(certificate, "certificate")?;
+    let validity = certificate.validity();
+    let ms = |seconds: i64| u64::try_from(seconds).unwrap_or_default() * 1_000;
+    Ok(ms(validity.not_before.timestamp())..ms(validity.not_after.timestamp()))
+}
+
+fn certificate_of(pem: &str, part: &'static str) -> Result<CertificateDer<'static>, IdentityError> {
+    CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|_| IdentityError::Part(part))
+}
+
+fn check_key(certificate: &CertificateDer<'_>, key: &KeyPair) -> Result<(), IdentityError> {
+    let certificate = parsed(certificate, "certificate")?;
+    if certificate.public_key().subject_public_key.data == key.public_key_raw() {
+        Ok(())
+    } else {
+        Err(IdentityError::OtherKey)
+    }
+}
+
+/// Checked as of the time when both became valid, so that a wrong clock today does not make the identity
+/// invalid.
+fn check_authority(
+    certificate: &CertificateDer<'static>,
+    ca: &CertificateDer<'static>,
+    cluster_id: Uuid,
+) -> Result<(), IdentityError> {
+    let since = valid_since(certificate, "certificate")?.max(valid_since(ca, "authority's certificate")?);
+    let name = ServerName::try_from(PEER_DNS_NAME).expect("invariant: the name is a constant host name");
+    PeerVerifier::new(std::slice::from_ref(ca), cluster_id, None)
+        .and_then(|verifier| verifier.check(certificate, &[], &name, since))
+        .map_err(IdentityError::OtherAuthority)
+}
+
+fn valid_since(certificate: &CertificateDer<'_>, part: &'static str) -> Result<UnixTime, IdentityError> {
+    let seconds = parsed(certificate, part)?.validity().not_before.timestamp();
+    let seconds = u64::try_from(seconds).map_err(|_| IdentityError::Part(part))?;
+    Ok(UnixTime::since_unix_epoch(Duration::from_secs(seconds)))
+}
+
+fn parsed<'a>(
+    certificate: &'a CertificateDer<'_>,
+    part: &'static str,
+) -> Result<X509Certificate<'a>, IdentityError> {
+    X509Certificate::from_der(certificate)
+        .map(|(_, certificate)| certificate)
+        .map_err(|_| IdentityError::Part(part))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::credentials::authority::Authority;
+    use crate::testing::{cluster, node_of};
+    use troop_stdx::clock::now_ms;
+
+    fn identity() -> NodeIdentity {
+        node_of(&cluster(1), 7)
+    }
+
+    fn edited(edit: impl Fn(&mut serde_json::Value)) -> Result<NodeIdentity, IdentityError> {
+        let mut document = serde_json::from_slice(identity().to_json().expose()).unwrap();
+        edit(&mut document);
+        NodeIdentity::from_json(document.to_string().as_bytes())
+    }
+
+    fn certified(authority: &Authority, key: &NodeKey) -> NodeCertificate {
+        let subject = PeerIdentity {
+            cluster_id: authority.cluster_id(),
+            node_id: 7,
+            is_edge: false,
+        };
+        authority
+            .sign(&key.csr_der().unwrap(), subject, now_ms())
+            .unwrap()
+    }
+
+    #[test]
+    fn an_identity_is_read_back_from_json() {
+        let before = identity();
+        let after = NodeIdentity::from_json(before.to_json().expose()).unwrap();
+        assert_eq!(after.peer_identity(), before.peer_identity());
+        assert_eq!(after.name(), "node-7");
+        assert_eq!(after.certificate_chain(), before.certificate_chain());
+        assert_eq!(after.private_key(), before.private_key());
+        assert_eq!(after.ca_fingerprint(), before.ca_fingerprint());
+    }
+
+    #[test]
+    fn a_newer_format_is_refused_whatever_else_it_contains() {
+        let newer = NodeIdentity::from_json(br#"{"format": 3, "keys": ["other", "fields"]}"#);
+        assert!(matches!(newer, Err(IdentityError::NewerFormat { found: 3 })));
+    }
+
+    #[test]
+    fn the_format_depends_on_the_feature_level() {
+        for (level, format) in [(1, 1), (2, 2), (3, 2)] {
+            let text = identity().at_level(level).to_json().into_inner();
+            let document: serde_json::Value = serde_json::from_slice(&text).unwrap();
+            assert_eq!(document["format"], format);
+            assert_eq!(NodeIdentity::from_json(&text).unwrap().format(), format);
+        }
+    }
+
+    #[test]
+    fn a_node_with_a_new_authority_still_accepts_the_token_it_joined_with() {
+        let (old, new) = (cluster(1), cluster(1));
+        let mut identity = node_of(&old, 7)
+            .trusting(&[new.certificate_pem().to_owned()])
+            .unwrap();
+        assert_eq!(identity.authorities().len(), 2);
+        assert!(!identity.joined_with(new.fingerprint()));
+        let key = NodeKey::generate().unwrap();
+        identity = identity.renewed(certified(&new, &key), key).unwrap();
+        identity = NodeIdentity::from_json(identity.to_json().expose()).unwrap();
+        assert_eq!(identity.authorities(), [new.certificate_der().clone()]);
+        assert!(identity.joined_with(old.fingerprint()) && identity.joined_with(new.fingerprint()));
+        assert!(!identity.joined_with(cluster(1).fingerprint()));
+    }
+
+    #[test]
+    fn a_text_with_a_part_missing_or_broken_is_refused() {
+        assert!(matches!(
+            NodeIdentity::from_json(b""),
+            Err(IdentityError::Text(_))
+        ));
+        assert!(matches!(
+            edited(|d| d["key"] = serde_json::Value::Null),
+            Err(IdentityError::Text(_))
+        ));
+        for (field, part) in [
+            ("certificate", "certificate"),
+            ("ca", "authority's certificate"),
+            ("key", "private key"),
+        ] {
+            let broken = edited(|d| d[field] = "-----BEGIN".into());
+            assert!(
+                matches!(broken, Err(IdentityError::Part(p)) if p == part),
+                "{field}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_key_of_another_certificate_is_refused() {
+        let signed = certified(&cluster(1), &NodeKey::generate().unwrap());
+        let other = NodeIdentity::new("a".into(), signed, NodeKey::generate().unwrap());
+        assert!(matches!(other, Err(IdentityError::OtherKey)));
+    }
+
+    #[test]
+    fn a_certificate_of_another_authority_is_refused() {
+        let key = NodeKey::generate().unwrap();
+        let mut signed = certified(&cluster(1), &key);
+        signed.ca_pem = cluster(1).certificate_pem().to_owned();
+        let other = NodeIdentity::new("a".into(), signed, key);
+        assert!(matches!(other, Err(IdentityError::OtherAuthority(_))));
+    }
+
+    #[test]
+    fn an_authority_is_not_a_node() {
+        let authority = cluster(1);
+        let key = NodeKey::generate().unwrap();
+        let mut signed = certified(&authority, &key);
+        signed.certificate_pem = authority.certificate_pem().to_owned();
+        let other = NodeIdentity::new("a".into(), signed, key);
+        assert!(matches!(other, Err(IdentityError::NotANode)));
+    }
+
+    #[test]
+    fn debug_shows_no_key() {
+        let identity = identity();
+        let shown = format!("{identity:?}");
+        assert!(!shown.contains("PRIVATE KEY"), "{shown}");
+        assert_eq!(shown.matches("[secret]").count(), 2);
+    }
+}

@@ -1,0 +1,84 @@
+//! Checks that all nodes have the same `router_flavor`, and logs when they differ and when they agree again.
+//!
+//! A difference is not an error that stops a node: it is normal while the nodes of a cluster are restarted
+//! with a new setting.
+
+use crate::state::cluster::Cluster;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use troop_topics::{NodeReply, Topic};
+
+/// Subject of the query for a node's `router_flavor`.
+pub const FLAVOR: Topic = Topic::new("router_flavor");
+
+/// Pause between two checks. A wrong setting stays until it is corrected, so half a minute more does not
+/// matter.
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The flavor of each node, by node id. Nodes that do not respond, or do not know the query, are missing.
+pub async fn flavors(cluster: &Cluster) -> BTreeMap<u64, String> {
+    let replies = cluster.channel().ask_all(FLAVOR, ()).await.into_iter();
+    let reported = replies.filter_map(|one| Some((one.node, flavor_in(&one)?)));
+    reported.collect()
+}
+
+/// Never returns.
+pub async fn watch(cluster: Arc<Cluster>, own: &str) {
+    let mut known = BTreeMap::new();
+    loop {
+        let replies = cluster.channel().ask_all(FLAVOR, ()).await;
+        let differ = differing(own, &known, &replies);
+        if differ != known {
+            report(own, &differ);
+            known = differ;
+        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// A member that is `known` to differ does so until it says otherwise or leaves.
+fn differing(own: &str, known: &BTreeMap<u64, String>, replies: &[NodeReply]) -> BTreeMap<u64, String> {
+    let other_flavor = |reply: &NodeReply| {
+        let flavor = flavor_in(reply).or_else(|| known.get(&reply.node).cloned())?;
+        (flavor != own).then_some((reply.node, flavor))
+    };
+    replies.iter().filter_map(other_flavor).collect()
+}
+
+fn flavor_in(reply: &NodeReply) -> Option<String> {
+    String::from_utf8(reply.payload.as_ref()?.to_vec()).ok()
+}
+
+fn report(own: &str, differ: &BTreeMap<u64, String>) {
+    if differ.is_empty() {
+        tracing::info!(router_flavor = own, "the nodes agree on router_flavor");
+    } else {
+        tracing::warn!(
+            router_flavor = own,
+            others = ?differ,
+            "nodes differ in router_flavor: they route requests differently and refuse each other's routes; set it to the same value on all nodes"
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_differs_until_it_reports_the_same_flavor_or_leaves() {
+        let reply = |flavor: Option<&'static str>| {
+            [NodeReply {
+                node: 2,
+                payload: flavor.map(Into::into),
+                is_refused: false,
+            }]
+        };
+        let (own, none) = ("expressions", BTreeMap::new());
+        let known = differing(own, &none, &reply(Some("traditional")));
+        assert_eq!(known, BTreeMap::from([(2, "traditional".to_owned())]));
+        assert_eq!(differing(own, &known, &reply(None)), known);
+        assert_eq!(differing(own, &known, &reply(Some(own))), none);
+        assert_eq!(differing(own, &known, &[]), none);
+        assert_eq!(differing(own, &none, &reply(None)), none);
+    }
+}

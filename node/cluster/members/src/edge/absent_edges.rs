@@ -1,0 +1,237 @@
+//! Edges that are off the list because they were stopped or did not respond. They may start again, or be cut off and still
+//! serve clients, so they get no tombstone: their record is put aside, and the member that one follows again lists it.
+//!
+//! An absent edge counts for nothing, such as the number of nodes, except as [`crate::edge::stopped_edges`] says.
+
+use crate::{
+    credentials::token::Role,
+    duties::feature_levels::SECOND_LEVEL,
+    edge::stopped_edges::{self, ROWS_PER_READ, StoppedEdge},
+    records::member_records::{self, ABSENT, MEMBER_RECORDS_MAX, MemberRecordsError, NodeRow},
+    state::cluster::{CALL_TIMEOUT, Cluster},
+};
+use bytes::Bytes;
+use std::{collections::BTreeSet, time::Duration};
+use tokio::time::{Instant, sleep, timeout};
+use troop_proto::peer as wire;
+use troop_stdx::clock::now_ms;
+use troop_store::{Guard, Key, Op, Outcome, ReadView, Store, read, scan_all};
+
+/// An edge reports this often.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Edges that come or go within this time share a log entry, which all others have to apply.
+const BATCH_PAUSE: Duration = Duration::from_millis(100);
+/// Edges in one entry, which then has some kilobytes.
+const BATCH_MAX: usize = 64;
+/// How long an edge delays its exit: enough to find another source if its own stops too.
+const STOP_WAIT_MAX: Duration = Duration::from_secs(3);
+/// A purge reads all rows of absent edges.
+const PURGE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Updates the list for the edges that follow this member. Runs until Raft stops or this node leaves the cluster.
+pub(crate) async fn run(cluster: &Cluster) {
+    if cluster.is_edge() {
+        return;
+    }
+    let mut purged_at = Instant::now();
+    while cluster.store.status().stopped.is_none() && !cluster.has_departed() {
+        // In either case the list is checked.
+        let _ = timeout(CHECK_INTERVAL, cluster.edges.came_or_went.notified()).await;
+        if cluster.store.status().quorum
+            && let Err(error) = cluster.update_edge_list().await
+        {
+            tracing::debug!(error, "cannot update the list of edges; retrying");
+        }
+        if purged_at.elapsed() >= PURGE_INTERVAL && cluster.store.status().leader == Some(cluster.node_id()) {
+            purged_at = Instant::now();
+            if let Err(error) = cluster.purge_absent(MEMBER_RECORDS_MAX, now_ms()).await {
+                tracing::debug!(error, "cannot purge the records of absent edges; retrying");
+            }
+        }
+        sleep(BATCH_PAUSE).await;
+    }
+}
+
+impl Cluster {
+    /// Has an edge taken off the list once it serves no clients any more. Does nothing on a member.
+    pub async fn report_stop(&self) {
+        // The id of a refused copy belongs to the process that stays.
+        let cannot_report = self.edges.is_diverged() || self.store.status().stopped.is_some();
+        if !self.is_edge() || self.has_departed() || cannot_report {
+            return;
+        }
+        self.edges.is_stopping.send_replace(true);
+        self.edges.came_or_went.notify_one();
+        let key = member_records::absent_key(self.node_id());
+        let until = Instant::now() + STOP_WAIT_MAX;
+        while Instant::now() < until && self.edges.expects_stop_confirmed(self.store.status().quorum) {
+            // First, so that the report is sent: a member may be about to list this edge again.
+            sleep(BATCH_PAUSE).await;
+            if matches!(read(&*self.store, |view| view.get(&key)), Ok(Some(_))) {
+                return;
+            }
+        }
+        tracing::info!("the cluster has not confirmed the stop of this edge; it may stay listed");
+    }
+
+    pub(crate) async fn update_edge_list(&self) -> Result<(), String> {
+        let stopped = self.edges.stopped();
+        if !stopped.is_empty() {
+            // One may have been listed a moment ago.
+            self.store
+                .linearize(CALL_TIMEOUT)
+                .await
+                .map_err(|e| e.to_string())?;
+            self.set_absent(&stopped).await?;
+            self.edges.forget_stopped(&stopped);
+            tracing::info!(node_ids = ?stopped, "edges have stopped and are off the list");
+        }
+        self.list_again().await
+    }
+
+    /// Takes edges off the list until they connect again.
+    pub(crate) async fn set_absent(&self, ids: &BTreeSet<u64>) -> Result<(), String> {
+        let mut edges = self.admitted_edges().map_err(|e| e.to_string())?;
+        edges.retain(|edge| ids.contains(&edge.id));
+        for batch in edges.chunks(BATCH_MAX) {
+            let (mut guards, mut ops) = (Vec::new(), Vec::new());
+            for edge in batch {
+                let row = NodeRow {
+                    founder: Some(edge.id),
+                    ..edge.row.clone()
+                };
+                if let Some(last) = self.edges.report_of_stopped(edge.id) {
+                    let stopped = StoppedEdge::new(row.name.clone(), &last, now_ms());
+                    ops.push(stopped.put().map_err(|e| e.to_string())?);
+                }
+                guards.push(Guard::Present(edge.key.clone()));
+                ops.push(Op::Put {
+                    key: member_records::absent_key(edge.id),
+                    value: row.to_bytes().map_err(|e| e.to_string())?,
+                });
+                ops.push(Op::Delete {
+                    key: edge.key.clone(),
+                });
+            }
+            self.move_records(guards, ops).await?;
+        }
+        Ok(())
+    }
+
+    /// Lists absent edges that follow this member.
+    async fn list_again(&self) -> Result<(), String> {
+        let live = self.edges.live();
+        let mut returned =
+            read(&*self.store, |view| returned_edges(view, &live)).map_err(|e| e.to_string())?;
+        if returned.is_empty() {
+            return Ok(());
+        }
+        let nodes = self.admitted().map_err(|e| e.to_string())?.len();
+        if nodes >= MEMBER_RECORDS_MAX {
+            return Err(format!("the cluster has {MEMBER_RECORDS_MAX} nodes"));
+        }
+        returned.dedup_by_key(|(id, ..)| *id);
+        returned.truncate(BATCH_MAX.min(MEMBER_RECORDS_MAX - nodes));
+        let level = self.require_level(SECOND_LEVEL, "an edge").inspect_err(|_| {
+            let cause =
+                "the cluster is prepared for an older version; stop the edge, or cancel the downgrade";
+            troop_telemetry::background::retrying("an edge has returned and cannot be listed", &cause);
+        })?;
+        let (mut ids, mut guards, mut ops) = (Vec::new(), vec![level], Vec::new());
+        for (id, guard, value) in returned {
+            ids.push(id);
+            guards.push(guard);
+            guards.push(Guard::Absent(member_records::returned_key(id)));
+            guards.push(Guard::Absent(member_records::tombstone_key(id)));
+            ops.push(Op::Put {
+                key: member_records::returned_key(id),
+                value,
+            });
+            ops.push(Op::Delete {
+                key: member_records::absent_key(id),
+            });
+        }
+        self.move_records(guards, ops).await?;
+        for node_id in ids {
+            tracing::info!(node_id, "an absent edge has connected and is listed again");
+        }
+        Ok(())
+    }
+
+    /// Deletes the rows of all absent edges but the `kept` that left last, and those of stops that no longer count.
+    pub(crate) async fn purge_absent(&self, kept: usize, now_ms: u64) -> Result<(), String> {
+        let (prefix, marker) = (Key::system(ABSENT, b""), member_records::purge_key());
+        let found = read(&*self.store, |view| {
+            let mut rows = Vec::new();
+            for found in scan_all(view, &prefix, ROWS_PER_READ) {
+                let (key, row) = found?;
+                if key != marker {
+                    rows.push((row.modified, key));
+                }
+            }
+            Ok::<_, MemberRecordsError>((rows, stopped_edges::rows(view)?))
+        });
+        let (mut rows, mut stops) = found.map_err(|e| e.to_string())?;
+        rows.sort();
+        rows.truncate(rows.len().saturating_sub(kept));
+        let forgets_edges = !rows.is_empty();
+        stops.retain(|(_, _, edge)| !edge.is_recent(now_ms));
+        rows.extend(stops.into_iter().map(|(revision, key, _)| (revision, key)));
+        for batch in rows.chunks(BATCH_MAX) {
+            let (mut guards, mut ops) = (Vec::new(), Vec::new());
+            for (revision, key) in batch {
+                guards.push(Guard::RevisionIs {
+                    key: key.clone(),
+                    revision: *revision,
+                });
+                ops.push(Op::Delete { key: key.clone() });
+            }
+            if forgets_edges {
+                ops.push(Op::Put {
+                    key: marker.clone(),
+                    value: Bytes::copy_from_slice(&now_ms.to_le_bytes()),
+                });
+            }
+            self.move_records(guards, ops).await?;
+        }
+        Ok(())
+    }
+
+    async fn move_records(&self, guards: Vec<Guard>, ops: Vec<Op>) -> Result<(), String> {
+        match self.writer.write(guards, ops).await.map_err(|e| e.to_string())? {
+            Outcome::Applied(_) => Ok(()),
+            Outcome::Refused { .. } => Err("somebody else has changed the record of an edge".into()),
+        }
+    }
+}
+
+/// The live edges that are off the list, each with the guard that it still is, and its row.
+fn returned_edges(
+    view: &dyn ReadView,
+    live: &[wire::EdgeReport],
+) -> Result<Vec<(u64, Guard, Bytes)>, MemberRecordsError> {
+    let last_purge = member_records::last_purge(view)?;
+    let mut listed = BTreeSet::new();
+    if last_purge > 0 {
+        listed.extend(member_records::nodes(view)?.into_iter().map(|node| node.id));
+    }
+    let mut returned = Vec::new();
+    for edge in live.iter().filter(|edge| !edge.is_stopping) {
+        let (id, key) = (edge.node_id, member_records::absent_key(edge.node_id));
+        match view.get(&key)? {
+            // An older report may be from before the stop, at a node that the edge has followed earlier.
+            Some(row) if edge.applied_index >= row.created.get() => {
+                returned.push((id, Guard::Present(key), row.value))
+            }
+            None if id < last_purge && !listed.contains(&id) && !member_records::is_removed(view, id)? => {
+                let row = NodeRow {
+                    founder: Some(id),
+                    ..NodeRow::joined(format!("edge-{id}"), Role::Edge, 0)
+                };
+                returned.push((id, Guard::Absent(key), row.to_bytes()?));
+            }
+            _ => {}
+        }
+    }
+    Ok(returned)
+}

@@ -1,0 +1,313 @@
+//! The gRPC service that edges call: the log, snapshots and reports. Members and edges offer it.
+//!
+//! An edge that reads slowly gets its entries late. Nothing is kept in memory for it, but the log is, within the
+//! limits of [`troop_raft_store::log_holds`]. One that was removed, or whose certificate is of a former authority,
+//! is refused within [`STATUS_INTERVAL`], also on an open stream.
+
+use crate::{
+    edge::edges::RELAYS_MAX,
+    state::{beat, cluster::Cluster},
+};
+use futures_util::{
+    Stream, StreamExt,
+    stream::{self, BoxStream},
+};
+use std::{sync::Arc, time::Duration};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, watch},
+    task::JoinSet,
+    time::{Interval, interval, timeout},
+};
+use tonic::{Extensions, Request, Response, Status, Streaming};
+use troop_proto::peer::{self as wire, edges_server, follow_reply, follow_request};
+use troop_raft_store::{ClusterCheck, FeedError, Follower, network::admission, options::MESSAGE_MAX_BYTES};
+use troop_store::Store;
+use troop_telemetry::incident::{self, IncidentKind::EdgeDiverged};
+
+/// How often an edge learns whether there is a quorum: several times within the time that a leader is trusted
+/// without a message.
+pub(crate) const STATUS_INTERVAL: Duration = Duration::from_millis(400);
+/// Statuses are sent at multiples of this time, so that an idle node does not wake for each of its edges.
+const STATUS_STEP: Duration = Duration::from_millis(100);
+/// Longest wait for the first message of a stream.
+const START_TIMEOUT: Duration = Duration::from_secs(5);
+/// Longest a call waits for edges; callers with more time call again.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+/// Snapshots sent at once. Others are refused and tried again, at other nodes too.
+const SNAPSHOTS_MAX: usize = 4;
+
+pub struct EdgeService {
+    cluster: Arc<Cluster>,
+    cluster_check: Arc<dyn ClusterCheck>,
+    snapshots: Arc<Semaphore>,
+}
+
+impl EdgeService {
+    pub fn server(
+        cluster: Arc<Cluster>,
+        cluster_check: Arc<dyn ClusterCheck>,
+    ) -> edges_server::EdgesServer<Self> {
+        edges_server::EdgesServer::new(EdgeService {
+            cluster,
+            cluster_check,
+            snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
+        })
+        .max_encoding_message_size(MESSAGE_MAX_BYTES)
+    }
+
+    /// Returns the id of the caller.
+    fn admit<T>(&self, request: &Request<T>) -> Result<u64, Status> {
+        let me = self.cluster.identity.peer_identity();
+        let cluster = me.cluster_id.to_string();
+        let peer = admission::admit(&*self.cluster_check, &cluster, me.node_id, request)?;
+        Ok(peer.node_id)
+    }
+
+    /// Asks the leader only if the edge has something that this node has not.
+    async fn supply(&self, edge: u64, start: &wire::FollowStart) -> Result<Follower, FeedError> {
+        let store = &self.cluster.store;
+        let mut supplied = store.supply(edge, start, false);
+        if matches!(supplied, Err(FeedError::Behind(_))) && self.cluster.becomes_current().await {
+            supplied = store.supply(edge, start, true);
+        }
+        if matches!(supplied, Err(FeedError::Diverged(_))) {
+            incident::report(EdgeDiverged, edge, || {
+                format!(
+                    "edge {edge} serves changes that the cluster has lost; if that lasts, see `troop status` there"
+                )
+            });
+        } else if supplied.is_ok() {
+            incident::resolve(EdgeDiverged, edge);
+        }
+        supplied
+    }
+
+    fn snapshot_permit(&self) -> Result<OwnedSemaphorePermit, Status> {
+        let permit = Arc::clone(&self.snapshots).try_acquire_owned();
+        permit.map_err(|_| Status::resource_exhausted("other edges get a snapshot now"))
+    }
+
+    /// Refuses an edge that this node cannot supply.
+    fn check_path(&self, caller: u64) -> Result<(), Status> {
+        let path = self.cluster.source_path();
+        if path.is_empty() {
+            return Err(Status::unavailable("this edge has lost its own source"));
+        }
+        if path.contains(&caller) {
+            return Err(Status::unavailable("this edge gets its entries from the caller"));
+        }
+        if path.len() > RELAYS_MAX + 1 {
+            return Err(Status::unavailable(format!(
+                "there are {RELAYS_MAX} edges between this one and a member already: follow another node"
+            )));
+        }
+        Ok(())
+    }
+}
+
+type Replies = BoxStream<'static, Result<wire::FollowReply, Status>>;
+type Parts = BoxStream<'static, Result<wire::SnapshotPart, Status>>;
+
+fn sending(
+    parts: impl Stream<Item = wire::SnapshotPart> + Send + 'static,
+    permit: OwnedSemaphorePermit,
+) -> Response<Parts> {
+    let parts = parts.map(move |part| {
+        let _held_until_the_end = &permit;
+        Ok(part)
+    });
+    Response::new(parts.boxed())
+}
+
+fn reply(part: follow_reply::Part) -> wire::FollowReply {
+    wire::FollowReply { part: Some(part) }
+}
+
+#[tonic::async_trait]
+impl edges_server::Edges for EdgeService {
+    type FollowStream = Replies;
+    type FetchStream = Parts;
+    type FetchCurrentStream = Parts;
+
+    async fn follow(
+        &self,
+        request: Request<Streaming<wire::FollowRequest>>,
+    ) -> Result<Response<Replies>, Status> {
+        let caller = self.admit(&request)?;
+        self.check_path(caller)?;
+        let (_, connection, mut requests) = request.into_parts();
+        let first = timeout(START_TIMEOUT, requests.message()).await;
+        let first = first.map_err(|_| Status::deadline_exceeded("no first message"))??;
+        let Some(follow_request::Part::Start(start)) = first.and_then(|first| first.part) else {
+            return Err(Status::invalid_argument("the first message has no start"));
+        };
+        let generation = self.cluster.store.generation();
+        let follower = match self.supply(caller, &start).await {
+            Ok(follower) => follower,
+            Err(FeedError::Purged(_)) => {
+                let purged = reply(follow_reply::Part::Purged(wire::Empty {}));
+                return Ok(Response::new(stream::iter([Ok(purged)]).boxed()));
+            }
+            Err(error) => return Err(refusal(&error)),
+        };
+        let mut awaited = self.cluster.edges.awaited();
+        // Somebody may wait already.
+        awaited.mark_changed();
+        let lease = Lease {
+            cluster: Arc::clone(&self.cluster),
+            edge: caller,
+            stream: rand::random(),
+        };
+        let following = Following {
+            cluster: Arc::clone(&self.cluster),
+            edge: caller,
+            connection,
+            cluster_check: Arc::clone(&self.cluster_check),
+            reading: JoinSet::from_iter([read_reports(lease, requests)]),
+            follower,
+            awaited,
+            status_due: interval(STATUS_INTERVAL),
+        };
+        let replies = stream::unfold(Some(following), move |following| async move {
+            let mut following = following?;
+            let next = following.next_part().await;
+            if following.cluster.store.generation() != generation {
+                return Some((Err(Status::unavailable("this edge has replaced its state")), None));
+            }
+            match next {
+                Ok(Some(part)) => Some((Ok(reply(part)), Some(following))),
+                Ok(None) => None,
+                Err(status) => Some((Err(status), None)),
+            }
+        });
+        Ok(Response::new(replies.boxed()))
+    }
+
+    async fn fetch(&self, request: Request<wire::Empty>) -> Result<Response<Self::FetchStream>, Status> {
+        let caller = self.admit(&request)?;
+        let permit = self.snapshot_permit()?;
+        Ok(sending(self.cluster.store.snapshot_parts(caller).await?, permit))
+    }
+
+    async fn fetch_current(&self, request: Request<wire::Empty>) -> Result<Response<Parts>, Status> {
+        let caller = self.admit(&request)?;
+        self.check_path(caller)?;
+        let permit = self.snapshot_permit()?;
+        if !self.cluster.becomes_current().await {
+            return Err(Status::unavailable("the source has no quorum"));
+        }
+        Ok(sending(self.cluster.store.current_parts(caller).await?, permit))
+    }
+
+    async fn wait_edges(
+        &self,
+        request: Request<wire::WaitServedRequest>,
+    ) -> Result<Response<wire::EdgeReports>, Status> {
+        self.admit(&request)?;
+        let request = request.into_inner();
+        let limit = Duration::from_millis(request.timeout_ms).min(WAIT_MAX);
+        let edges = self.cluster.wait_edges(request.revision, limit).await;
+        Ok(Response::new(wire::EdgeReports { edges }))
+    }
+}
+
+fn refusal(error: &FeedError) -> Status {
+    let text = error.to_string();
+    match error {
+        FeedError::Diverged(_) => Status::data_loss(text),
+        FeedError::Log(_) => Status::internal(text),
+        FeedError::Purged(_) | FeedError::Behind(_) | FeedError::Stopped => Status::unavailable(text),
+    }
+}
+
+/// The reports of an edge count until its stream ends.
+struct Lease {
+    cluster: Arc<Cluster>,
+    edge: u64,
+    stream: u64,
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.cluster.edges.end(self.edge, self.stream);
+    }
+}
+
+/// Reads until the edge closes the stream. The replies may wait for a slow link, and the edge must not count as silent
+/// meanwhile.
+async fn read_reports(lease: Lease, mut requests: Streaming<wire::FollowRequest>) -> Result<(), Status> {
+    let cluster = &lease.cluster;
+    while let Some(request) = requests.message().await? {
+        match request.part {
+            Some(follow_request::Part::Reports(reports)) => {
+                cluster.edges.record(lease.edge, lease.stream, reports.edges)
+            }
+            Some(follow_request::Part::Content(mark)) => {
+                // Who is right is decided when it connects again.
+                if cluster.store.content_marks().matches(mark) == Some(false) {
+                    return Err(Status::unavailable(format!(
+                        "the states differ after entry {}",
+                        mark.index
+                    )));
+                }
+            }
+            _ => return Err(Status::invalid_argument("a later message has no reports")),
+        }
+    }
+    Ok(())
+}
+
+/// One open stream to an edge.
+struct Following {
+    cluster: Arc<Cluster>,
+    edge: u64,
+    /// Has the certificate of the edge.
+    connection: Extensions,
+    cluster_check: Arc<dyn ClusterCheck>,
+    /// The task that reads the reports. It ends with this stream.
+    reading: JoinSet<Result<(), Status>>,
+    follower: Follower,
+    awaited: watch::Receiver<u64>,
+    status_due: Interval,
+}
+
+impl Following {
+    /// The next message, as soon as there is one; none when the edge has closed the stream.
+    async fn next_part(&mut self) -> Result<Option<follow_reply::Part>, Status> {
+        let cluster = &self.cluster;
+        tokio::select! {
+            Some(ended) = self.reading.join_next() => {
+                ended.map_err(|error| Status::internal(error.to_string()))?.map(|()| None)
+            }
+            _ = self.status_due.tick() => {
+                self.status_due.reset_at(beat::last_within(STATUS_INTERVAL, STATUS_STEP));
+                // What was true when the stream was opened may have changed.
+                self.cluster_check.authenticate(&self.connection)?;
+                let raft = cluster.store.status();
+                if let Some(reason) = raft.stopped {
+                    return Err(Status::unavailable(format!("the store has stopped here: {reason}")));
+                }
+                Ok(Some(follow_reply::Part::Status(wire::SourceStatus {
+                    path: cluster.source_path(),
+                    duplicates: cluster.edges.duplicates_for(self.edge),
+                    // The edge takes the index for that of the cluster.
+                    has_quorum: raft.quorum && cluster.has_started() && !cluster.store.is_loading_snapshot(),
+                    applied_index: raft.applied_index,
+                    compares_content: true,
+                    has_endpoints: cluster.endpoints.is_expected(),
+                    idle_topics: cluster.channel().idle_topics(),
+                })))
+            }
+            changed = self.awaited.changed() => {
+                changed.map_err(|_| Status::unavailable("this node stops"))?;
+                let revision = *self.awaited.borrow_and_update();
+                Ok(Some(follow_reply::Part::AwaitedRevision(revision)))
+            }
+            entries = self.follower.next() => match entries {
+                Ok(entries) => Ok(Some(follow_reply::Part::Entries(entries))),
+                Err(FeedError::Purged(_)) => Ok(Some(follow_reply::Part::Purged(wire::Empty {}))),
+                Err(error) => Err(refusal(&error)),
+            },
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! The messages of the node that an edge follows. Entries that have arrived together are one message, so that an
+//! edge syncs them once. A message may take any time, for as long as its bytes keep arriving.
+
+use crate::transport::liveness::Arrivals;
+use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt;
+use std::{sync::Arc, time::Duration};
+use tokio::time::{Instant, timeout_at};
+use tonic::{Status, Streaming};
+use troop_proto::peer::{self as wire, follow_reply::Part};
+use troop_raft_store::options::FEED_BATCH_BYTES;
+
+/// Longest silence of a source, which sends its status several times a second.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// Without a message for this long, the bytes on the connection are looked at.
+const LOOK_PAUSE: Duration = Duration::from_secs(1);
+/// Fewer bytes are no progress: pings and other calls use the connection, too.
+const PROGRESS_MIN_BYTES: u64 = 8 << 10;
+
+#[derive(Debug)]
+pub(crate) enum News {
+    /// An encoded `EntryList`.
+    Entries(Bytes),
+    Status(wire::SourceStatus),
+    /// Somebody waits until this revision is served.
+    Awaited(u64),
+    Purged,
+    /// A long message is on its way, and the statuses wait behind it.
+    Arriving,
+}
+
+pub(crate) struct Source {
+    replies: Streaming<wire::FollowReply>,
+    /// Read while entries were joined.
+    held: Option<News>,
+    arrivals: Arc<Arrivals>,
+    /// The time of the last message or progress, and the bytes that had arrived by then.
+    heard: (Instant, u64),
+    look_at: Instant,
+}
+
+impl Source {
+    pub(crate) fn new(replies: Streaming<wire::FollowReply>, arrivals: Arc<Arrivals>) -> Self {
+        Source {
+            replies,
+            held: None,
+            heard: (Instant::now(), arrivals.bytes()),
+            look_at: Instant::now() + LOOK_PAUSE,
+            arrivals,
+        }
+    }
+
+    /// Fails when the source is silent. Nothing is lost when the future is dropped.
+    pub(crate) async fn next(&mut self) -> Result<News, Status> {
+        loop {
+            let message = timeout_at(self.look_at, self.next_message()).await;
+            let (now, bytes) = (Instant::now(), self.arrivals.bytes());
+            let (heard_at, bytes_then) = self.heard;
+            // After a stall of this node, the connection first gets the time to read what has arrived.
+            let is_on_time = now < self.look_at + LOOK_PAUSE;
+            self.look_at = now + LOOK_PAUSE;
+            if message.is_ok() || bytes - bytes_then >= PROGRESS_MIN_BYTES {
+                self.heard = (now, bytes);
+                return message.unwrap_or(Ok(News::Arriving));
+            }
+            if is_on_time && now - heard_at >= SILENCE_MAX {
+                return Err(Status::deadline_exceeded(format!("silent for {SILENCE_MAX:?}")));
+            }
+        }
+    }
+
+    async fn next_message(&mut self) -> Result<News, Status> {
+        let first = match self.held.take() {
+            Some(held) => held,
+            None => self.read().await?,
+        };
+        let News::Entries(entries) = first else {
+            return Ok(first);
+        };
+        let mut joined = None;
+        let mut length = entries.len();
+        while length < FEED_BATCH_BYTES
+            && let Some(more) = self.read().now_or_never()
+        {
+            let more = match more? {
+                News::Entries(more) => more,
+                other => {
+                    self.held = Some(other);
+                    break;
+                }
+            };
+            let joined = joined.get_or_insert_with(|| BytesMut::from(&entries[..]));
+            joined.extend_from_slice(&more);
+            length = joined.len();
+        }
+        Ok(News::Entries(joined.map_or(entries, BytesMut::freeze)))
+    }
+
+    async fn read(&mut self) -> Result<News, Status> {
+        let reply = self.replies.message().await?;
+        let reply = reply.ok_or_else(|| Status::unavailable("it has closed the stream"))?;
+        Ok(
+            match reply
+                .part
+                .ok_or_else(|| Status::invalid_argument("an empty message"))?
+            {
+                Part::Entries(entries) => News::Entries(entries),
+                Part::Status(status) => News::Status(status),
+                Part::AwaitedRevision(revision) => News::Awaited(revision),
+                Part::Purged(_) => News::Purged,
+            },
+        )
+    }
+}

@@ -1,0 +1,91 @@
+//! The certificate and the keys that an edge had when it was stopped. It may only be restarting, so for some minutes no
+//! rotation goes on that would lock it out. Edges that stop with the new CA or key delay nothing, so churn cannot block one.
+
+use crate::{
+    records::member_records::{self, MemberRecordsError, STOPPED},
+    state::cluster::Cluster,
+};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use troop_proto::peer as wire;
+use troop_store::{Key, Op, ReadView, Revision, codec, frame::FrameError, read, scan_all};
+
+/// Enough for the reboot of a machine.
+pub(crate) const GRACE_MS: u64 = 5 * 60 * 1_000;
+/// Some ten kilobytes.
+pub(crate) const ROWS_PER_READ: usize = 256;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct StoppedEdge {
+    pub(crate) id: u64,
+    pub name: String,
+    pub encryption_keys: Vec<String>,
+    authority: Vec<u8>,
+    trusted: Vec<Vec<u8>>,
+    at_ms: u64,
+}
+
+impl StoppedEdge {
+    pub(crate) fn new(name: String, last: &wire::EdgeReport, at_ms: u64) -> Self {
+        let certificate = last.certificate.clone().unwrap_or_default();
+        StoppedEdge {
+            id: last.node_id,
+            name,
+            encryption_keys: last.encryption_keys.clone(),
+            authority: certificate.authority.to_vec(),
+            trusted: certificate.trusted.iter().map(|ca| ca.to_vec()).collect(),
+            at_ms,
+        }
+    }
+
+    pub(crate) fn put(&self) -> Result<Op, FrameError> {
+        Ok(Op::Put {
+            key: Key::system(STOPPED, &self.id.to_be_bytes()),
+            value: codec::pack(self)?.into(),
+        })
+    }
+
+    pub(crate) fn certificate(&self) -> wire::CertificateReport {
+        wire::CertificateReport {
+            authority: self.authority.clone().into(),
+            trusted: self.trusted.iter().cloned().map(Into::into).collect(),
+            ..wire::CertificateReport::default()
+        }
+    }
+
+    pub(crate) fn is_recent(&self, now_ms: u64) -> bool {
+        now_ms.abs_diff(self.at_ms) < GRACE_MS
+    }
+}
+
+impl Cluster {
+    /// The edges that may be restarting. A row outlasts the return of its edge, so none is missed that has returned since
+    /// `listed` was read.
+    pub fn recently_stopped_edges(
+        &self,
+        listed: &BTreeSet<u64>,
+        now_ms: u64,
+    ) -> Result<Vec<StoppedEdge>, MemberRecordsError> {
+        read(&*self.store, |view| {
+            let mut edges = Vec::new();
+            for (_, _, edge) in rows(view)? {
+                if edge.is_recent(now_ms)
+                    && !listed.contains(&edge.id)
+                    && !member_records::is_removed(view, edge.id)?
+                {
+                    edges.push(edge);
+                }
+            }
+            Ok::<_, MemberRecordsError>(edges)
+        })
+    }
+}
+
+pub(crate) fn rows(view: &dyn ReadView) -> Result<Vec<(Revision, Key, StoppedEdge)>, MemberRecordsError> {
+    let (prefix, mut rows) = (Key::system(STOPPED, b""), Vec::new());
+    for found in scan_all(view, &prefix, ROWS_PER_READ) {
+        let (key, row) = found?;
+        rows.push((row.modified, key, codec::unpack(&row.value)?));
+    }
+    Ok(rows)
+}

@@ -1,0 +1,279 @@
+//! Gathers the observations from which `troop_health` draws the verdict: from memory for probes and metrics, and by
+//! asking all nodes for the status. Nothing is judged here.
+
+use crate::{
+    credentials::token::Role,
+    records::member_records::MemberRecordsError,
+    state::{
+        cluster::Cluster,
+        probes::{self, REPEAT_FOR},
+        reports,
+    },
+};
+use futures_util::future::join_all;
+use std::{
+    collections::BTreeMap,
+    future::ready,
+    time::{Duration, Instant},
+};
+use troop_api_types::cluster::{ClusterStatus, MemberRole, MemberStatus, NodeRole, ReasonCode, Verdict};
+use troop_health::{Contact, Node, Observations};
+use troop_raft_store::{MemberInfo, RaftStatus};
+use troop_store::Store;
+
+/// For the leader to confirm a read: a new connection and two round trips across the world. Probes wait 3 seconds.
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(2_500);
+/// An edge that changes its source follows nobody for a moment.
+const DETACHED_AFTER: Duration = Duration::from_secs(2);
+
+impl Cluster {
+    /// The verdict from what is known. Nobody is called.
+    pub fn verdict(&self) -> Verdict {
+        troop_health::verdict(&self.remembered(None))
+    }
+
+    /// The same, after the leader was asked to confirm a read. That takes the way of a write.
+    pub async fn confirmed_verdict(&self) -> Verdict {
+        let reply = self.ask_leader().await;
+        troop_health::verdict(&self.remembered(reply))
+    }
+
+    /// The verdict and all nodes from what is known. Nobody is called.
+    pub fn overview(&self) -> (Verdict, Vec<MemberStatus>) {
+        let mut seen = self.remembered(None);
+        seen.expiring_certificates = self.expiring_certificates();
+        (troop_health::verdict(&seen), troop_health::members(&seen))
+    }
+
+    /// The nodes that are not known to be down. Nobody is called. `None` if this node cannot tell, as on an edge.
+    pub fn running_nodes(&self) -> Option<Vec<u64>> {
+        if self.is_edge() {
+            return None;
+        }
+        let nodes = self.remembered(None).nodes.into_iter();
+        let running = nodes.filter(|node| !matches!(node.contact, Contact::Silent));
+        let ids: Vec<u64> = running.map(|node| node.id).collect();
+        ids.contains(&self.node_id()).then_some(ids)
+    }
+
+    /// Asks all nodes, unless `alone`. `flavors` has those of members that are too old to report theirs.
+    pub async fn judged_status(
+        &self,
+        alone: bool,
+        flavors: impl Future<Output = BTreeMap<u64, String>>,
+    ) -> ClusterStatus {
+        // Nobody answers an excluded node.
+        let alone = alone || self.exclusion().is_some();
+        // Before the reports, which are compared with them.
+        let marks = (
+            self.sightings.settled_index(),
+            self.sightings.completed_revision(),
+        );
+        let (mut nodes, reply, mut flavors) = if alone {
+            (self.ask_nodes(true).await, None, BTreeMap::new())
+        } else {
+            tokio::join!(self.ask_nodes(false), self.ask_leader(), flavors)
+        };
+        for node in &mut nodes {
+            if let (Contact::Reported(report), Some(flavor)) = (&mut node.contact, flavors.remove(&node.id)) {
+                report.own.router_flavor = Some(flavor);
+            }
+        }
+        let raft = self.store.status();
+        let mut seen = self.observations(&raft, nodes, reply);
+        (seen.settled_index, seen.completed_revision) = marks;
+        seen.expiring_certificates = self.expiring_certificates();
+        let verdict = troop_health::verdict(&seen);
+        let me = seen.nodes.iter().find(|node| node.id == seen.me);
+        ClusterStatus {
+            id: seen.me,
+            name: me.map_or(self.name(), |me| &me.name).to_owned(),
+            role: role_of(&raft),
+            leader: raft.leader,
+            quorum: raft.quorum,
+            term: raft.term,
+            last_log_index: raft.last_log_index,
+            applied_index: raft.applied_index,
+            served_revision: self.served().map_or(0, |served| served.borrow().get()),
+            feature_level: self.feature_level().ok().map(|now| now.level),
+            members: troop_health::members(&seen),
+            warnings: troop_health::sentences(&verdict.reasons),
+            verdict: Some(verdict),
+        }
+    }
+
+    /// All nodes, for a change that needs the version of each member: silent ones are asked again.
+    pub async fn nodes_for_change(&self) -> Result<Vec<MemberStatus>, MemberRecordsError> {
+        self.admitted()?;
+        let is_known = |node: &MemberStatus| node.feature_level.is_some() || node.role == MemberRole::Edge;
+        let probe = || self.judged_status(false, ready(BTreeMap::new()));
+        let status = probes::repeat(REPEAT_FOR, probe, |status| status.members.iter().all(is_known)).await;
+        Ok(status.members)
+    }
+
+    fn expiring_certificates(&self) -> Option<String> {
+        self.query_handler()?.expiring_certificates()
+    }
+
+    /// None if this node knows already that there is nobody to ask.
+    async fn ask_leader(&self) -> Option<Result<(), String>> {
+        if !self.store.status().quorum {
+            return None;
+        }
+        let (reply, is_full) = tokio::join!(
+            self.store.linearize(CONFIRM_TIMEOUT),
+            self.edge_finds_leader_full()
+        );
+        let reply = match reply {
+            Ok(_) if is_full => Err("its disk is nearly full, and only deletes are accepted".to_owned()),
+            reply => reply.map(drop).map_err(|error| error.to_string()),
+        };
+        self.sightings.record_leader_reply(&reply);
+        Some(reply)
+    }
+
+    /// A leader with a full disk confirms reads. Members know of it from their rounds, but an edge has to ask.
+    async fn edge_finds_leader_full(&self) -> bool {
+        let leader = self.store.status().leader.filter(|_| self.is_edge());
+        let Some(leader) = self
+            .store
+            .members()
+            .into_iter()
+            .find(|member| Some(member.id) == leader)
+        else {
+            return false;
+        };
+        let report = self.timed_report_of(&leader).await;
+        report.is_ok_and(|report| report.own.says(ReasonCode::DiskFull))
+    }
+
+    fn remembered(&self, reply: Option<Result<(), String>>) -> Observations {
+        let now = Instant::now();
+        let links = self.store.observations().members;
+        let contact = |id, role| match role {
+            _ if self.is_edge() || self.exclusion().is_some() => Contact::NotAsked,
+            MemberRole::Edge => match self.missing_edges.missing_for(id, now) {
+                Some(time) if time >= DETACHED_AFTER => Contact::Silent,
+                _ => Contact::NotAsked,
+            },
+            MemberRole::Voter | MemberRole::Learner => match self.sightings.contact(id, now) {
+                // It is back since the last round.
+                Contact::Silent if links.iter().any(|link| link.id == id && link.answers) => {
+                    Contact::NotAsked
+                }
+                contact => contact,
+            },
+        };
+        let nodes = self.nodes(&self.store.members(), contact);
+        self.observations(&self.store.status(), nodes, reply)
+    }
+
+    async fn ask_nodes(&self, alone: bool) -> Vec<Node> {
+        let members = self.store.members();
+        let others = members
+            .iter()
+            .filter(|member| !alone && member.id != self.node_id());
+        let ask = async |member: &MemberInfo| Some((member.id, self.timed_report_of(member).await.ok()?));
+        let (replies, edges) = tokio::join!(join_all(others.map(ask)), self.edges(alone));
+        let mut reports: BTreeMap<_, _> = replies.into_iter().flatten().collect();
+        // An edge behind a load balancer or another edge may never reach the members at their own addresses.
+        let is_blind = alone || (self.is_edge() && reports.is_empty() && self.store.status().quorum);
+        // If the edges are unknown, this node's report says so.
+        let edges = edges.into_iter().flatten();
+        reports.extend(edges.filter_map(|edge| Some((edge.id, reports::of_edge(edge.report?)))));
+        self.nodes(&members, |id, _| match reports.remove(&id) {
+            Some(report) => Contact::Reported(report),
+            None if is_blind => Contact::NotAsked,
+            None => Contact::Silent,
+        })
+    }
+
+    /// All members and edges. This node is among them even if it is not listed, and has a report of now.
+    fn nodes(
+        &self,
+        members: &[MemberInfo],
+        mut contact: impl FnMut(u64, MemberRole) -> Contact,
+    ) -> Vec<Node> {
+        // If the store cannot be read, this node's report says so.
+        let admitted = self.admitted().unwrap_or_default();
+        let name_of = |id| {
+            let found = admitted.iter().find(|node| node.id == id);
+            found.map_or_else(|| format!("node-{id}"), |node| node.row.name.clone())
+        };
+        let members = members.iter().map(|member| {
+            let votes = member.voter && !member.is_changing;
+            let role = if votes {
+                MemberRole::Voter
+            } else {
+                MemberRole::Learner
+            };
+            (member.id, name_of(member.id), member.address.clone(), role)
+        });
+        let edges = admitted.iter().filter(|node| node.row.role == Role::Edge);
+        let edges = edges.map(|edge| (edge.id, edge.row.name.clone(), String::new(), MemberRole::Edge));
+        let mut listed: Vec<_> = members.chain(edges).collect();
+        let me = self.node_id();
+        if listed.iter().all(|(id, ..)| *id != me) {
+            let role = if self.is_edge() {
+                MemberRole::Edge
+            } else {
+                MemberRole::Learner
+            };
+            listed.push((me, self.name().to_owned(), self.advertise.clone(), role));
+        }
+        let node = |(id, name, address, role)| Node {
+            id,
+            name,
+            address,
+            role,
+            contact: match (id == me, self.is_edge()) {
+                (true, true) => Contact::Reported(reports::of_edge(self.edge_report())),
+                (true, false) => Contact::Reported(reports::of_member(self.report(), Some(0))),
+                (false, _) => contact(id, role),
+            },
+        };
+        listed.into_iter().map(node).collect()
+    }
+
+    fn observations(
+        &self,
+        raft: &RaftStatus,
+        nodes: Vec<Node>,
+        reply: Option<Result<(), String>>,
+    ) -> Observations {
+        let level = self.feature_level().unwrap_or_default();
+        // A member knows of its link to the leader all the time, an edge only when it has asked.
+        let earlier = || {
+            self.sightings
+                .leader_failure()
+                .filter(|_| self.is_edge())
+                .map(Err)
+        };
+        Observations {
+            me: self.node_id(),
+            is_edge: self.is_edge(),
+            leader: raft.leader,
+            has_quorum: raft.quorum,
+            leader_reply: reply.or_else(earlier),
+            commits_stalled_for: self.store.observations().commit.stalled_for,
+            nodes,
+            empty_members: self.sightings.empty_members(),
+            settled_index: self.sightings.settled_index(),
+            completed_revision: self.sightings.completed_revision(),
+            feature_level: level.level,
+            allows_downgrade: level.at_most.is_some(),
+            expiring_certificates: None,
+        }
+    }
+}
+
+fn role_of(raft: &RaftStatus) -> NodeRole {
+    match raft.role {
+        "leader" => NodeRole::Leader,
+        "follower" => NodeRole::Follower,
+        "candidate" => NodeRole::Candidate,
+        "learner" => NodeRole::Learner,
+        "edge" => NodeRole::Edge,
+        _ => NodeRole::Stopped,
+    }
+}

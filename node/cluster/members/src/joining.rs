@@ -1,0 +1,14 @@
+//! How a node finds, creates or joins a cluster, and how the cluster admits it.
+
+pub(crate) mod address_claims;
+pub mod admit;
+pub(crate) mod announce;
+pub mod bootstrap;
+pub(crate) mod catch_up;
+pub(crate) mod discovery;
+pub(crate) mod empty_node;
+pub(crate) mod ephemeral;
+pub(crate) mod register;
+pub(crate) mod start_anew;
+pub(crate) mod start_files;
+pub mod tokens;

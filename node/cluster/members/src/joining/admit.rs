@@ -1,0 +1,337 @@
+//! Admits joining nodes. The only service that accepts calls without a certificate.
+//!
+//! One transaction redeems the token and writes the record of the new node, so that a token for one node
+//! admits one node even when two present it to two members at once. The certificate is signed after that.
+//! A repeated request finds that record, and gets the same id.
+
+use crate::{
+    credentials::{
+        cluster_secret::Introduction,
+        peer::PeerIdentity,
+        token::{JoinToken, NotARole, Role},
+    },
+    duties::feature_levels::SECOND_LEVEL,
+    joining::address_claims::Refusal,
+    records::{
+        authority_records,
+        member_records::{self, MEMBER_RECORDS_MAX, NodeRow},
+        writer::{self, WRITE_DEADLINE},
+    },
+    state::cluster::Cluster,
+    transport::listen::ANONYMOUS_MESSAGE_MAX_BYTES,
+};
+use bytes::Bytes;
+use sha2::{Digest, Sha256};
+use std::sync::Arc;
+use tokio::sync::{Mutex, Semaphore};
+use tonic::{Request, Response, Status};
+use troop_proto::peer::{self as wire, admit_server, join_reply, probe_reply};
+use troop_stdx::clock::now_ms;
+use troop_store::{Guard, Key, Op, Outcome, ProposeError, ReadError, Revision, Store, read};
+
+/// The clock of a joining node may differ by this much: certificates and expiry dates must mean the same
+/// everywhere.
+pub const CLOCK_SKEW_MAX_MS: u64 = 60_000;
+/// Joins in progress at once; each costs two log entries and a signature.
+const JOINS_MAX: usize = 8;
+/// Attempts when nodes redeem the same token at several members at once; each attempt fails only because another
+/// succeeded.
+const ATTEMPTS_MAX: usize = 64;
+/// Longest name of a node: what a table still shows.
+const NAME_MAX_BYTES: usize = 253;
+
+pub struct AdmitService {
+    cluster: Arc<Cluster>,
+    permits: Semaphore,
+    /// Held while a token is redeemed: with a token for many edges, the writes would refuse each other.
+    redeeming: Mutex<()>,
+}
+
+impl AdmitService {
+    pub fn server(cluster: Arc<Cluster>) -> admit_server::AdmitServer<Self> {
+        admit_server::AdmitServer::new(AdmitService {
+            cluster,
+            permits: Semaphore::new(JOINS_MAX),
+            redeeming: Mutex::new(()),
+        })
+        .max_decoding_message_size(ANONYMOUS_MESSAGE_MAX_BYTES)
+    }
+}
+
+#[tonic::async_trait]
+impl admit_server::Admit for AdmitService {
+    async fn join(&self, request: Request<wire::JoinRequest>) -> Result<Response<wire::JoinReply>, Status> {
+        let _permit = self
+            .permits
+            .try_acquire()
+            .map_err(|_| Status::resource_exhausted("too many nodes are joining at once: try again"))?;
+        let result = match self.cluster.admit(request.into_inner(), &self.redeeming).await {
+            Ok(admission) => join_reply::Result::Admission(admission),
+            Err(Refusal::Final(reason)) => join_reply::Result::Refused(reason),
+            Err(Refusal::NotYet(reason)) => return Err(Status::resource_exhausted(reason)),
+        };
+        Ok(Response::new(wire::JoinReply { result: Some(result) }))
+    }
+
+    async fn probe(
+        &self,
+        request: Request<wire::ProbeRequest>,
+    ) -> Result<Response<wire::ProbeReply>, Status> {
+        let result = match self.cluster.reply_to_probe(request.get_ref()) {
+            Ok(introduction) => probe_reply::Result::Introduction(introduction),
+            Err(reason) => probe_reply::Result::Refused(reason.into()),
+        };
+        let is_ready = matches!(result, probe_reply::Result::Introduction(_)) && self.cluster.is_ready();
+        Ok(Response::new(wire::ProbeReply {
+            result: Some(result),
+            is_ready,
+        }))
+    }
+}
+
+impl Cluster {
+    /// Answered from this node's own state, also without a quorum.
+    fn reply_to_probe(&self, request: &wire::ProbeRequest) -> Result<wire::Introduction, &'static str> {
+        let secret = self.cluster_secret.as_ref().ok_or(
+            "this member has no cluster_secret: set the same one on all nodes, or join with a token from `troop token create`",
+        )?;
+        let introduction = Introduction {
+            process: self.process.number(),
+            authority: Some(if self.has_abandoned() {
+                Introduction::abandoned()
+            } else {
+                self.identity.load().ca_fingerprint()
+            }),
+        };
+        secret
+            .reply(
+                request,
+                self.identity.load().certificate_fingerprint(),
+                introduction,
+            )
+            .ok_or("this member has another cluster_secret: set the same one on all nodes")
+    }
+
+    pub(crate) async fn admit(
+        &self,
+        request: wire::JoinRequest,
+        redeeming: &Mutex<()>,
+    ) -> Result<wire::Admission, Refusal> {
+        let token = self.check(&request)?;
+        let wanted = wanted_role(&request)?;
+        self.store.linearize(WRITE_DEADLINE).await.map_err(not_read)?;
+        let nodes = read(&*self.store, |view| member_records::nodes(view)).map_err(|e| e.to_string())?;
+        let key = record_key(&request);
+        if nodes.len() >= MEMBER_RECORDS_MAX && nodes.iter().all(|node| node.key != key) {
+            return Err(format!(
+                "the cluster has {MEMBER_RECORDS_MAX} nodes, which is the most: remove those that are gone with `troop node remove`, or let the cluster do it (dead_node_timeout)"
+            ).into());
+        }
+        self.check_former_cluster(&request.former_cluster)?;
+        let name = request.name.clone();
+        let has_secret = self
+            .cluster_secret
+            .as_ref()
+            .is_some_and(|secret| secret.made(&token));
+        // The cluster secret admits any number of nodes.
+        let token = (!has_secret).then_some(&token);
+        let turn = match token {
+            Some(_) => Some(redeeming.lock().await),
+            None => None,
+        };
+        let (node_id, role) = self.add_node(&key, token, name, &request.address, wanted).await?;
+        drop(turn);
+        let subject = PeerIdentity {
+            cluster_id: self.identity.cluster_id(),
+            node_id,
+            is_edge: role == Role::Edge,
+        };
+        let authorities = read(&*self.store, authority_records::authorities).map_err(|e| e.to_string())?;
+        let certificate = authorities
+            .sign(&request.signing_request, subject, now_ms())
+            .map_err(|e| e.to_string())?;
+        tracing::info!(
+            node_id,
+            name = request.name,
+            address = request.address,
+            "a node was admitted"
+        );
+        Ok(wire::Admission {
+            cluster_id: subject.cluster_id.to_string(),
+            node_id,
+            certificate: certificate.certificate_pem,
+            authority: certificate.ca_pem,
+            role: role.to_string(),
+            members: self.registration_seeds(),
+            continues_former_cluster: !request.former_cluster.is_empty(),
+        })
+    }
+
+    fn check(&self, request: &wire::JoinRequest) -> Result<JoinToken, String> {
+        let token: JoinToken = request
+            .token
+            .parse()
+            .map_err(|e: crate::credentials::token::TokenError| e.to_string())?;
+        let authority = read(&*self.store, |view| member_records::authority(view));
+        if token.ca() != authority.map_err(|e| e.to_string())?.fingerprint() {
+            return Err("the join token is for another cluster, or for an authority that was replaced: make a new one with `troop token create`".into());
+        }
+        self.check_feature_level(request.feature_level)?;
+        let skew = now_ms().abs_diff(request.clock_ms);
+        if skew > CLOCK_SKEW_MAX_MS {
+            return Err(format!(
+                "the clocks of the two nodes differ by {} s, at most {} s are allowed: set the time (NTP) and try again",
+                skew / 1_000,
+                CLOCK_SKEW_MAX_MS / 1_000
+            ));
+        }
+        if request.address.is_empty() || request.name.is_empty() || request.name.len() > NAME_MAX_BYTES {
+            return Err(format!(
+                "a node needs an address and a name of 1 to {NAME_MAX_BYTES} bytes"
+            ));
+        }
+        Ok(token)
+    }
+
+    /// An edge gives up its state for that of this cluster. It may be the last copy, so an unrelated cluster refuses.
+    fn check_former_cluster(&self, id: &str) -> Result<(), String> {
+        if id.is_empty() {
+            return Ok(());
+        }
+        let found = read(&*self.store, |view| view.get(&member_records::ancestor_key(id)));
+        found.map_err(|e| e.to_string())?.map(drop).ok_or_else(|| {
+            format!("this cluster was not restored from a snapshot of the cluster {id}, to which the edge belongs: to join it anyway, empty the data directory of the edge")
+        })
+    }
+
+    /// What must hold when a node with this role is admitted.
+    fn role_guards(&self, role: Role) -> Result<Vec<Guard>, String> {
+        match role {
+            Role::Edge => Ok(vec![self.require_level(SECOND_LEVEL, "an edge")?]),
+            Role::Voter | Role::Learner => Ok(Vec::new()),
+        }
+    }
+
+    /// Writes the record of a node, which assigns its id. The same write redeems one use of the token, if there is one,
+    /// and claims the address.
+    async fn add_node(
+        &self,
+        key: &Key,
+        token: Option<&JoinToken>,
+        name: String,
+        address: &str,
+        wanted: Option<Role>,
+    ) -> Result<(u64, Role), Refusal> {
+        for _ in 0..ATTEMPTS_MAX {
+            let redeemed = token.map(|token| self.redeem(token, wanted)).transpose();
+            // After the token was read: an earlier attempt may use it up at any moment.
+            if let Some(row) = read(&*self.store, |view| view.get(key)).map_err(|e| e.to_string())? {
+                let node = member_records::admitted(key.clone(), &row).map_err(|e| e.to_string())?;
+                return Ok((node.id, node.row.role));
+            }
+            let redeemed = redeemed?;
+            let role = redeemed
+                .as_ref()
+                .map_or(wanted.unwrap_or(Role::Voter), |(role, ..)| *role);
+            let (mut guards, mut ops) = self.claim_address(address, role).await?;
+            guards.push(Guard::Absent(key.clone()));
+            guards.extend(self.role_guards(role)?);
+            if let Some((_, guard, op)) = redeemed {
+                guards.push(guard);
+                ops.push(op);
+            }
+            let node = NodeRow::joined(name.clone(), role, now_ms());
+            ops.push(Op::Put {
+                key: key.clone(),
+                value: node.to_bytes().map_err(|e| e.to_string())?,
+            });
+            match self.writer.write(guards, ops).await.map_err(not_written)? {
+                Outcome::Applied(revision) => {
+                    // The token is used, so the node must get its certificate, also if this one is behind.
+                    let _ = self.wait_until_applied(revision).await;
+                    return Ok((revision.get(), role));
+                }
+                Outcome::Refused { .. } => self.store.linearize(WRITE_DEADLINE).await.map_err(not_read)?,
+            };
+        }
+        Err("too many nodes are joining at once: try again".to_owned().into())
+    }
+
+    /// The role of the node, and what redeems one use of its token.
+    fn redeem(&self, token: &JoinToken, wanted: Option<Role>) -> Result<(Role, Guard, Op), String> {
+        let found =
+            read(&*self.store, |view| member_records::token(view, &token.id())).map_err(|e| e.to_string())?;
+        let (row, options) =
+            found.ok_or_else(|| crate::credentials::token::TokenRefusal::WrongSecret.to_string())?;
+        let redeemed = options
+            .redeem(token.secret().expose(), now_ms())
+            .map_err(|e| e.to_string())?;
+        let role = wanted.unwrap_or(options.role());
+        if !options.role().includes(role) {
+            return Err(format!(
+                "the join token is for the role {}, not {role}: leave out --role, or make a token with `troop token create --role {role}`",
+                options.role()
+            ));
+        }
+        let key = member_records::token_key(&token.id());
+        let guard = Guard::RevisionIs {
+            key: key.clone(),
+            revision: row.modified,
+        };
+        let value = Bytes::from(redeemed.to_bytes());
+        Ok((role, guard, Op::Put { key, value }))
+    }
+
+    /// Waits until this node has applied its own write.
+    pub(crate) async fn wait_until_applied(&self, revision: Revision) -> Result<(), String> {
+        writer::wait_until_applied(&*self.store, revision, WRITE_DEADLINE).await
+    }
+
+    /// This node first, because the joining node has just reached it.
+    fn registration_seeds(&self) -> Vec<wire::Member> {
+        let me = wire::Member {
+            node_id: self.node_id(),
+            address: self.advertise.clone(),
+        };
+        let others = self
+            .store
+            .members()
+            .into_iter()
+            .filter(|member| member.id != me.node_id);
+        let others = others.map(|member| wire::Member {
+            node_id: member.id,
+            address: member.address,
+        });
+        std::iter::once(me.clone()).chain(others).collect()
+    }
+}
+
+/// The same for each attempt of one process. Whoever repeats a request gets a certificate only for the key in it.
+fn record_key(request: &wire::JoinRequest) -> Key {
+    let digest = Sha256::new()
+        .chain_update(Sha256::digest(&request.token))
+        .chain_update(&request.signing_request)
+        .finalize();
+    member_records::node_key(&std::array::from_fn(|at| digest[at]))
+}
+
+fn not_read(error: ReadError) -> Refusal {
+    match error {
+        ReadError::Stopped(_) => Refusal::Final(error.to_string()),
+        ReadError::Unavailable(_) | ReadError::Behind { .. } => Refusal::NotYet(error.to_string()),
+    }
+}
+
+fn not_written(error: ProposeError) -> Refusal {
+    match error {
+        ProposeError::Unavailable(_) | ProposeError::Unknown { .. } => Refusal::NotYet(error.to_string()),
+        _ => Refusal::Final(error.to_string()),
+    }
+}
+
+/// The role that the joining node asks for, if any.
+fn wanted_role(request: &wire::JoinRequest) -> Result<Option<Role>, String> {
+    let role = Some(&request.role).filter(|role| !role.is_empty());
+    role.map(|role| role.parse().map_err(|e: NotARole| e.to_string()))
+        .transpose()
+}

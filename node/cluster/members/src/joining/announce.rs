@@ -1,0 +1,303 @@
+//! Announces this node's address to the other members without the log: at the start, and every second while
+//! there is no quorum. It calls the last known addresses of all members and the names in `join`; replies
+//! contain further addresses. A membership change could not do this, because it needs a quorum.
+//!
+//! The same calls detect a second process with this node's identity (a copied data directory). The one that
+//! started later exits.
+
+use crate::{
+    credentials::{identity::NodeIdentity, tls},
+    state::{
+        cluster::{Cluster, Departure, within},
+        process::{Duplicate, Process},
+    },
+    transport::{connect, liveness::Arrivals, require_member::says_removed},
+};
+use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use tokio::{
+    runtime::Handle,
+    time::{Instant, sleep},
+};
+use tonic::transport::Channel;
+use troop_proto::peer::{self as wire, cluster_client::ClusterClient};
+use troop_raft_store::network::CallMetadata;
+
+/// Pause between two rounds of calls.
+const ROUND_PAUSE: Duration = Duration::from_secs(1);
+/// For a connection, and for a reply. On a busy machine a node that is there needs more than a second, and a
+/// copy that is not found before this node announces itself takes its place for a moment.
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a node that does not run yet looks for a quorum. A busy cluster responds late, and one that elects a
+/// leader has no quorum for a moment.
+const QUORUM_SEARCH: Duration = Duration::from_secs(10);
+const SEARCH_PAUSE: Duration = Duration::from_millis(200);
+/// Addresses called in one round: a cluster has at most a few dozen members, and replies contain further
+/// addresses.
+const ADDRESSES_MAX: usize = 256;
+/// `troop-to` of a call to an address where any node may answer.
+pub(crate) const ANY_NODE: u64 = 0;
+/// How long a process that used a copy of this node's data directory is shown in the status.
+const DUPLICATE_SHOWN: Duration = Duration::from_secs(600);
+
+impl Cluster {
+    /// Announces this node whenever there is no quorum, until it leaves the cluster or Raft stops.
+    pub async fn keep_announcing(&self) {
+        // An edge looks for the members itself.
+        if self.is_edge() {
+            return;
+        }
+        loop {
+            tokio::time::sleep(ROUND_PAUSE).await;
+            let status = self.store.status();
+            if status.stopped.is_some() || self.has_departed() {
+                return;
+            }
+            if !status.quorum {
+                self.announce().await;
+            }
+        }
+    }
+
+    /// Announces this node in two rounds. The first only detects duplicates, so that a process with a copied
+    /// data directory exits before others use its address for the node.
+    pub(crate) async fn announce(&self) {
+        for only_asks in [true, false] {
+            if !self.has_departed() {
+                self.announce_to_all(only_asks).await;
+            }
+        }
+    }
+
+    /// Calls all known addresses, and those learned from the replies.
+    async fn announce_to_all(&self, only_asks: bool) {
+        let mut contacted = BTreeSet::from([self.advertise.clone()]);
+        let mut next = self.addresses_to_call();
+        while !next.is_empty() && contacted.len() < ADDRESSES_MAX && !self.has_departed() {
+            let replies = join_all(next.iter().map(|address| self.announce_at(address, only_asks))).await;
+            contacted.append(&mut next);
+            let learned = replies.into_iter().flatten().flat_map(|reply| reply.members);
+            next = learned
+                .map(|member| member.address)
+                .filter(|address| !contacted.contains(address))
+                .collect();
+        }
+    }
+
+    /// Whether another member says that it has contact with a quorum.
+    pub(crate) async fn has_peer_with_quorum(&self) -> bool {
+        let addresses = self.addresses_to_call();
+        let replies = join_all(addresses.iter().map(|address| self.announce_at(address, true))).await;
+        replies.iter().flatten().any(|reply| reply.has_quorum)
+    }
+
+    /// Includes the address that membership lists for this node: another process may be there.
+    fn addresses_to_call(&self) -> BTreeSet<String> {
+        let members = self.store.members().into_iter().map(|member| member.address);
+        members
+            .chain(self.join.iter().cloned())
+            .filter(|address| *address != self.advertise)
+            .collect()
+    }
+
+    pub(crate) async fn announce_at(&self, address: &str, only_asks: bool) -> Option<wire::AnnounceReply> {
+        let me = self.identity.peer_identity();
+        let request = wire::AnnounceRequest {
+            address: self.advertise.clone(),
+            process: Some(self.process.to_wire()),
+            only_asks,
+        };
+        let reply = match call(
+            &self.identity.load(),
+            &self.runtime,
+            address,
+            request,
+            CALL_TIMEOUT,
+        )
+        .await
+        {
+            Ok(reply) => reply,
+            Err(status) => {
+                self.check_refusal(&status);
+                return None;
+            }
+        };
+        if reply.node_id == me.node_id {
+            self.handle_duplicate(reply.process, address);
+            return None;
+        }
+        let own = reply
+            .members
+            .iter()
+            .find(|member| member.node_id == reply.node_id);
+        let at = own.map_or(address, |member| &member.address);
+        self.store.set_member_address(reply.node_id, at);
+        Some(reply)
+    }
+
+    /// Handles an announcement of another member, or of another process with this node's identity.
+    pub(crate) fn handle_announce(
+        &self,
+        node_id: u64,
+        request: &wire::AnnounceRequest,
+    ) -> wire::AnnounceReply {
+        // Read before the update: the caller learns its own previous address and checks whether another
+        // process is there.
+        let members = self.store.members().into_iter();
+        if node_id == self.node_id() {
+            self.handle_duplicate(request.process, &request.address);
+        } else if !request.only_asks {
+            self.store.set_member_address(node_id, &request.address);
+            self.callers.record(node_id);
+        }
+        let me = wire::Member {
+            node_id: self.node_id(),
+            address: self.advertise.clone(),
+        };
+        let others = members.filter(|member| member.id != me.node_id);
+        let others = others.map(|member| wire::Member {
+            node_id: member.id,
+            address: member.address,
+        });
+        wire::AnnounceReply {
+            node_id: me.node_id,
+            process: Some(self.process.to_wire()),
+            members: std::iter::once(me.clone()).chain(others).collect(),
+            has_quorum: self.store.status().quorum,
+            is_edge: self.is_edge(),
+            leader: self.store.status().leader.unwrap_or_default(),
+        }
+    }
+
+    /// Handles a process with this node's identity that was found at `address`. The one that started later
+    /// exits.
+    pub(crate) fn handle_duplicate(&self, process: Option<wire::Process>, address: &str) {
+        let Some(other) = process.map(Process::from_wire) else {
+            return;
+        };
+        if other == self.process {
+            // The address leads back to this process.
+            return;
+        }
+        if other < self.process {
+            tracing::error!(
+                node_id = self.node_id(),
+                this = self.advertise,
+                other = address,
+                "another process already runs as this node; this one uses a copy of its data directory and exits"
+            );
+            self.depart(Departure::Duplicate);
+            return;
+        }
+        tracing::error!(
+            node_id = self.node_id(),
+            this = self.advertise,
+            other = address,
+            "a second process uses a copy of this node's data directory; it was told to exit"
+        );
+        let duplicate = Duplicate {
+            address: address.to_owned(),
+            seen: Instant::now(),
+        };
+        *self
+            .duplicate
+            .lock()
+            .unwrap_or_else(std::sync::PoisonError::into_inner) = Some(duplicate);
+    }
+
+    /// Address of a process that recently used a copy of this node's data directory.
+    pub(crate) fn duplicate_seen_at(&self) -> Option<String> {
+        let duplicate = self
+            .duplicate
+            .lock()
+            .unwrap_or_else(std::sync::PoisonError::into_inner);
+        let duplicate = duplicate
+            .as_ref()
+            .filter(|duplicate| duplicate.seen.elapsed() < DUPLICATE_SHOWN);
+        duplicate.map(|duplicate| duplicate.address.clone())
+    }
+}
+
+/// What a member says to a node that does not run yet, with its address.
+pub(crate) enum Found {
+    /// It has contact with a quorum.
+    Quorum(String),
+    /// The node was removed from the cluster.
+    Removal(String),
+}
+
+/// Asks at these addresses for a quorum, and returns the first answer that counts. For a node that does not run yet.
+pub(crate) async fn find_quorum(
+    identity: &NodeIdentity,
+    runtime: &Handle,
+    own_address: &str,
+    addresses: &[String],
+) -> Option<Found> {
+    let until = Instant::now() + QUORUM_SEARCH;
+    // Each by itself: one that is down must not keep the others from being asked again.
+    let search = |address: String| async move {
+        loop {
+            let request = wire::AnnounceRequest {
+                address: own_address.to_owned(),
+                process: None,
+                only_asks: true,
+            };
+            let reply = call(identity, runtime, &address, request, QUORUM_SEARCH).await;
+            match reply {
+                Ok(reply) if reply.has_quorum => return Some(Found::Quorum(address)),
+                Ok(_) if Instant::now() < until => sleep(SEARCH_PAUSE).await,
+                Err(refusal) if says_removed(&refusal) => return Some(Found::Removal(address)),
+                Ok(_) | Err(_) => return None,
+            }
+        }
+    };
+    let mut searches: FuturesUnordered<_> = addresses.iter().cloned().map(search).collect();
+    while let Some(found) = searches.next().await {
+        if found.is_some() {
+            return found;
+        }
+    }
+    None
+}
+
+/// Sends an announcement to whichever node answers at an address.
+async fn call(
+    identity: &NodeIdentity,
+    runtime: &Handle,
+    address: &str,
+    request: wire::AnnounceRequest,
+    limit: Duration,
+) -> Result<wire::AnnounceReply, tonic::Status> {
+    let channel = any_node(identity, runtime, address, limit, Arc::default());
+    call_over(identity, channel, request, limit).await
+}
+
+/// A channel to whichever node answers at an address.
+pub(crate) fn any_node(
+    identity: &NodeIdentity,
+    runtime: &Handle,
+    address: &str,
+    connect_timeout: Duration,
+    arrivals: Arc<Arrivals>,
+) -> Channel {
+    let config =
+        tls::member_config(identity).expect("invariant: a saved identity was checked for use in TLS");
+    connect::counted_channel(runtime, address, config, connect_timeout, arrivals)
+}
+
+/// Sends an announcement over a channel of [`any_node`].
+pub(crate) async fn call_over(
+    identity: &NodeIdentity,
+    channel: Channel,
+    request: wire::AnnounceRequest,
+    limit: Duration,
+) -> Result<wire::AnnounceReply, tonic::Status> {
+    let me = identity.peer_identity();
+    let metadata = CallMetadata {
+        cluster: me.cluster_id.to_string(),
+        from: me.node_id,
+        to: ANY_NODE,
+    };
+    let mut client = ClusterClient::with_interceptor(channel, metadata);
+    within(limit, client.announce(request)).await
+}

@@ -1,0 +1,585 @@
+//! Determines the identity of this process before Raft starts: it loads a stored one, joins a cluster, or
+//! creates a new one.
+//!
+//! Every step can be repeated after a crash: a new cluster's authority stays in a file until the log has it,
+//! and a joining node keeps the addresses to register with until it is a member.
+
+pub use crate::joining::start_files::Seed;
+
+use crate::{
+    credentials::{
+        authority::{Authority, AuthorityError, NodeCertificate, NodeKey},
+        cluster_secret::ClusterSecret,
+        data_dir::{DataDir, DataDirError},
+        identity::{IdentityError, NodeIdentity},
+        peer::PeerIdentity,
+        tls::{self, TlsError},
+        token::{JoinToken, Role},
+    },
+    joining::{
+        discovery::{self, Decision, Discovery, root_cause},
+        empty_node::{EmptyNode, EmptyNodeError},
+        start_anew,
+        start_files::{self, ABANDONED_FILE, FileError, SEEDS_FILE},
+    },
+    records::member_records::FIRST_NODE_ID,
+    transport::connect,
+};
+use std::{
+    net::TcpListener,
+    path::PathBuf,
+    time::{Duration, Instant},
+};
+use thiserror::Error;
+use tokio::runtime::Handle;
+use tonic::Code;
+use troop_proto::peer::{self as wire, admit_client::AdmitClient, join_reply};
+use troop_raft_store::disk::Layout;
+use troop_stdx::{Backoff, clock::now_ms};
+use troop_store::feature_level::KNOWN_LEVEL;
+use uuid::Uuid;
+
+/// Longest a join may take: an election in the middle of it, and once more.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a join with a token is repeated while no address accepts connections: members restart in seconds.
+const UNREACHABLE_MAX: Duration = Duration::from_secs(15);
+/// How long it is repeated while the members have no quorum or are busy with joins of others, such as hundreds of edges.
+const BUSY_MAX: Duration = Duration::from_secs(300);
+/// How long it is repeated while calls stall. An address that drops all packets looks the same.
+const STALLED_MAX: Duration = Duration::from_secs(60);
+/// A call that fails later than this has stalled. A wrong port or authority fails within a few round trips.
+const STALLED_AFTER: Duration = Duration::from_secs(1);
+/// Pauses between attempts to find a cluster or to join it. The longest is what a start may take longer than
+/// needed.
+const FIRST_PAUSE: Duration = Duration::from_millis(200);
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// A node listens this long before it creates a cluster. Members of an existing one, whose addresses may be missing in
+/// `join`, notice the loss of their leader after up to 2.4 seconds, and then call it every second.
+const LISTEN_MIN: Duration = Duration::from_secs(5);
+/// The same reason for waiting is logged again after this time.
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+const NEW_AUTHORITY_FILE: &str = "founding";
+/// Has the id of the cluster whose snapshot was restored, until the log has it.
+const ANCESTOR_FILE: &str = "restored-from";
+/// An edge with a cluster secret looks this long for a restored cluster at each start. Its clients wait meanwhile.
+const RESTORED_SEARCH: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub struct JoinOptions {
+    /// The node's display name.
+    pub name: String,
+    /// `host:port` under which others reach its peer port.
+    pub advertise: String,
+    /// Peer addresses of members of the cluster to join. A node that has joined uses them to find the others,
+    /// too.
+    pub join: Vec<String>,
+    /// The join token, if it has not joined yet.
+    pub token: Option<JoinToken>,
+    /// The role to join in; none: that of the token.
+    pub role: Option<Role>,
+    /// Replaces the token. All nodes have the same one.
+    pub cluster_secret: Option<ClusterSecret>,
+    /// Whether a cluster that has lost its majority is replaced by a new one.
+    pub is_ephemeral: bool,
+}
+
+pub struct Bootstrapped {
+    pub identity: NodeIdentity,
+    /// The authority of a new cluster, until it is in the log.
+    pub new_authority: Option<Authority>,
+    /// Members to register with, if this node is not a member yet.
+    pub seeds: Vec<Seed>,
+}
+
+#[derive(Debug, Error)]
+pub enum BootstrapError {
+    #[error(transparent)]
+    DataDir(#[from] DataDirError),
+    #[error(transparent)]
+    Authority(#[from] AuthorityError),
+    /// The received certificate does not fit the key or the authority.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    #[error(transparent)]
+    EmptyNode(#[from] EmptyNodeError),
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// The directory is empty, and `join` says that there is a cluster.
+    #[error(
+        "{path} is empty and join is set: this node has to join that cluster and needs a token for it. Get one with `troop token create` on a member, or set the cluster_secret of that cluster; to make a new cluster, leave out --join"
+    )]
+    NoToken { path: PathBuf },
+    /// The directory belongs to a node of the other kind.
+    #[error(
+        "{path} belongs to {found}, and role = {wanted} was asked for: remove that node with `troop node remove`, empty the directory, and join with a new token; or leave out --role"
+    )]
+    OtherRole {
+        path: PathBuf,
+        found: PeerIdentity,
+        wanted: Role,
+    },
+    /// A restore was interrupted, or somebody deleted the identity.
+    #[error(
+        "{} holds a state but no identity, so it is not known whose it is. If `troop snapshot restore` was interrupted, empty the directory and repeat it. Otherwise put the directory `identity` back, or save the state with `troop snapshot salvage`",
+        path.display()
+    )]
+    NoIdentity { path: PathBuf },
+    #[error("could not join through {address}, which has to be the peer port of a member: {reason}")]
+    NoReply { address: String, reason: String },
+    #[error("could not join through {address}, which does not respond in time: {reason}")]
+    Stalled { address: String, reason: String },
+    #[error("{address} is busy: {reason}")]
+    Busy { address: String, reason: String },
+    #[error("{address} refused: {reason}")]
+    Refused { address: String, reason: String },
+}
+
+/// Loads this node's identity. If there is none, joins the cluster of the token or creates a new cluster. A
+/// refused join leaves the data directory unchanged.
+///
+/// With a cluster secret, this waits until it finds a cluster or may create one. Meanwhile it answers other
+/// nodes on `peer_port`.
+pub async fn load_or_create_identity(
+    dir: &DataDir,
+    options: &JoinOptions,
+    peer_port: &TcpListener,
+    runtime: &Handle,
+) -> Result<Bootstrapped, BootstrapError> {
+    if start_files::load(dir, ABANDONED_FILE)?.is_some() {
+        tracing::warn!("discarding the state of the lost cluster");
+        start_anew::drop_state(dir, &[])?;
+        dir.forget_identity()?;
+        for name in [NEW_AUTHORITY_FILE, ANCESTOR_FILE, SEEDS_FILE, ABANDONED_FILE] {
+            start_files::delete(dir, name)?;
+        }
+    }
+    if let Some(attached) = attach_to_restored(dir, options, runtime).await? {
+        return Ok(attached);
+    }
+    let known = match &options.token {
+        Some(token) => dir.load_identity_of(token.ca())?,
+        None => dir.load_identity()?,
+    };
+    if known.is_none() && Layout::is_used(dir.path()) {
+        return Err(BootstrapError::NoIdentity {
+            path: dir.path().to_owned(),
+        });
+    }
+    match (known, &options.token) {
+        (Some(identity), _) => {
+            check_role(dir, &identity, options.role)?;
+            if identity.peer_identity().is_edge {
+                start_anew::perform(dir, &identity, runtime).await?;
+            }
+            Ok(Bootstrapped {
+                identity: identity.named(&options.name),
+                new_authority: load_new_authority(dir)?,
+                seeds: start_files::load_seeds(dir, SEEDS_FILE)?,
+            })
+        }
+        (None, Some(token)) => join_with_token(dir, options, token, runtime).await,
+        (None, None) if options.join.is_empty() => {
+            let created = create_cluster(dir, options)?;
+            // A member whose directory was lost ends up here, too; without a warning this would go unnoticed.
+            tracing::warn!(
+                cluster = %created.identity.cluster_id(),
+                data_dir = %dir.path().display(),
+                "A NEW CLUSTER WAS CREATED, because the data directory was empty and join is not set"
+            );
+            Ok(created)
+        }
+        (None, None) => match &options.cluster_secret {
+            Some(secret) => {
+                let empty_node = EmptyNode::start(secret, peer_port, runtime)?;
+                let found = find_or_create_cluster(dir, options, secret, &empty_node, runtime).await;
+                empty_node.stop().await;
+                found
+            }
+            None => Err(BootstrapError::NoToken {
+                path: dir.path().to_owned(),
+            }),
+        },
+    }
+}
+
+/// Lets an edge change over to a cluster that was restored from its own, if it has a token for that or the secret. It
+/// keeps what it has until it is admitted. None if it stays the node that it is.
+async fn attach_to_restored(
+    dir: &DataDir,
+    options: &JoinOptions,
+    runtime: &Handle,
+) -> Result<Option<Bootstrapped>, BootstrapError> {
+    let Some(former) = dir.load_identity()?.filter(|found| found.peer_identity().is_edge) else {
+        return Ok(None);
+    };
+    check_role(dir, &former, options.role)?;
+    let (token, addresses) = match (&options.token, &options.cluster_secret) {
+        (Some(token), _) => (token.clone(), options.join.clone()),
+        (None, Some(secret)) if !options.join.is_empty() => {
+            let discovery = Discovery {
+                secret,
+                names: &options.join,
+                advertise: &options.advertise,
+                process: 0,
+                runtime,
+            };
+            match discovery
+                .find_other_cluster(|authority| former.joined_with(authority), RESTORED_SEARCH)
+                .await
+            {
+                Some((address, authority)) => (secret.token(authority), vec![address]),
+                None => return Ok(None),
+            }
+        }
+        (None, _) => return Ok(None),
+    };
+    if former.joined_with(token.ca()) {
+        return Ok(None);
+    }
+    let key = NodeKey::generate()?;
+    let admitted = be_admitted(
+        options,
+        &addresses,
+        &token,
+        &key.csr_der()?,
+        Some(&former),
+        runtime,
+    )
+    .await;
+    let (identity, seeds) = match admitted.and_then(|admission| identity_from(options, admission, key)) {
+        Ok(admitted) => admitted,
+        // With a token, the start is refused like that of any node of another cluster.
+        Err(error) => {
+            tracing::warn!(%error, "this edge does not change over to the cluster at the addresses in join");
+            return Ok(None);
+        }
+    };
+    tracing::warn!(
+        former = %former.cluster_id(),
+        cluster = %identity.cluster_id(),
+        "this edge changes over to a cluster that was restored from its own, and replaces its state"
+    );
+    // The identity is last: with the old one and no state, the next start does this again.
+    start_anew::drop_state(dir, &seeds)?;
+    dir.replace_identity(&identity)?;
+    Ok(Some(Bootstrapped {
+        identity,
+        new_authority: None,
+        seeds,
+    }))
+}
+
+/// A certificate says for good whether its node is an edge.
+fn check_role(dir: &DataDir, identity: &NodeIdentity, wanted: Option<Role>) -> Result<(), BootstrapError> {
+    let found = identity.peer_identity();
+    match wanted {
+        Some(wanted) if found.is_edge != (wanted == Role::Edge) => Err(BootstrapError::OtherRole {
+            path: dir.path().to_owned(),
+            found,
+            wanted,
+        }),
+        _ => Ok(()),
+    }
+}
+
+/// Repeats until this node has joined, has created the cluster, or a member does not accept its secret.
+async fn find_or_create_cluster(
+    dir: &DataDir,
+    options: &JoinOptions,
+    secret: &ClusterSecret,
+    empty_node: &EmptyNode,
+    runtime: &Handle,
+) -> Result<Bootstrapped, BootstrapError> {
+    let discovery = Discovery {
+        secret,
+        names: &options.join,
+        advertise: &options.advertise,
+        process: empty_node.process(),
+        runtime,
+    };
+    tracing::info!(join = ?options.join, advertise = options.advertise, "looking for the cluster");
+    let key = NodeKey::generate()?;
+    let csr = key.csr_der()?;
+    let listening_since = Instant::now();
+    let mut backoff = Backoff::new(FIRST_PAUSE, PAUSE_MAX);
+    let mut logged: Option<(String, Instant)> = None;
+    loop {
+        let mut pause_max = PAUSE_MAX;
+        let reason = match discovery.probe().await {
+            Decision::Join { members, authority } => {
+                tracing::info!(?members, "joining the cluster");
+                match be_admitted(options, &members, &secret.token(authority), &csr, None, runtime).await {
+                    Err(
+                        error @ (BootstrapError::NoReply { .. }
+                        | BootstrapError::Stalled { .. }
+                        | BootstrapError::Busy { .. }
+                        | BootstrapError::Refused { .. }),
+                    ) => error.to_string(),
+                    finished => return save_admission(dir, options, finished?, key),
+                }
+            }
+            Decision::Refused { address, reason } => return Err(BootstrapError::Refused { address, reason }),
+            Decision::Wait { reason } => reason,
+            Decision::Create if options.role == Some(Role::Edge) => {
+                "an edge creates no cluster; it waits for a member".into()
+            }
+            // What is left of an ephemeral cluster calls until there is a new one.
+            Decision::Create if !options.is_ephemeral && empty_node.is_called_by_member() => {
+                "a member of an existing cluster calls this address: add that member to join".into()
+            }
+            Decision::Create if listening_since.elapsed() < LISTEN_MIN => {
+                pause_max = LISTEN_MIN.saturating_sub(listening_since.elapsed());
+                "members of an existing cluster could still call".into()
+            }
+            Decision::Create => {
+                // A node that is listed earlier may have restarted empty since its answer, and have the same plan. Each
+                // says so before it asks again, so at most one finds the other still undecided.
+                empty_node.set_creating(true);
+                if discovery.probe().await != Decision::Create {
+                    empty_node.set_creating(false);
+                    continue;
+                }
+                let created = create_cluster(dir, options)?;
+                tracing::warn!(
+                    cluster = %created.identity.cluster_id(),
+                    "A NEW CLUSTER WAS CREATED, because no node in join belongs to one"
+                );
+                return Ok(created);
+            }
+        };
+        if !logged
+            .as_ref()
+            .is_some_and(|(last, at)| *last == reason && at.elapsed() < LOG_INTERVAL)
+        {
+            tracing::info!(reason, "no cluster joined yet; retrying");
+            logged = Some((reason, Instant::now()));
+        }
+        tokio::time::sleep(backoff.next_delay(rand::random()).min(pause_max)).await;
+    }
+}
+
+/// Creates the authority of a new cluster and the identity of its first node. The log gets the authority at the
+/// next start.
+pub fn create_cluster(dir: &DataDir, options: &JoinOptions) -> Result<Bootstrapped, BootstrapError> {
+    let authority = match load_new_authority(dir)? {
+        Some(authority) => authority,
+        None => {
+            let authority = Authority::create(Uuid::new_v4(), now_ms())?;
+            start_files::save(dir, NEW_AUTHORITY_FILE, authority.to_bytes().expose())?;
+            authority
+        }
+    };
+    let subject = PeerIdentity {
+        cluster_id: authority.cluster_id(),
+        node_id: FIRST_NODE_ID,
+        is_edge: false,
+    };
+    let key = NodeKey::generate()?;
+    let certificate = authority.sign(&key.csr_der()?, subject, now_ms())?;
+    let identity = NodeIdentity::new(options.name.clone(), certificate, key)?;
+    dir.save_identity(&identity)?;
+    Ok(Bootstrapped {
+        identity,
+        new_authority: Some(authority),
+        seeds: Vec::new(),
+    })
+}
+
+/// Repeats the join for a short time while no address accepts connections, and for a longer one while the members
+/// are busy.
+async fn join_with_token(
+    dir: &DataDir,
+    options: &JoinOptions,
+    token: &JoinToken,
+    runtime: &Handle,
+) -> Result<Bootstrapped, BootstrapError> {
+    let key = NodeKey::generate()?;
+    let csr = key.csr_der()?;
+    let since = Instant::now();
+    let mut backoff = Backoff::new(FIRST_PAUSE, PAUSE_MAX);
+    loop {
+        tracing::info!(join = ?options.join, "joining the cluster");
+        let outcome = be_admitted(options, &options.join, token, &csr, None, runtime).await;
+        let error = match &outcome {
+            Err(error @ BootstrapError::Busy { .. }) if since.elapsed() < BUSY_MAX => error,
+            Err(error @ BootstrapError::Stalled { .. }) if since.elapsed() < STALLED_MAX => error,
+            Err(error @ BootstrapError::NoReply { .. })
+                if since.elapsed() < UNREACHABLE_MAX && !discovery::is_any_reachable(&options.join).await =>
+            {
+                error
+            }
+            _ => return save_admission(dir, options, outcome?, key),
+        };
+        tracing::info!(%error, "no member admits this node yet; retrying");
+        tokio::time::sleep(backoff.next_delay(rand::random())).await;
+    }
+}
+
+fn save_admission(
+    dir: &DataDir,
+    options: &JoinOptions,
+    admission: wire::Admission,
+    key: NodeKey,
+) -> Result<Bootstrapped, BootstrapError> {
+    let (identity, seeds) = identity_from(options, admission, key)?;
+    start_files::save_seeds(dir, SEEDS_FILE, &seeds)?;
+    dir.save_identity(&identity)?;
+    Ok(Bootstrapped {
+        identity,
+        new_authority: None,
+        seeds,
+    })
+}
+
+/// Members recognize a repeated join by its `csr`. `former`: what an edge has been until now.
+async fn be_admitted(
+    options: &JoinOptions,
+    addresses: &[String],
+    token: &JoinToken,
+    csr: &[u8],
+    former: Option<&NodeIdentity>,
+    runtime: &Handle,
+) -> Result<wire::Admission, BootstrapError> {
+    let role = former.map(|_| Role::Edge).or(options.role);
+    let request = wire::JoinRequest {
+        token: token.to_text().into_inner(),
+        signing_request: csr.to_vec().into(),
+        address: options.advertise.clone(),
+        name: options.name.clone(),
+        clock_ms: now_ms(),
+        role: role.map(|role| role.to_string()).unwrap_or_default(),
+        feature_level: KNOWN_LEVEL,
+        former_cluster: former
+            .map(|former| former.cluster_id().to_string())
+            .unwrap_or_default(),
+    };
+    let admission = join_through_any(addresses, token, &request, runtime).await?;
+    if former.is_some() && !admission.continues_former_cluster {
+        return Err(BootstrapError::Refused {
+            address: addresses.join(", "),
+            reason: "its version cannot tell whether it was restored from the cluster of this edge".into(),
+        });
+    }
+    Ok(admission)
+}
+
+/// Returns the new identity, and the members to register with.
+fn identity_from(
+    options: &JoinOptions,
+    admission: wire::Admission,
+    key: NodeKey,
+) -> Result<(NodeIdentity, Vec<Seed>), BootstrapError> {
+    let certificate = NodeCertificate {
+        certificate_pem: admission.certificate,
+        ca_pem: admission.authority,
+    };
+    let identity = NodeIdentity::new(options.name.clone(), certificate, key)?;
+    let seeds: Vec<Seed> = admission
+        .members
+        .into_iter()
+        .map(|member| Seed {
+            id: member.node_id,
+            address: member.address,
+        })
+        .collect();
+    Ok((identity, seeds))
+}
+
+/// Tries the addresses in order until a member admits this node. Returns the last error otherwise, or that of a
+/// busy member.
+async fn join_through_any(
+    addresses: &[String],
+    token: &JoinToken,
+    request: &wire::JoinRequest,
+    runtime: &Handle,
+) -> Result<wire::Admission, BootstrapError> {
+    let mut outcome = Err(BootstrapError::NoReply {
+        address: "any member".into(),
+        reason: "join lists no address".into(),
+    });
+    for address in addresses {
+        let next = join_through(address, token, request.clone(), runtime).await;
+        if next.is_ok() {
+            return next;
+        }
+        if !matches!(
+            (&outcome, &next),
+            (Err(BootstrapError::Busy { .. }), _)
+                | (
+                    Err(BootstrapError::Stalled { .. }),
+                    Err(BootstrapError::NoReply { .. })
+                )
+        ) {
+            outcome = next;
+        }
+    }
+    outcome
+}
+
+async fn join_through(
+    address: &str,
+    token: &JoinToken,
+    request: wire::JoinRequest,
+    runtime: &Handle,
+) -> Result<wire::Admission, BootstrapError> {
+    // A long connect timeout: a joining node may be far away, and no election waits for it.
+    let channel = connect::channel(runtime, address, tls::join_config(token.ca())?, JOIN_TIMEOUT);
+    let began = Instant::now();
+    let no_reply = |reason: String| {
+        let address = address.to_owned();
+        if began.elapsed() < STALLED_AFTER {
+            BootstrapError::NoReply { address, reason }
+        } else {
+            BootstrapError::Stalled { address, reason }
+        }
+    };
+    let mut client = AdmitClient::new(channel);
+    let reply = tokio::time::timeout(JOIN_TIMEOUT, client.join(request))
+        .await
+        .map_err(|_| no_reply(format!("no reply within {JOIN_TIMEOUT:?}")))?
+        .map_err(|status| match status.code() {
+            Code::ResourceExhausted => BootstrapError::Busy {
+                address: address.to_owned(),
+                reason: status.message().to_owned(),
+            },
+            _ => no_reply(root_cause(&status)),
+        })?;
+    match reply.into_inner().result {
+        Some(join_reply::Result::Admission(admission)) => Ok(admission),
+        Some(join_reply::Result::Refused(reason)) => Err(BootstrapError::Refused {
+            address: address.to_owned(),
+            reason,
+        }),
+        None => Err(no_reply("the reply is empty".into())),
+    }
+}
+
+/// Deletes the authority's file, once the log has the authority.
+pub fn authority_stored(dir: &DataDir) -> Result<(), BootstrapError> {
+    start_files::delete(dir, NEW_AUTHORITY_FILE)?;
+    Ok(start_files::delete(dir, ANCESTOR_FILE)?)
+}
+
+/// Notes whose snapshot a new cluster is made from, so that the edges of that cluster may change over.
+pub fn set_restored_from(dir: &DataDir, cluster_id: &str) -> Result<(), BootstrapError> {
+    Ok(start_files::save(dir, ANCESTOR_FILE, cluster_id.as_bytes())?)
+}
+
+pub(crate) fn restored_from(dir: &DataDir) -> Result<Option<String>, BootstrapError> {
+    let id = start_files::load(dir, ANCESTOR_FILE)?;
+    Ok(id.map(|id| String::from_utf8_lossy(&id).into_owned()))
+}
+
+/// Deletes the stored seeds, once this node is a member.
+pub fn registered(dir: &DataDir) -> Result<(), BootstrapError> {
+    Ok(start_files::delete(dir, SEEDS_FILE)?)
+}
+
+fn load_new_authority(dir: &DataDir) -> Result<Option<Authority>, BootstrapError> {
+    start_files::load(dir, NEW_AUTHORITY_FILE)?
+        .map(|bytes| Authority::from_bytes(&bytes))
+        .transpose()
+        .map_err(Into::into)
+}

@@ -1,0 +1,80 @@
+//! The first start of a node: it waits for the configuration. Before that, its proxy would answer each request with "no
+//! route".
+
+use crate::state::cluster::Cluster;
+use std::time::Duration;
+use tokio::time::sleep;
+use troop_store::{ReadError, Revision, Store};
+
+/// While the cluster does not answer, the log says so this often. Longer than an election.
+const TRY: Duration = Duration::from_secs(5);
+/// Pause between two looks at what an edge has received.
+const LOOK_PAUSE: Duration = Duration::from_millis(50);
+
+impl Cluster {
+    /// Waits until this node has every change that was acknowledged before it joined, and an edge also those that its
+    /// source has.
+    ///
+    /// # Errors
+    /// The store has stopped. Only a restart of the node starts it again.
+    pub async fn catch_up(&self) -> Result<(), ReadError> {
+        self.wait_for_configuration().await?;
+        self.set_caught_up();
+        Ok(())
+    }
+
+    async fn wait_for_configuration(&self) -> Result<(), ReadError> {
+        if !self.is_edge() {
+            return until_confirmed(async || self.store.linearize(TRY).await).await;
+        }
+        // It may reach only another edge, and no member that could confirm a read.
+        loop {
+            let status = self.store.status();
+            if let Some(reason) = status.stopped {
+                return Err(ReadError::Stopped(reason));
+            }
+            let first_index = self.edges.first_index();
+            let is_like_source =
+                first_index.is_some_and(|index| status.applied_index >= index) || self.store.generation() > 0;
+            // The id is the revision that admitted this node. The source may be behind it.
+            let is_admitted = self.store.applied().borrow().get() >= self.node_id();
+            // A cluster that has lost changes may have lost that one.
+            if is_like_source && (is_admitted || self.saved_states_dir().exists()) {
+                return Ok(());
+            }
+            sleep(LOOK_PAUSE).await;
+        }
+    }
+}
+
+/// Repeats a read until the cluster confirms it.
+async fn until_confirmed(read: impl AsyncFn() -> Result<Revision, ReadError>) -> Result<(), ReadError> {
+    loop {
+        match read().await {
+            Ok(_) => return Ok(()),
+            // It is returned at once, each time.
+            Err(error @ ReadError::Stopped(_)) => return Err(error),
+            Err(error) => tracing::info!(%error, "catching up with the cluster"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::Cell;
+
+    #[tokio::test]
+    async fn a_node_whose_store_stops_does_not_wait_for_ever() {
+        let reads = Cell::new(0);
+        let caught_up = until_confirmed(async || {
+            reads.set(reads.get() + 1);
+            Err(match reads.get() {
+                1 => ReadError::Unavailable("there is no leader".into()),
+                _ => ReadError::Stopped("the disk is full".into()),
+            })
+        });
+        assert!(matches!(caught_up.await, Err(ReadError::Stopped(_))));
+        assert_eq!(reads.get(), 2);
+    }
+}

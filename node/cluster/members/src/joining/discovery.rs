@@ -1,0 +1,370 @@
+//! Finds out what the nodes behind the names in `join` belong to, and decides what a node without a cluster
+//! does: join, create a cluster, or wait.
+//!
+//! Only the node that is listed first, of those that have not abandoned a cluster, may create one, and only after every
+//! other address has answered that it has no cluster either. Silence is never taken for an answer.
+
+use crate::{
+    credentials::{
+        cluster_secret::{ClusterSecret, Introduction},
+        fingerprint::Fingerprint,
+        tls,
+    },
+    state::cluster::within,
+    transport::connect,
+};
+use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    error::Error,
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+use tokio::{net::TcpStream, runtime::Handle};
+use troop_proto::peer::{admit_client::AdmitClient, probe_reply};
+
+/// For a connection, and for a reply: what a busy machine needs.
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// For looking up a name. The system asks the next name server after five seconds, twice if both are down.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
+/// Addresses called per name. A cluster has at most 7 voters and a few learners.
+const ADDRESSES_MAX: usize = 64;
+
+pub(crate) struct Discovery<'a> {
+    pub(crate) secret: &'a ClusterSecret,
+    /// `join`: one name per node, or names with several nodes behind them.
+    pub(crate) names: &'a [String],
+    pub(crate) advertise: &'a str,
+    /// The number in this node's own replies.
+    pub(crate) process: u64,
+    pub(crate) runtime: &'a Handle,
+}
+
+/// The answers of all addresses behind a name.
+#[derive(Clone, Debug)]
+pub(crate) struct NameAnswers {
+    name: String,
+    answers: Vec<AddressAnswer>,
+}
+
+#[derive(Clone, Debug)]
+struct AddressAnswer {
+    address: String,
+    is_ipv6: bool,
+    answer: Answer,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Answer {
+    /// A node without a cluster, with the number of its process.
+    Empty(u64),
+    /// The same for one that still serves the configuration of a lost cluster, and so creates none.
+    Abandoned(u64),
+    /// A member of the cluster with this authority, and whether it is ready for clients.
+    Member(Fingerprint, bool),
+    /// A member that does not accept the cluster secret, with the reason.
+    Refused(String),
+    /// Anything else, with the reason.
+    Silent(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Decision {
+    Join {
+        members: Vec<String>,
+        authority: Fingerprint,
+    },
+    Create,
+    Refused {
+        address: String,
+        reason: String,
+    },
+    Wait {
+        reason: String,
+    },
+}
+
+/// What a node that has a cluster finds behind the other names.
+#[derive(Debug, Default)]
+pub(crate) struct Survey {
+    /// The names of nodes without a cluster. Empty unless all names answer, each with nodes of its own.
+    pub(crate) vacated: BTreeSet<String>,
+    /// Of each member: its authority, and whether it is ready for clients.
+    pub(crate) members: Vec<(Fingerprint, bool)>,
+}
+
+impl Discovery<'_> {
+    pub(crate) async fn survey(&self) -> Survey {
+        let others: Vec<_> = self.names.iter().filter(|name| *name != self.advertise).collect();
+        survey(&join_all(others.into_iter().map(|name| self.probe_name(name))).await)
+    }
+
+    /// Calls all addresses behind all names once.
+    pub(crate) async fn probe(&self) -> Decision {
+        let found = join_all(self.names.iter().map(|name| self.probe_name(name))).await;
+        decide(&found, self.process)
+    }
+
+    /// A node with the cluster secret whose authority is not known, and that authority. None if none answers
+    /// within the limit.
+    pub(crate) async fn find_other_cluster(
+        &self,
+        is_known: impl Fn(Fingerprint) -> bool,
+        limit: Duration,
+    ) -> Option<(String, Fingerprint)> {
+        // Each address by itself: those of the lost members may not even refuse the connection.
+        let at_name = async |name: &String| {
+            let addresses = addresses_of(name).await.unwrap_or_default();
+            let probes = addresses.into_iter().map(async |address| {
+                let address = address.to_string();
+                (self.probe_address(&address).await, address)
+            });
+            probes.collect::<FuturesUnordered<_>>()
+        };
+        let names: FuturesUnordered<_> = self.names.iter().map(at_name).collect();
+        let mut answers = names.flatten_unordered(None);
+        let search = async {
+            while let Some((answer, address)) = answers.next().await {
+                match answer {
+                    Answer::Member(authority, _) if !is_known(authority) => {
+                        return Some((address, authority));
+                    }
+                    _ => {}
+                }
+            }
+            None
+        };
+        tokio::time::timeout(limit, search).await.ok()?
+    }
+
+    /// Whether a node with the cluster secret and without a cluster answers at an address.
+    pub(crate) async fn is_empty_at(&self, address: &str) -> bool {
+        matches!(self.probe_address(address).await, Answer::Empty(_))
+    }
+
+    async fn probe_name(&self, name: &str) -> NameAnswers {
+        let single = |answer| NameAnswers {
+            name: name.to_owned(),
+            answers: vec![AddressAnswer {
+                address: name.to_owned(),
+                is_ipv6: false,
+                answer,
+            }],
+        };
+        // A node behind address translation may not reach itself.
+        if name == self.advertise {
+            return single(Answer::Empty(self.process));
+        }
+        let addresses = match addresses_of(name).await {
+            Ok(addresses) => addresses,
+            Err(reason) => return single(Answer::Silent(reason)),
+        };
+        let answers = join_all(addresses.iter().map(|address| async move {
+            AddressAnswer {
+                address: address.to_string(),
+                is_ipv6: address.is_ipv6(),
+                answer: self.probe_address(&address.to_string()).await,
+            }
+        }));
+        NameAnswers {
+            name: name.to_owned(),
+            answers: answers.await,
+        }
+    }
+
+    async fn probe_address(&self, address: &str) -> Answer {
+        let certificate = Arc::new(OnceLock::new());
+        let config = match tls::probe_config(Arc::clone(&certificate)) {
+            Ok(config) => config,
+            Err(error) => return Answer::Silent(root_cause(&error)),
+        };
+        let mut client = AdmitClient::new(connect::channel(self.runtime, address, config, PROBE_TIMEOUT));
+        let request = self.secret.request();
+        let reply = match within(PROBE_TIMEOUT, client.probe(request.clone())).await {
+            Ok(reply) => reply,
+            Err(status) => return Answer::Silent(root_cause(&status)),
+        };
+        let introduction = match (reply.result, certificate.get()) {
+            (Some(probe_reply::Result::Refused(reason)), _) => return Answer::Refused(reason),
+            (Some(probe_reply::Result::Introduction(reply)), Some(certificate)) => {
+                self.secret.check(&request, *certificate, &reply)
+            }
+            _ => None,
+        };
+        let Some(Introduction { process, authority }) = introduction else {
+            return Answer::Silent("its reply does not prove that it has the cluster secret".into());
+        };
+        match authority {
+            Some(state) if state == Introduction::abandoned() => Answer::Abandoned(process),
+            Some(authority) if authority != Introduction::creating() => {
+                Answer::Member(authority, reply.is_ready)
+            }
+            Some(_) if process != self.process => Answer::Silent("it is creating a cluster".into()),
+            _ => Answer::Empty(process),
+        }
+    }
+}
+
+pub(crate) async fn addresses_of(name: &str) -> Result<BTreeSet<SocketAddr>, String> {
+    let found = tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host(name)).await;
+    let found = found.map_err(|_| format!("the name was not resolved within {LOOKUP_TIMEOUT:?}"))?;
+    let found: BTreeSet<_> = found.map_err(|error| error.to_string())?.collect();
+    match found.len() {
+        0 => Err("the name has no address".into()),
+        1..=ADDRESSES_MAX => Ok(found),
+        count => Err(format!(
+            "the name has {count} addresses, at most {ADDRESSES_MAX} are called"
+        )),
+    }
+}
+
+/// Whether an address behind one of the names accepts a connection.
+pub(crate) async fn is_any_reachable(names: &[String]) -> bool {
+    let connecting = names.iter().map(|name| async move {
+        let connected = tokio::time::timeout(PROBE_TIMEOUT, TcpStream::connect(name)).await;
+        matches!(connected, Ok(Ok(_)))
+    });
+    join_all(connecting).await.contains(&true)
+}
+
+/// The message of the innermost cause. The outer ones only say which layer passed it on.
+pub(crate) fn root_cause(error: &(dyn Error + 'static)) -> String {
+    let mut text = match error.downcast_ref::<tonic::Status>() {
+        Some(status) => status.message().to_owned(),
+        None => error.to_string(),
+    };
+    let mut cause = error.source();
+    while let Some(error) = cause {
+        text = error.to_string();
+        cause = error.source();
+    }
+    text
+}
+
+fn survey(found: &[NameAnswers]) -> Survey {
+    let (mut survey, mut seen, mut is_complete) = (Survey::default(), BTreeSet::new(), true);
+    for name in found {
+        let members_before = survey.members.len();
+        survey
+            .members
+            .extend(name.answers.iter().filter_map(|one| match one.answer {
+                Answer::Member(authority, is_ready) => Some((authority, is_ready)),
+                _ => None,
+            }));
+        if survey.members.len() == members_before {
+            // An outdated record of one name may lead to the node of another.
+            is_complete &= name
+                .empty_nodes()
+                .is_ok_and(|nodes| nodes.into_iter().all(|node| seen.insert(node)));
+            survey.vacated.insert(name.name.clone());
+        }
+    }
+    if !is_complete {
+        survey.vacated.clear();
+    }
+    survey
+}
+
+/// `me`: the number of this process.
+fn decide(found: &[NameAnswers], me: u64) -> Decision {
+    let mut clusters: BTreeMap<String, (Fingerprint, Vec<String>)> = BTreeMap::new();
+    let mut refusal = None;
+    for AddressAnswer { address, answer, .. } in found.iter().flat_map(|name| &name.answers) {
+        match answer {
+            Answer::Member(authority, _) => {
+                let cluster = clusters.entry(authority.to_string());
+                let (_, members) = cluster.or_insert_with(|| (*authority, Vec::new()));
+                members.push(address.clone());
+            }
+            Answer::Refused(reason) => refusal = Some((address.clone(), reason.clone())),
+            Answer::Empty(_) | Answer::Abandoned(_) | Answer::Silent(_) => {}
+        }
+    }
+    if clusters.len() > 1 {
+        let members: Vec<_> = clusters
+            .into_values()
+            .map(|(_, members)| members.join(", "))
+            .collect();
+        let reason = format!(
+            "these are members of different clusters: {}; list only one cluster in join",
+            members.join(" and ")
+        );
+        return Decision::Wait { reason };
+    }
+    if let Some((authority, members)) = clusters.into_values().next() {
+        return Decision::Join { members, authority };
+    }
+    if let Some((address, reason)) = refusal {
+        return Decision::Refused { address, reason };
+    }
+    match check_may_create(found, me) {
+        Ok(()) => Decision::Create,
+        Err(reason) => Decision::Wait { reason },
+    }
+}
+
+/// Whether this node may create the cluster, or why not.
+fn check_may_create(found: &[NameAnswers], me: u64) -> Result<(), String> {
+    let answered: Vec<_> = found.iter().map(NameAnswers::empty_nodes).collect();
+    let silent: Vec<_> = answered.iter().filter_map(|name| name.clone().err()).collect();
+    if !silent.is_empty() {
+        return Err(format!("no answer from {}", silent.join(", ")));
+    }
+    let is_empty = |one: &AddressAnswer| matches!(one.answer, Answer::Empty(_));
+    let first = found.iter().position(|name| name.answers.iter().any(is_empty));
+    let first = first.unwrap_or(0);
+    let mut seen = BTreeMap::new();
+    for (at, (name, nodes)) in found.iter().zip(answered.into_iter().flatten()).enumerate() {
+        if at == first && nodes.len() > 1 {
+            return Err(format!(
+                "{} leads to several nodes, so none of them may create the cluster: list one name per node in join",
+                name.name
+            ));
+        }
+        if at == first && !nodes.contains(&me) {
+            return Err(format!("{} is first in join and creates the cluster", name.name));
+        }
+        for node in nodes {
+            if let Some(other) = seen.insert(node, &name.name) {
+                return Err(format!(
+                    "{other} and {} lead to the same node: list each node once in join",
+                    name.name
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+impl NameAnswers {
+    /// The nodes without a cluster behind this name, if all of them answered. A node may have an IPv4 and an
+    /// IPv6 address and listen on one of them, so all addresses of one kind are enough.
+    fn empty_nodes(&self) -> Result<BTreeSet<u64>, String> {
+        for is_ipv6 in [false, true] {
+            let of_kind = self.answers.iter().filter(|answer| answer.is_ipv6 == is_ipv6);
+            let nodes: Option<BTreeSet<u64>> = of_kind
+                .map(|answer| match answer.answer {
+                    Answer::Empty(process) | Answer::Abandoned(process) => Some(process),
+                    _ => None,
+                })
+                .collect();
+            if let Some(nodes) = nodes.filter(|nodes| !nodes.is_empty()) {
+                return Ok(nodes);
+            }
+        }
+        let reasons = self.answers.iter().filter_map(|answer| match &answer.answer {
+            Answer::Silent(reason) if answer.address == self.name => Some(reason.clone()),
+            Answer::Silent(reason) => Some(format!("{}: {reason}", answer.address)),
+            _ => None,
+        });
+        Err(format!(
+            "{} ({})",
+            self.name,
+            reasons.collect::<Vec<_>>().join("; ")
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,310 @@
+//! Makes this node a member: bootstraps a new cluster, or registers with the leader of an existing one. Every
+//! step is retried until it succeeds.
+
+use crate::{
+    credentials::authority::Authority,
+    joining::bootstrap::{self, Seed},
+    records::member_records::{self, Admitted, MemberRecordsError, NodeRow},
+    state::cluster::{CALL_TIMEOUT, Cluster, within},
+};
+use bytes::Bytes;
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+use troop_proto::peer as wire;
+use troop_stdx::clock::now_ms;
+use troop_store::{
+    Guard, Op, Outcome, ReadView, Revision,
+    feature_level::{AUTOMATIC_LEVEL, FeatureLevel},
+    read,
+};
+
+/// Pause between two attempts to register or to bootstrap.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The same for the name of this node, which can wait.
+const NAME_PAUSE: Duration = Duration::from_secs(5);
+/// The leader calls a registered node at once, and then several times a second.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+/// Attempts that fail are logged this often: without a quorum, they fail for as long as it lasts.
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+
+const NOT_REGISTERED: &str = "this node cannot register";
+
+impl Cluster {
+    /// Bootstraps the cluster or registers with it; retries until it succeeds. The peer port must accept
+    /// calls already.
+    pub async fn bootstrap_or_register(self: Arc<Self>, new_authority: Option<Authority>, seeds: Vec<Seed>) {
+        if self.is_edge() {
+            tokio::select! {
+                () = self.follow(seeds) => {}
+                () = self.keep_name_listed() => {}
+            }
+            return;
+        }
+        match new_authority {
+            Some(authority) => self.bootstrap(&authority).await,
+            // Announce first, so that a process with a copied data directory exits before membership lists
+            // its address.
+            None => self.announce().await,
+        }
+        self.register(seeds).await;
+        self.list_name().await;
+    }
+
+    /// A copy of an edge may list its own name before it is refused.
+    async fn keep_name_listed(&self) {
+        let mut copies = self.edges.has_seen.subscribe();
+        loop {
+            self.list_name().await;
+            // The sender lives longer than this future.
+            let _ = copies.wait_for(|seen| !seen.is_empty()).await;
+            let _ = copies.wait_for(Vec::is_empty).await;
+        }
+    }
+
+    /// Lists this node under its present name, which may be another one than when it joined.
+    async fn list_name(&self) {
+        while !self.has_departed() && self.store.status().stopped.is_none() {
+            match self.try_list_name().await {
+                Ok(()) => return,
+                Err(reason) => tracing::debug!(reason, "cannot change the name of this node; retrying"),
+            }
+            tokio::time::sleep(NAME_PAUSE).await;
+        }
+    }
+
+    /// Only this node changes its name, so its own state is enough: an edge may not reach the leader.
+    async fn try_list_name(&self) -> Result<(), String> {
+        let found = read(&*self.store, |view| record_of(view, self.node_id()));
+        let (node, revision) = found
+            .map_err(|e| e.to_string())?
+            .ok_or("its record is not here yet")?;
+        if node.row.name == self.name() {
+            return Ok(());
+        }
+        let row = NodeRow {
+            name: self.name().to_owned(),
+            ..node.row
+        };
+        let guard = Guard::RevisionIs {
+            key: node.key.clone(),
+            revision,
+        };
+        let op = Op::Put {
+            key: node.key,
+            value: row.to_bytes().map_err(|e| e.to_string())?,
+        };
+        match self.writer.write(vec![guard], vec![op]).await {
+            Ok(Outcome::Applied(_)) => Ok(()),
+            Ok(Outcome::Refused { .. }) => Err("somebody else changed its record".into()),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    async fn bootstrap(&self, authority: &Authority) {
+        let mut logged = None;
+        loop {
+            match self.try_bootstrap(authority).await {
+                Ok(()) => break,
+                Err(reason) if is_to_log(&mut logged) => {
+                    tracing::info!(reason, "bootstrap failed; retrying");
+                }
+                Err(_) => {}
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        if let Err(error) = bootstrap::authority_stored(&self.dir) {
+            tracing::warn!(%error, "cannot delete the bootstrap file; it is no longer needed");
+        }
+    }
+
+    async fn try_bootstrap(&self, authority: &Authority) -> Result<(), String> {
+        self.store
+            .bootstrap(&self.advertise)
+            .await
+            .map_err(|e| e.to_string())?;
+        let row = NodeRow::first_node(self.identity.name().to_owned(), now_ms());
+        let row = row.to_bytes().map_err(|e| e.to_string())?;
+        let authority = Bytes::copy_from_slice(authority.to_bytes().expose());
+        // The roles of a restored snapshot may need a higher level.
+        let restored = self.feature_level().map_err(|e| e.to_string())?;
+        // If the guard fails, an earlier attempt succeeded.
+        let guards = vec![Guard::Absent(member_records::authority_key())];
+        let mut ops = vec![
+            Op::Put {
+                key: member_records::authority_key(),
+                value: authority,
+            },
+            Op::Put {
+                key: member_records::first_node_key(),
+                value: row,
+            },
+            FeatureLevel {
+                level: restored.level.max(AUTOMATIC_LEVEL),
+                at_most: None,
+            }
+            .put(),
+        ];
+        let ancestor = bootstrap::restored_from(&self.dir).map_err(|e| e.to_string())?;
+        ops.extend(ancestor.map(|cluster_id| Op::Put {
+            key: member_records::ancestor_key(&cluster_id),
+            value: Bytes::new(),
+        }));
+        self.writer
+            .write(guards, ops)
+            .await
+            .map(drop)
+            .map_err(|e| e.to_string())
+    }
+
+    /// Registers until membership lists this node at its current address.
+    async fn register(&self, mut seeds: Vec<Seed>) {
+        let mut next = 0;
+        let (mut logged, mut warned) = (None, None);
+        let mut silent_since: Option<Instant> = None;
+        while !self.is_listed() && !self.has_departed() {
+            let known = self
+                .store
+                .members()
+                .into_iter()
+                .filter(|member| member.id != self.node_id());
+            for member in known {
+                let seed = Seed {
+                    id: member.id,
+                    address: member.address,
+                };
+                if !seeds.contains(&seed) {
+                    seeds.push(seed);
+                }
+            }
+            let outcome = match seeds.get(next % seeds.len().max(1)) {
+                None => self
+                    .store
+                    .add_learner(self.node_id(), &self.advertise)
+                    .await
+                    .map_err(|e| e.to_string()),
+                Some(seed) => self.register_with(seed).await,
+            };
+            match outcome {
+                Ok(()) => {
+                    let is_silent = self.store.status().leader.is_none();
+                    silent_since = is_silent.then(|| silent_since.unwrap_or_else(Instant::now));
+                    let is_unreachable = silent_since.is_some_and(|since| since.elapsed() >= SILENCE_MAX);
+                    if is_unreachable {
+                        troop_telemetry::background::retrying(
+                            NOT_REGISTERED,
+                            &"the leader cannot reach the address in advertise",
+                        );
+                    }
+                    if is_unreachable && is_to_log(&mut warned) {
+                        tracing::warn!(
+                            advertise = self.advertise,
+                            "the leader cannot reach this node: set advertise to an address that the members can connect to, and open its port for them"
+                        );
+                    }
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+                Err(reason) => {
+                    troop_telemetry::background::retrying(NOT_REGISTERED, &reason);
+                    if is_to_log(&mut logged) {
+                        tracing::info!(reason, "registration failed; retrying");
+                    }
+                    next += 1;
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+            }
+        }
+        troop_telemetry::background::succeeded(NOT_REGISTERED);
+        if self.has_departed() {
+            return;
+        }
+        if let Err(error) = bootstrap::registered(&self.dir) {
+            tracing::warn!(%error, "cannot delete the seeds file; it is no longer needed");
+        }
+    }
+
+    fn is_listed(&self) -> bool {
+        self.store
+            .members()
+            .iter()
+            .any(|member| member.id == self.node_id() && member.address == self.advertise)
+    }
+
+    /// Registers through one node, or through the leader it names.
+    async fn register_with(&self, seed: &Seed) -> Result<(), String> {
+        let request = wire::RegisterRequest {
+            address: self.advertise.clone(),
+        };
+        let leader = match self.send_register(seed, &request).await? {
+            None => return Ok(()),
+            Some(leader) => leader,
+        };
+        if leader.id == self.node_id() {
+            return self
+                .store
+                .add_learner(leader.id, &self.advertise)
+                .await
+                .map_err(|e| e.to_string());
+        }
+        match self.send_register(&leader, &request).await? {
+            None => Ok(()),
+            Some(other) => Err(format!(
+                "node {} names node {} as the leader",
+                leader.id, other.id
+            )),
+        }
+    }
+
+    /// Returns `None` when registered, otherwise the leader to call.
+    async fn send_register(
+        &self,
+        seed: &Seed,
+        request: &wire::RegisterRequest,
+    ) -> Result<Option<Seed>, String> {
+        use wire::register_reply::Result as Reply;
+        let mut client = self.client(seed.id, &seed.address);
+        let reply = within(CALL_TIMEOUT, client.register(request.clone())).await;
+        let reply = reply.map_err(|status| self.check_refusal(&status))?;
+        match reply.result {
+            Some(Reply::Done(_)) => Ok(None),
+            Some(Reply::NotLeader(hint)) if hint.leader != 0 && !hint.address.is_empty() => Ok(Some(Seed {
+                id: hint.leader,
+                address: hint.address,
+            })),
+            Some(Reply::NotLeader(hint)) => Err(hint.reason),
+            Some(Reply::Refused(reason)) => Err(reason),
+            None => Err("the reply is empty".into()),
+        }
+    }
+}
+
+/// An admitted node, and the revision that last changed its record.
+fn record_of(view: &dyn ReadView, id: u64) -> Result<Option<(Admitted, Revision)>, MemberRecordsError> {
+    let mut nodes = member_records::nodes(view)?.into_iter();
+    let Some(node) = nodes.find(|node| node.id == id) else {
+        return Ok(None);
+    };
+    let row = view.get(&node.key)?;
+    Ok(row.map(|row| (node, row.modified)))
+}
+
+/// Whether a failed attempt is logged. `last`: when one was.
+fn is_to_log(last: &mut Option<Instant>) -> bool {
+    let is_due = last.is_none_or(|at| at.elapsed() >= LOG_INTERVAL);
+    if is_due {
+        *last = Some(Instant::now());
+    }
+    is_due
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_many_failed_attempts_the_first_is_logged() {
+        let mut last = None;
+        assert_eq!([(); 3].map(|()| is_to_log(&mut last)), [true, false, false]);
+    }
+}

@@ -1,0 +1,325 @@
+//! Clusters in this process, most of them with one voter and without a peer port.
+
+use super::*;
+use crate::{
+    credentials::{authority::Authority, data_dir::DataDir},
+    state::cluster::ClusterAddresses,
+    testing,
+    transport::connect::PeerConnector,
+};
+use futures_util::FutureExt as _;
+use std::{net::TcpListener, path::Path, sync::Arc};
+use tokio::{runtime::Handle, sync::watch};
+use troop_raft_store::{Options, RaftStore};
+
+async fn start(path: &Path) -> Arc<Cluster> {
+    let authority = testing::cluster(1);
+    let cluster = open(path, &authority, 1, "127.0.0.1:0".to_owned()).await;
+    Arc::clone(&cluster)
+        .bootstrap_or_register(Some(authority), Vec::new())
+        .await;
+    cluster
+}
+
+async fn open(path: &Path, authority: &Authority, id: u64, advertise: String) -> Arc<Cluster> {
+    let dir = DataDir::open(path.join(id.to_string())).unwrap();
+    let connector = Arc::new(PeerConnector::new(
+        testing::node_of(authority, id),
+        Handle::current(),
+    ));
+    let options = Options {
+        disk_reserve_bytes: 0,
+        ..Options::new(dir.path().to_owned(), id)
+    };
+    let store = RaftStore::open(options, authority.cluster_id().to_string(), connector.clone());
+    let store = store.await.unwrap();
+    let addresses = ClusterAddresses {
+        advertise,
+        join: Vec::new(),
+    };
+    Cluster::new(dir, store, connector, addresses, None, Handle::current())
+}
+
+async fn open_with_port(path: &Path, authority: &Authority, id: u64) -> Arc<Cluster> {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let cluster = open(path, authority, id, listener.local_addr().unwrap().to_string()).await;
+    tokio::spawn(crate::services::port::serve(&cluster, listener, std::future::pending()).unwrap());
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_of_the_voters_goes_on_without_its_caller() {
+    let (directory, authority) = (tempfile::tempdir().unwrap(), testing::cluster(1));
+    let first = open_with_port(directory.path(), &authority, 1).await;
+    let second = open_with_port(directory.path(), &authority, 2).await;
+    Arc::clone(&first)
+        .bootstrap_or_register(Some(authority), Vec::new())
+        .await;
+    first.store.add_learner(2, &second.advertise).await.unwrap();
+    let voters = || first.store.members().iter().filter(|member| member.voter).count();
+    // Both are repeated, because a stall may fail an attempt.
+    let changing = async {
+        while voters() == 1 {
+            let _ = first.store.promote(BTreeSet::from([2])).await;
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        while voters() == 2 {
+            let change = VoterChange {
+                demote: BTreeSet::from([2]),
+                ..VoterChange::default()
+            };
+            let _ = first.change_voters(change).now_or_never();
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    };
+    let changed = tokio::time::timeout(Duration::from_secs(120), changing).await;
+    assert!(changed.is_ok(), "{:?}", first.store.members());
+    tokio::join!(first.store.stop(), second.store.stop());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unreadable_list_of_nodes_is_not_an_empty_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = start(directory.path()).await;
+    let (_serving, served) = watch::channel(Revision::ZERO);
+    cluster.set_served(served);
+    let key = member_records::node_key(&[7; 16]);
+    let damage = Op::Put {
+        key: key.clone(),
+        value: vec![0xff_u8].into(),
+    };
+    for (op, is_readable) in [(damage, false), (Op::Delete { key }, true)] {
+        cluster.writer.write(Vec::new(), vec![op]).await.unwrap();
+        let verdict = format!("{:?}", cluster.verdict());
+        assert_ne!(verdict.contains("cannot read the list"), is_readable, "{verdict}");
+        assert_eq!(cluster.status().await.is_ok(), is_readable);
+        assert_eq!(cluster.edges(false).await.is_ok(), is_readable);
+        let served = cluster
+            .served_by(Revision::ZERO, WaitScope::All, CALL_TIMEOUT)
+            .await;
+        assert_eq!(served.complete, is_readable);
+    }
+    cluster.store.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_is_not_refused_after_one_missed_probe() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = start(directory.path()).await;
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = silent.local_addr().unwrap().to_string();
+    cluster.store.add_learner(9, &address).await.unwrap();
+    while cluster.others().is_empty() {
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+    let began = Instant::now();
+    let promotion = async {
+        let change = VoterChange {
+            promote: BTreeSet::from([9]),
+            demote: BTreeSet::from([1]),
+            remove: false,
+        };
+        let refusal = cluster.change_voters(change).await.unwrap_err().to_string();
+        assert!(refusal.contains("node 9 does not respond"), "{refusal}");
+        began.elapsed()
+    };
+    let status = async {
+        assert_eq!(cluster.status_for_change().await.unwrap().members.len(), 2);
+        began.elapsed()
+    };
+    let nodes = async {
+        assert_eq!(cluster.nodes_for_change().await.unwrap().len(), 2);
+        began.elapsed()
+    };
+    let waited: [Duration; 3] = tokio::join!(promotion, status, nodes).into();
+    assert!(waited.iter().all(|time| *time > REPORT_TIMEOUT * 2), "{waited:?}");
+    cluster.store.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stopped_edges_leave_the_list_and_no_earlier_report_brings_one_back() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = start(directory.path()).await;
+    let report = |node_id: u64, applied_index: u64, is_stopping: bool| {
+        let report = wire::EdgeReport {
+            node_id,
+            applied_index,
+            is_stopping,
+            ..wire::EdgeReport::default()
+        };
+        cluster.edges.record(node_id, 1, vec![report]);
+    };
+    let mut ops = Vec::new();
+    for id in 100..200 {
+        let mut row =
+            member_records::NodeRow::joined("edge".into(), crate::credentials::token::Role::Edge, 0);
+        row.founder = Some(id);
+        ops.push(Op::Put {
+            key: member_records::returned_key(id),
+            value: row.to_bytes().unwrap(),
+        });
+        report(id, 0, true);
+        cluster.edges.end(id, 1);
+    }
+    cluster.writer.write(Vec::new(), ops).await.unwrap();
+    assert_eq!(cluster.admitted_edges().unwrap().len(), 100);
+    for (applied_index, is_stopping, listed) in [(u64::MAX, true, 0), (1, false, 0), (u64::MAX, false, 1)] {
+        report(100, applied_index, is_stopping);
+        cluster.update_edge_list().await.unwrap();
+        assert_eq!(cluster.admitted_edges().unwrap().len(), listed);
+    }
+    cluster.store.stop().await;
+}
+
+/// Lists an edge, which then stops with the certificate of the member.
+async fn stop_edge(cluster: &Cluster, node_id: u64) {
+    let mut row = member_records::NodeRow::joined("edge".into(), crate::credentials::token::Role::Edge, 0);
+    row.founder = Some(node_id);
+    let put = Op::Put {
+        key: member_records::returned_key(node_id),
+        value: row.to_bytes().unwrap(),
+    };
+    cluster.writer.write(Vec::new(), vec![put]).await.unwrap();
+    let report = wire::EdgeReport {
+        node_id,
+        is_stopping: true,
+        certificate: Some(cluster.certificate_report()),
+        encryption_keys: vec!["key".into()],
+        ..wire::EdgeReport::default()
+    };
+    cluster.edges.record(node_id, 1, vec![report]);
+    cluster.edges.end(node_id, 1);
+    cluster.update_edge_list().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rotation_waits_some_time_for_a_stopped_edge_that_it_would_lock_out() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = start(directory.path()).await;
+    stop_edge(&cluster, 100).await;
+    let (guards, ops) = crate::records::authority_records::introduce(&testing::cluster(1));
+    cluster.writer.write(guards, ops).await.unwrap();
+    cluster.refresh_identity(false).unwrap();
+    stop_edge(&cluster, 101).await;
+    let replacement = cluster.certificates().await.unwrap().replacement.unwrap();
+    let reasons = replacement.waits_for.join("; ");
+    assert!(
+        reasons.contains("node 100") && !reasons.contains("node 101"),
+        "{reasons}"
+    );
+    let stopped = |at_ms| {
+        cluster
+            .recently_stopped_edges(&BTreeSet::from([100]), at_ms)
+            .unwrap()
+    };
+    assert_eq!(stopped(now_ms()).len(), 1);
+    assert_eq!(stopped(now_ms())[0].encryption_keys, ["key"]);
+    assert!(stopped(now_ms() + crate::edge::stopped_edges::GRACE_MS).is_empty());
+    cluster.store.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_downgrade_is_refused_while_an_edge_may_be_restarting() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = start(directory.path()).await;
+    stop_edge(&cluster, 100).await;
+    let refusal = cluster.allow_downgrade(true).await.unwrap_err().to_string();
+    assert!(refusal.ends_with("(`troop node remove`): 100"), "{refusal}");
+    cluster.store.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_oldest_records_of_absent_edges_are_purged_and_such_an_edge_can_return() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = start(directory.path()).await;
+    for id in [3, 2] {
+        stop_edge(&cluster, id).await;
+    }
+    cluster.purge_absent(1, u64::MAX).await.unwrap();
+    assert!(
+        read(&*cluster.store, crate::edge::stopped_edges::rows)
+            .unwrap()
+            .is_empty()
+    );
+    for node_id in [2, 3] {
+        let report = wire::EdgeReport {
+            node_id,
+            applied_index: u64::MAX,
+            ..wire::EdgeReport::default()
+        };
+        cluster.edges.record(node_id, 1, vec![report]);
+        cluster.update_edge_list().await.unwrap();
+    }
+    let edges = cluster.admitted_edges().unwrap();
+    let names: Vec<String> = edges.into_iter().map(|edge| edge.row.name).collect();
+    assert_eq!(names, ["edge", "edge-3"]);
+    cluster.store.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repeated_join_gets_the_same_id_and_the_token_admits_no_other_node() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = start(directory.path()).await;
+    let creating = cluster.create_token(
+        crate::credentials::token::Role::Learner,
+        Duration::from_secs(3_600),
+        1,
+    );
+    let (token, _) = creating.await.unwrap();
+    let csr = || {
+        crate::credentials::authority::NodeKey::generate()
+            .unwrap()
+            .csr_der()
+            .unwrap()
+    };
+    let (own, turn, mut ids) = (csr(), tokio::sync::Mutex::new(()), Vec::new());
+    for signing_request in [own.clone(), own, csr()] {
+        let request = wire::JoinRequest {
+            token: token.to_text().into_inner(),
+            signing_request: signing_request.into(),
+            address: "127.0.0.2:0".into(),
+            name: "new".into(),
+            clock_ms: now_ms(),
+            feature_level: troop_store::feature_level::KNOWN_LEVEL,
+            ..wire::JoinRequest::default()
+        };
+        let admission = cluster.admit(request, &turn).await.ok();
+        ids.push(admission.map(|admission| admission.node_id));
+    }
+    assert!(ids[0].is_some());
+    assert_eq!(ids, [ids[0], ids[0], None]);
+    assert_eq!(cluster.admitted().unwrap().len(), 2);
+    cluster.store.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_topics_of_a_source_keep_their_released_names_and_encodings() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = start(directory.path()).await;
+    let ask = |name: &'static str| cluster.answer_query(2, name, bytes::Bytes::new());
+    assert_eq!(ask("time").await.unwrap().len(), 9);
+    let reply = ask("latest-index").await.unwrap();
+    let index = u64::from_be_bytes(reply[..].try_into().unwrap());
+    assert!((1..1_000).contains(&index), "{index}");
+    cluster.store.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_absent_edge_is_not_listed_again_during_a_downgrade() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = start(directory.path()).await;
+    stop_edge(&cluster, 100).await;
+    for (level, at_most, listed) in [(1, Some(1), 0), (3, None, 1)] {
+        let put = troop_store::feature_level::FeatureLevel { level, at_most }.put();
+        cluster.writer.write(Vec::new(), vec![put]).await.unwrap();
+        let report = wire::EdgeReport {
+            node_id: 100,
+            applied_index: u64::MAX,
+            ..wire::EdgeReport::default()
+        };
+        cluster.edges.record(100, 1, vec![report]);
+        let updated = cluster.update_edge_list().await;
+        assert_eq!(cluster.admitted_edges().unwrap().len(), listed, "{updated:?}");
+    }
+    cluster.store.stop().await;
+}

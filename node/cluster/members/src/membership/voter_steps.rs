@@ -1,0 +1,212 @@
+//! The durable steps of a change of the voters: the intent, Raft's membership, and last the roles and tombstones. A node
+//! gets its tombstone only when it has no vote, because the others refuse it from then on.
+//!
+//! Whoever leads after an interruption abandons a change that has not reached the membership, and finishes any other.
+//! All functions here are for the leader, while it holds `changing_voters`.
+
+use crate::{
+    credentials::token::Role,
+    membership::members::MemberChangeError,
+    records::{
+        member_records::{self, Admitted, MemberRecordsError, NodeRow, Tombstone},
+        voter_intent::{Intent, Stage, VoterChange},
+    },
+    state::cluster::{CALL_TIMEOUT, Cluster},
+};
+use futures_util::future::join_all;
+use std::{collections::BTreeSet, fmt::Display, time::Duration};
+use tokio::time::Instant;
+use troop_health::Exclusion;
+use troop_raft_store::MembershipError;
+use troop_stdx::clock::now_ms;
+use troop_store::{Guard, Op, Outcome, ProposeError, ReadView, Revision, read};
+
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+impl Cluster {
+    /// Makes a change that was checked, and that leaves this node its vote.
+    pub(crate) async fn carry_out(&self, intent: &Intent) -> Result<(), MemberChangeError> {
+        let stored = self.store_intent(intent).await?;
+        self.change_membership(&intent.change).await?;
+        self.finish(intent, stored).await
+    }
+
+    /// Begins a change after which none of the present voters is left to lead: the new voters are added first.
+    pub(crate) async fn promote_first(&self, intent: &Intent) -> Result<(), MemberChangeError> {
+        self.store_intent(intent).await?;
+        let promotion = VoterChange {
+            promote: intent.change.promote.clone(),
+            ..VoterChange::default()
+        };
+        self.change_membership(&promotion).await
+    }
+
+    /// Whether a change has begun and is neither finished nor abandoned.
+    pub(crate) fn has_unsettled_change(&self) -> bool {
+        self.store.is_changing_voters() || !matches!(read(&*self.store, Intent::read), Ok(None))
+    }
+
+    /// Finishes or abandons a change that was interrupted.
+    pub(crate) async fn settle_change(&self) -> Result<(), MemberChangeError> {
+        if !self.has_unsettled_change() {
+            return Ok(());
+        }
+        let voters = while_busy(|| self.store.settle_voters()).await?;
+        let Some((intent, stored)) = read(&*self.store, Intent::read).map_err(unavailable)? else {
+            return Ok(());
+        };
+        let is_outdated = read(&*self.store, |view| is_outdated(view, &intent, stored));
+        if is_outdated.map_err(unavailable)? {
+            return self.abandon_change(&intent, stored).await;
+        }
+        let demotes_this_node = intent.change.demote.contains(&self.node_id());
+        match intent.stage(&voters) {
+            Stage::NotBegun => return self.abandon_change(&intent, stored).await,
+            Stage::Promoted => {
+                let successor = match self.successor_after(&intent.change).await {
+                    Err(MemberChangeError::Refused(_)) => return self.abandon_change(&intent, stored).await,
+                    found => found?,
+                };
+                if demotes_this_node {
+                    return Err(self.hand_change_to(Some(successor)).await);
+                }
+                self.change_membership(&intent.change).await?;
+            }
+            // This node was elected while it still had its vote.
+            Stage::VotersChanged if demotes_this_node => return Err(self.hand_change_to(None).await),
+            Stage::VotersChanged => {}
+        }
+        self.finish(&intent, stored).await
+    }
+
+    /// Transfers leadership. The returned error makes the caller repeat the change at the next leader.
+    pub(crate) async fn hand_change_to(&self, successor: Option<u64>) -> MemberChangeError {
+        match self.transfer_as_leader(successor).await {
+            Ok(()) => MemberChangeError::NotLeader(self.store.status().leader),
+            Err(error) => MemberChangeError::Unconfirmed(error.to_string()),
+        }
+    }
+
+    async fn store_intent(&self, intent: &Intent) -> Result<Revision, MemberChangeError> {
+        let no_other = Guard::Absent(member_records::voter_intent_key());
+        let put = intent.put().map_err(unavailable)?;
+        self.write_step(vec![no_other], vec![put]).await
+    }
+
+    /// The demoted nodes stay learners until they have their tombstones.
+    async fn change_membership(&self, change: &VoterChange) -> Result<(), MemberChangeError> {
+        let VoterChange { promote, demote, .. } = change;
+        while_busy(|| self.store.change_voters(promote.clone(), demote.clone(), true)).await
+    }
+
+    async fn finish(&self, intent: &Intent, stored: Revision) -> Result<(), MemberChangeError> {
+        let change = &intent.change;
+        let (guards, ops) = read(&*self.store, |view| final_records(view, intent)).map_err(unavailable)?;
+        let mut leaving = self.store.members();
+        leaving.retain(|member| change.remove && change.demote.contains(&member.id));
+        self.end_intent(stored, guards, ops).await?;
+        tracing::info!(promoted = ?change.promote, demoted = ?change.demote, removed = change.remove, "changed who votes");
+        for member in &leaving {
+            self.remove_member(member.id).await?;
+        }
+        let told = leaving.iter().filter(|_| !intent.is_for_absence);
+        join_all(told.map(|member| self.notify_removed(member.id, &member.address))).await;
+        Ok(())
+    }
+
+    async fn abandon_change(&self, intent: &Intent, stored: Revision) -> Result<(), MemberChangeError> {
+        self.end_intent(stored, Vec::new(), Vec::new()).await?;
+        let VoterChange { promote, demote, .. } = &intent.change;
+        tracing::warn!(
+            ?promote,
+            ?demote,
+            "abandoned a change of the voters that was interrupted"
+        );
+        Ok(())
+    }
+
+    /// Deletes the intent of this revision, together with other writes.
+    async fn end_intent(
+        &self,
+        revision: Revision,
+        mut guards: Vec<Guard>,
+        mut ops: Vec<Op>,
+    ) -> Result<(), MemberChangeError> {
+        let key = member_records::voter_intent_key();
+        ops.push(Op::Delete { key: key.clone() });
+        guards.push(Guard::RevisionIs { key, revision });
+        self.write_step(guards, ops).await.map(drop)
+    }
+
+    async fn write_step(&self, guards: Vec<Guard>, ops: Vec<Op>) -> Result<Revision, MemberChangeError> {
+        match self.writer.write(guards, ops).await {
+            Ok(Outcome::Applied(revision)) => Ok(revision),
+            Ok(Outcome::Refused { .. }) => Err(MemberChangeError::Unconfirmed(
+                "the members have changed meanwhile".into(),
+            )),
+            Err(ProposeError::Unknown { reason, .. }) => Err(MemberChangeError::Unconfirmed(reason)),
+            Err(error) => Err(unavailable(error)),
+        }
+    }
+}
+
+/// Whether a node that was to lose its vote has got a role since. A leader of release 0.2.0 ignores the intent and makes
+/// other changes, and those must stand.
+fn is_outdated(view: &dyn ReadView, intent: &Intent, stored: Revision) -> Result<bool, MemberRecordsError> {
+    for node in member_records::nodes(view)? {
+        if intent.change.demote.contains(&node.id)
+            && view.get(&node.key)?.is_some_and(|row| row.modified > stored)
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The roles of the nodes after the change, and the tombstones of those that leave.
+fn final_records(view: &dyn ReadView, intent: &Intent) -> Result<(Vec<Guard>, Vec<Op>), MemberRecordsError> {
+    let (change, mut guards, mut ops) = (&intent.change, Vec::new(), Vec::new());
+    let leaving: BTreeSet<u64> = change.demote.iter().filter(|_| change.remove).copied().collect();
+    for Admitted { id, key, row } in member_records::nodes(view)? {
+        let role = match (change.promote.contains(&id), change.demote.contains(&id)) {
+            (true, _) => Role::Voter,
+            (false, true) => Role::Learner,
+            (false, false) => continue,
+        };
+        guards.push(Guard::Present(key.clone()));
+        ops.push(if leaving.contains(&id) {
+            Op::Delete { key }
+        } else {
+            let value = NodeRow { role, ..row }.to_bytes()?;
+            Op::Put { key, value }
+        });
+    }
+    let exclusion = intent.is_for_absence.then_some(Exclusion::Absence);
+    for id in leaving {
+        if !member_records::is_removed(view, id)? {
+            ops.push(Tombstone::new(now_ms(), exclusion).put(id));
+        }
+    }
+    Ok((guards, ops))
+}
+
+/// Repeats a change of Raft's membership while another one is in progress.
+async fn while_busy<T, F: Future<Output = Result<T, MembershipError>>>(
+    change: impl Fn() -> F,
+) -> Result<T, MemberChangeError> {
+    let until = Instant::now() + CALL_TIMEOUT;
+    loop {
+        match change().await {
+            Ok(changed) => return Ok(changed),
+            Err(MembershipError::NotLeader { leader }) => return Err(MemberChangeError::NotLeader(leader)),
+            Err(MembershipError::Refused(_)) if Instant::now() < until => {
+                tokio::time::sleep(RETRY_PAUSE).await
+            }
+            Err(error) => return Err(MemberChangeError::Unconfirmed(error.to_string())),
+        }
+    }
+}
+
+fn unavailable(error: impl Display) -> MemberChangeError {
+    MemberChangeError::Unavailable(error.to_string())
+}

@@ -1,0 +1,437 @@
+//! Who votes: promotes, demotes and replaces members, requested on any node and done by the leader in one change
+//! of Raft's membership. The result has an odd number of voters, since one more tolerates no more failures. A
+//! learner that waits for a vote is added if that makes the number odd.
+//!
+//! This file decides whether a change is safe. Its durable steps are in `voter_steps`.
+
+pub use crate::records::voter_intent::VoterChange;
+
+use crate::{
+    credentials::token::Role,
+    membership::members::MemberChangeError,
+    records::{
+        member_records::{self, Admitted},
+        voter_intent::Intent,
+    },
+    state::{
+        cluster::{Cluster, Departure, within},
+        probes::{self, REPEAT_FOR},
+    },
+};
+use futures_util::future::join_all;
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use tokio::{sync::Semaphore, time::Instant};
+use troop_health::Exclusion;
+use troop_proto::peer::{self as wire, register_reply::Result as Reply};
+use troop_raft_store::MemberInfo;
+use troop_store::read;
+
+/// A learner has caught up when it is at most this many entries behind: less than one append message.
+pub(crate) const CAUGHT_UP_ENTRIES: u64 = 250;
+/// More voters only make writes slower; further nodes stay learners.
+pub const VOTERS_MAX: usize = 7;
+/// Longest a change may take: a transfer of leadership, an election, five log entries.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Within this time all members have pinged one that is back, and have told the leader.
+const MEASURING_TIME: Duration = Duration::from_secs(3);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// Changes that this node has begun. The leader makes one at a time, so those without a caller must not pile up.
+static CHANGES: Semaphore = Semaphore::const_new(8);
+
+/// What the leader knows of a member.
+#[derive(Clone, Debug)]
+struct MemberState {
+    id: u64,
+    votes: bool,
+    responds: bool,
+    /// None until the member has confirmed an entry to this leader.
+    entries_behind: Option<u64>,
+    /// Why this learner should not vote: it is too far away, or a link is cut.
+    obstacle: Option<String>,
+    /// It gets a vote as soon as the number of voters stays odd.
+    waits: bool,
+}
+
+impl MemberState {
+    fn may_vote(&self) -> bool {
+        self.responds
+            && self.obstacle.is_none()
+            && self
+                .entries_behind
+                .is_some_and(|entries| entries <= CAUGHT_UP_ENTRIES)
+    }
+}
+
+impl VoterChange {
+    fn is_empty(&self) -> bool {
+        self.promote.is_empty() && self.demote.is_empty()
+    }
+
+    /// What is left to do. Fails if the cluster would tolerate less, or could not change any more.
+    fn checked(mut self, members: &[MemberState]) -> Result<Self, MemberChangeError> {
+        let refused = |reason: String| Err(MemberChangeError::Refused(reason));
+        for id in self.promote.iter().chain(&self.demote) {
+            if !members.iter().any(|member| member.id == *id) {
+                return Err(MemberChangeError::Unknown(*id));
+            }
+        }
+        if let Some(id) = self.promote.intersection(&self.demote).next() {
+            return refused(format!("node {id} cannot be promoted and demoted at once"));
+        }
+        let votes = |id: &u64| members.iter().any(|member| member.id == *id && member.votes);
+        if let Some(id) = self.demote.iter().find(|id| self.remove && !votes(id)) {
+            return refused(format!(
+                "node {id} has no vote to pass on: use `troop node remove {id}`"
+            ));
+        }
+        self.promote.retain(|id| !votes(id));
+        self.demote.retain(votes);
+        if self.is_empty() {
+            return Ok(self);
+        }
+        for member in members.iter().filter(|member| self.promote.contains(&member.id)) {
+            let MemberState {
+                id, entries_behind, ..
+            } = member;
+            if !member.responds {
+                return refused(format!("node {id} does not respond: start it first"));
+            }
+            if let Some(obstacle) = &member.obstacle {
+                return refused(obstacle.clone());
+            }
+            let Some(entries_behind) = entries_behind else {
+                return refused(format!(
+                    "node {id} has not confirmed any log entry to the leader yet: wait until `troop node list` shows a lag near 0"
+                ));
+            };
+            if !member.may_vote() {
+                return refused(format!(
+                    "node {id} is {entries_behind} log entries behind: wait until `troop node list` shows a lag near 0"
+                ));
+            }
+        }
+        self.with_odd_result(members)?.with_quorum(members)
+    }
+
+    /// Whether it is refused, and would not be if the members that are silent, or have confirmed nothing, had caught up.
+    fn lacks_only_replies(&self, members: &[MemberState]) -> bool {
+        let mut responding = members.to_vec();
+        for member in responding
+            .iter_mut()
+            .filter(|member| !member.responds || member.entries_behind.is_none())
+        {
+            (member.responds, member.entries_behind) = (true, Some(0));
+        }
+        self.clone().checked(members).is_err() && self.clone().checked(&responding).is_ok()
+    }
+
+    fn with_odd_result(mut self, members: &[MemberState]) -> Result<Self, MemberChangeError> {
+        let before = members.iter().filter(|member| member.votes).count();
+        let after = before + self.promote.len() - self.demote.len();
+        // A replacement in a cluster with two voters makes nothing worse.
+        if after % 2 == 1 || (after == before && after > 0) {
+            return Ok(self);
+        }
+        let waiting = members.iter().find(|member| {
+            let is_named = self.promote.contains(&member.id) || self.demote.contains(&member.id);
+            member.waits && !member.votes && !is_named && member.may_vote()
+        });
+        if let Some(waiting) = waiting {
+            self.promote.insert(waiting.id);
+            return Ok(self);
+        }
+        let way_out = "name one node more, or replace a voter with `troop node replace`";
+        Err(MemberChangeError::Refused(match after {
+            0 => "a cluster needs a voter".to_owned(),
+            2 => format!("there would be 2 voters, and the loss of either would stop all changes: {way_out}"),
+            _ => format!(
+                "there would be {after} voters, which tolerate no more failures than {}: {way_out}",
+                after - 1
+            ),
+        }))
+    }
+
+    /// Of the voters that stay and respond, the one with the longest log.
+    fn successor(&self, members: &[MemberState]) -> Option<u64> {
+        let stays =
+            |member: &&MemberState| member.votes && member.responds && !self.demote.contains(&member.id);
+        let staying = members.iter().filter(stays);
+        let best = staying.min_by_key(|member| member.entries_behind.unwrap_or(u64::MAX));
+        best.map(|member| member.id)
+    }
+
+    fn with_quorum(self, members: &[MemberState]) -> Result<Self, MemberChangeError> {
+        let voters = members.iter().filter(|member| {
+            self.promote.contains(&member.id) || (member.votes && !self.demote.contains(&member.id))
+        });
+        let (count, alive) = voters.fold((0, 0), |(count, alive), member| {
+            (count + 1, alive + usize::from(member.responds))
+        });
+        if count > VOTERS_MAX {
+            return Err(MemberChangeError::Refused(format!(
+                "there would be {count} voters, and at most {VOTERS_MAX} are possible"
+            )));
+        }
+        if alive < count / 2 + 1 {
+            return Err(MemberChangeError::Refused(format!(
+                "only {alive} of {count} voters would respond, which is no majority: start the others first"
+            )));
+        }
+        Ok(self)
+    }
+}
+
+impl Cluster {
+    /// Changes who votes. Works on any node. If all is as wanted already, nothing happens.
+    ///
+    /// It goes on if the caller stops waiting, because a change that needs another leader is only begun there.
+    pub async fn change_voters(self: &Arc<Self>, change: VoterChange) -> Result<(), MemberChangeError> {
+        let (cluster, permit) = (Arc::clone(self), CHANGES.acquire().await);
+        let changing = tokio::spawn(async move {
+            let _permit = permit;
+            cluster.change_until_removed(change).await
+        });
+        let ended = changing.await;
+        ended.map_err(|error| MemberChangeError::Unconfirmed(error.to_string()))?
+    }
+
+    async fn change_until_removed(&self, change: VoterChange) -> Result<(), MemberChangeError> {
+        if !(change.remove && change.demote.contains(&self.node_id())) {
+            return self.keep_changing(change).await;
+        }
+        // The leader's reply may be lost, because nobody answers the calls of a removed node.
+        let mut departure = self.departure();
+        tokio::select! {
+            changed = self.keep_changing(change) => changed,
+            _ = departure.wait_for(|why| matches!(why, Some(Departure::Removed))) => Ok(()),
+        }
+    }
+
+    async fn keep_changing(&self, change: VoterChange) -> Result<(), MemberChangeError> {
+        let until = Instant::now() + CHANGE_TIMEOUT;
+        let mut perhaps_done = false;
+        loop {
+            let outcome = match self.store.status().leader {
+                None => Err(MemberChangeError::Unavailable("there is no leader".into())),
+                Some(leader) if leader == self.node_id() => {
+                    self.change_voters_as_leader(change.clone()).await
+                }
+                Some(leader) => self.change_voters_through(leader, &change).await,
+            };
+            match outcome {
+                // An earlier attempt succeeded, but its reply was lost.
+                Err(MemberChangeError::Unknown(id))
+                    if perhaps_done && change.remove && self.was_removed(id).await =>
+                {
+                    return Ok(());
+                }
+                Err(error) if error.may_be_repeated() && Instant::now() < until => {}
+                Err(MemberChangeError::NotLeader(_)) => {
+                    return Err(MemberChangeError::Unavailable("there is no leader".into()));
+                }
+                other => return other,
+            }
+            perhaps_done = true;
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn change_voters_through(
+        &self,
+        leader: u64,
+        change: &VoterChange,
+    ) -> Result<(), MemberChangeError> {
+        let address = self.store.address_of(leader);
+        let address = address.ok_or(MemberChangeError::NotLeader(None))?;
+        let mut client = self.client(leader, &address);
+        let request = wire::ChangeVotersRequest {
+            promote: change.promote.iter().copied().collect(),
+            demote: change.demote.iter().copied().collect(),
+            remove: change.remove,
+        };
+        match within(CHANGE_TIMEOUT, client.change_voters(request)).await {
+            Ok(reply) => match reply.result {
+                Some(Reply::Done(_)) => Ok(()),
+                Some(Reply::Refused(reason)) => Err(MemberChangeError::Refused(reason)),
+                Some(Reply::NotLeader(hint)) => {
+                    let leader = Some(hint.leader).filter(|id| *id != 0);
+                    Err(MemberChangeError::NotLeader(leader))
+                }
+                None => Err(MemberChangeError::Unconfirmed(
+                    "the leader's reply is empty".into(),
+                )),
+            },
+            Err(status) if status.code() == tonic::Code::NotFound => {
+                let members = self.store.members();
+                let is_missing = |id: &&u64| !members.iter().any(|member| member.id == **id);
+                let named = || change.demote.iter().chain(&change.promote);
+                let missing = named().find(is_missing).or(named().next());
+                Err(MemberChangeError::Unknown(missing.copied().unwrap_or_default()))
+            }
+            Err(status) if status.code() == tonic::Code::Unimplemented => Err(MemberChangeError::Refused(
+                "the leader runs a version that cannot do this: upgrade all nodes first".into(),
+            )),
+            Err(status) => Err(MemberChangeError::Unconfirmed(self.check_refusal(&status))),
+        }
+    }
+
+    pub(crate) async fn change_voters_as_leader(&self, change: VoterChange) -> Result<(), MemberChangeError> {
+        self.change_voters_because(change, None).await
+    }
+
+    /// With an exclusion, the nodes that leave are not told to exit.
+    pub(crate) async fn change_voters_because(
+        &self,
+        change: VoterChange,
+        exclusion: Option<Exclusion>,
+    ) -> Result<(), MemberChangeError> {
+        let _turn = self.changing_voters.lock().await;
+        self.take_over_changes().await?;
+        // The removal of dead nodes is repeated anyway, and must not hold up the leader's other work.
+        let limit = if exclusion.is_some() {
+            Duration::ZERO
+        } else {
+            REPEAT_FOR
+        };
+        let states = self
+            .probe_members(limit, |states| !change.lacks_only_replies(states))
+            .await?;
+        let change = change.checked(&states)?;
+        if change.is_empty() {
+            return Ok(());
+        }
+        self.begin_change(change, exclusion, &states).await
+    }
+
+    /// Fails unless this node leads and no earlier change is left. The caller holds `changing_voters`.
+    pub(crate) async fn take_over_changes(&self) -> Result<(), MemberChangeError> {
+        match self.store.status().leader {
+            Some(leader) if leader == self.node_id() => self.settle_change().await,
+            leader => Err(MemberChangeError::NotLeader(leader)),
+        }
+    }
+
+    /// Takes the votes of nodes that have a tombstone, which release 0.2.0 writes first. A learner that waits takes the
+    /// place of such a node, and nothing happens while the result would have no quorum. The caller holds `changing_voters`.
+    pub(crate) async fn remove_voters_with_tombstone(
+        &self,
+        ids: BTreeSet<u64>,
+    ) -> Result<(), MemberChangeError> {
+        let first = ids.first().copied().unwrap_or_default();
+        let tombstone = read(&*self.store, |view| member_records::tombstone(view, first));
+        let tombstone = tombstone.map_err(|error| MemberChangeError::Unavailable(error.to_string()))?;
+        let removal = VoterChange {
+            demote: ids,
+            remove: true,
+            ..VoterChange::default()
+        };
+        let states = self
+            .probe_members(REPEAT_FOR, |states| !removal.lacks_only_replies(states))
+            .await?;
+        let change = removal.clone().checked(&states);
+        let change = change.or_else(|_| removal.with_quorum(&states))?;
+        let exclusion = tombstone.and_then(|tombstone| tombstone.exclusion);
+        self.begin_change(change, exclusion, &states).await
+    }
+
+    /// A voter that can lead after the change. Refuses a change after which no majority would respond.
+    pub(crate) async fn successor_after(&self, change: &VoterChange) -> Result<u64, MemberChangeError> {
+        let has_quorum = |states: &[MemberState]| change.clone().with_quorum(states);
+        let states = self
+            .probe_members(REPEAT_FOR, |states| has_quorum(states).is_ok())
+            .await?;
+        has_quorum(&states)?.successor(&states).ok_or_else(no_successor)
+    }
+
+    /// A leader cannot take its own vote: the next leader continues. If no voter stays, a new one votes first.
+    async fn begin_change(
+        &self,
+        change: VoterChange,
+        exclusion: Option<Exclusion>,
+        members: &[MemberState],
+    ) -> Result<(), MemberChangeError> {
+        let intent = Intent {
+            change,
+            is_for_absence: exclusion.is_some(),
+        };
+        if !intent.change.demote.contains(&self.node_id()) {
+            return self.carry_out(&intent).await;
+        }
+        let successor = match (intent.change.successor(members), intent.change.promote.first()) {
+            (Some(successor), _) => successor,
+            (None, None) => return Err(no_successor()),
+            (None, Some(first)) => {
+                self.promote_first(&intent).await?;
+                *first
+            }
+        };
+        Err(self.hand_change_to(Some(successor)).await)
+    }
+
+    /// Asks all members until the result is final, for at most `limit`.
+    async fn probe_members(
+        &self,
+        limit: Duration,
+        is_final: impl Fn(&[MemberState]) -> bool,
+    ) -> Result<Vec<MemberState>, MemberChangeError> {
+        let admitted = self
+            .admitted()
+            .map_err(|error| MemberChangeError::Unavailable(error.to_string()))?;
+        let probe = || async {
+            let last_log_index = self.store.status().last_log_index;
+            self.member_states(&self.store.members(), &admitted, last_log_index)
+                .await
+        };
+        Ok(probes::repeat(limit, probe, |states| is_final(states)).await)
+    }
+
+    async fn member_states(
+        &self,
+        members: &[MemberInfo],
+        admitted: &[Admitted],
+        last_log_index: u64,
+    ) -> Vec<MemberState> {
+        let states = members.iter().map(|member| async move {
+            let row = admitted.iter().find(|node| node.id == member.id);
+            let matched = member.matched;
+            // What keeps a learner from voting is named by its obstacle.
+            let responds = if member.voter {
+                self.takes_part(member).await
+            } else {
+                self.report_of(member).await.is_ok()
+            };
+            MemberState {
+                id: member.id,
+                votes: member.voter,
+                responds,
+                entries_behind: matched.map(|matched| last_log_index.saturating_sub(matched)),
+                obstacle: if member.voter || !responds {
+                    None
+                } else {
+                    self.lasting_obstacle(member.id).await
+                },
+                waits: row.is_some_and(|node| node.row.role == Role::Voter),
+            }
+        });
+        join_all(states).await
+    }
+
+    /// Why a learner should not vote. One that has just joined or started gets time to be measured.
+    async fn lasting_obstacle(&self, id: u64) -> Option<String> {
+        let until = Instant::now() + self.store.reply_timeout(id, MEASURING_TIME);
+        loop {
+            let obstacle = self.store.obstacle_to_vote(id)?;
+            if Instant::now() >= until {
+                return Some(obstacle);
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+}
+
+fn no_successor() -> MemberChangeError {
+    MemberChangeError::Refused("no other voter can lead".into())
+}
+
+#[cfg(test)]
+mod tests;

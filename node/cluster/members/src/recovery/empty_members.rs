@@ -1,0 +1,47 @@
+//! Finds the members at whose address a node with an empty data directory waits. Such a node has a certificate of no real
+//! cluster, so a handshake cannot tell it from a node of another cluster. A probe with the cluster secret can.
+
+use crate::{joining::discovery::Discovery, state::cluster::Cluster, transport::refusals};
+use futures_util::future::join_all;
+use std::{
+    sync::atomic::Ordering::SeqCst,
+    time::{Duration, Instant},
+};
+use troop_health::Contact;
+
+const ROUND_PAUSE: Duration = Duration::from_secs(1);
+
+/// Runs until Raft stops or this node leaves the cluster. Only members that are silent are probed.
+pub(crate) async fn run(cluster: &Cluster) {
+    let Some(secret) = cluster.cluster_secret.as_ref().filter(|_| !cluster.is_edge()) else {
+        return;
+    };
+    let discovery = &Discovery {
+        secret,
+        names: &[],
+        advertise: &cluster.advertise,
+        process: cluster.process.number(),
+        runtime: &cluster.runtime,
+    };
+    while cluster.store.status().stopped.is_none() && !cluster.has_departed() {
+        let mut silent = cluster.store.members();
+        silent.retain(|member| {
+            matches!(
+                cluster.sightings.contact(member.id, Instant::now()),
+                Contact::Silent
+            )
+        });
+        let probes = silent
+            .into_iter()
+            .map(|member| async move { discovery.is_empty_at(&member.address).await.then_some(member) });
+        let empty: Vec<_> = join_all(probes).await.into_iter().flatten().collect();
+        empty.iter().for_each(|member| refusals::excuse(&member.address));
+        // An ephemeral cluster needs no operator for this.
+        let named = empty.iter().filter(|_| !cluster.is_ephemeral.load(SeqCst));
+        cluster
+            .sightings
+            .set_empty_members(named.map(|member| member.id).collect());
+        tokio::time::sleep(ROUND_PAUSE).await;
+    }
+    cluster.sightings.set_empty_members(Vec::new());
+}

@@ -1,0 +1,114 @@
+//! The peer port: one listener with mutual TLS and four gRPC services.
+
+use crate::{
+    credentials::tls::{self, TlsError},
+    edge::edge_service::EdgeService,
+    joining::admit::AdmitService,
+    services::service::ClusterService,
+    state::cluster::Cluster,
+    transport::{
+        listen,
+        liveness::PING_REPLY_MAX,
+        require_member::{RequireMember, require_certificate},
+    },
+};
+use futures_util::future::BoxFuture;
+use std::sync::Arc;
+use tokio::net::TcpListener;
+use tonic::{
+    Request, Status,
+    service::interceptor::InterceptedService,
+    transport::{Server, server::Router},
+};
+use troop_raft_store::{ClusterCheck, PeerService};
+
+/// Concurrent calls per connection: proposals of a whole node.
+const CALLS_MAX: u32 = 4_096;
+
+/// Serves the peer port until `stop` resolves. Runs on the current runtime, which is Raft's.
+pub fn serve(
+    cluster: &Arc<Cluster>,
+    listener: TcpListener,
+    stop: impl Future<Output = ()> + Send + 'static,
+) -> Result<BoxFuture<'static, ()>, TlsError> {
+    // A bad one must prevent the start.
+    tls::server_config(&cluster.identity.load())?;
+    let identity = Arc::clone(&cluster.identity);
+    let services = services(cluster);
+    let recorder = Arc::clone(cluster);
+    let incoming = listen::accept(
+        listener,
+        Arc::new(move || identity.server_config()),
+        Arc::new(move |origin| recorder.record_connection(origin)),
+    );
+    Ok(Box::pin(async move {
+        if let Err(error) = services.serve_with_incoming_shutdown(incoming, stop).await {
+            tracing::error!(%error, "the peer port stopped");
+        }
+    }))
+}
+
+fn services(cluster: &Arc<Cluster>) -> Router {
+    let store = Arc::clone(&cluster.store);
+    let cluster_check: Arc<dyn ClusterCheck> =
+        Arc::new(RequireMember::new(store, Arc::clone(&cluster.identity)));
+    Server::builder()
+        .http2_keepalive_interval(Some(listen::PINGS.interval))
+        .http2_keepalive_timeout(Some(PING_REPLY_MAX))
+        .max_concurrent_streams(CALLS_MAX)
+        .add_service(with_certificate(PeerService::server(
+            Arc::clone(&cluster.store),
+            Arc::clone(&cluster_check),
+        )))
+        .add_service(with_certificate(EdgeService::server(
+            Arc::clone(cluster),
+            Arc::clone(&cluster_check),
+        )))
+        .add_service(with_certificate(ClusterService::server(
+            Arc::clone(cluster),
+            cluster_check,
+        )))
+        .add_service(AdmitService::server(Arc::clone(cluster)))
+}
+
+type CheckCaller = fn(Request<()>) -> Result<Request<()>, Status>;
+
+/// The services check their callers too, but only after they have read a message, which may have megabytes.
+fn with_certificate<S>(service: S) -> InterceptedService<S, CheckCaller> {
+    InterceptedService::new(service, require_certificate)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::{
+        convert::Infallible,
+        future::{Ready, ready},
+        task::{Context, Poll},
+    };
+    use tower_service::Service;
+
+    /// Responds to every call.
+    struct Anything;
+
+    impl Service<http::Request<()>> for Anything {
+        type Response = http::Response<()>;
+        type Error = Infallible;
+        type Future = Ready<Result<http::Response<()>, Infallible>>;
+
+        fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+            Poll::Ready(Ok(()))
+        }
+
+        fn call(&mut self, _: http::Request<()>) -> Self::Future {
+            ready(Ok(http::Response::new(())))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_call_without_a_certificate_does_not_reach_its_service() {
+        let mut service = with_certificate(Anything);
+        let response = service.call(http::Request::new(())).await.unwrap();
+        assert_eq!(response.headers()["grpc-status"], "16");
+    }
+}

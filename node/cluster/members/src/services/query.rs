@@ -1,0 +1,137 @@
+//! The connections under this node's [`Channel`]. A call is the method `Ask`, with the name of its topic as the subject.
+
+use crate::{
+    health::freshness::LATEST_INDEX,
+    state::{
+        callers::CALLERS,
+        cluster::{Cluster, within},
+        cluster_time::TIME,
+    },
+};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use std::{collections::BTreeMap, time::Duration};
+use tonic::{Code, Status};
+use troop_proto::peer as wire;
+use troop_topics::{Channel, Failure, Hop, Network};
+
+/// An edge may be far from its source, which may have to call a member. After this, there is still time to go round a
+/// source that hangs before limits count the members as unreachable.
+const SOURCE_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+impl Cluster {
+    pub fn channel(&self) -> Channel<'_> {
+        Channel {
+            network: self,
+            state: &self.topics,
+        }
+    }
+
+    /// Ids of all other members.
+    pub fn others(&self) -> Vec<u64> {
+        let ids = self.store.members().into_iter().map(|member| member.id);
+        ids.filter(|id| *id != self.node_id()).collect()
+    }
+
+    /// The names of all members and edges by their ids, whether or not they run. Only for display: if they cannot be
+    /// read there are none, and this node's report says so.
+    pub fn node_names(&self) -> BTreeMap<u64, String> {
+        Network::names(self).unwrap_or_default()
+    }
+
+    /// This node's own reply. The cluster answers its own subjects before the program has set its handlers.
+    pub(crate) async fn answer_query(
+        &self,
+        caller: u64,
+        subject: &str,
+        payload: Bytes,
+    ) -> Result<Bytes, Status> {
+        if subject == CALLERS.name {
+            return Ok(self.callers.to_reply().into());
+        }
+        if subject == LATEST_INDEX.name {
+            return self.tell_latest_index().await;
+        }
+        if subject == TIME.name {
+            return Ok(self.time.to_reply().into());
+        }
+        let reply = self.channel().answer(caller, subject, payload).await;
+        reply.map_err(|failure| match failure {
+            Failure::Refused => Status::not_found(format!("unknown query subject {subject}")),
+            Failure::Lost => Status::aborted("the call has no reply"),
+        })
+    }
+
+    async fn send_query(
+        &self,
+        hop: Hop,
+        request: wire::AskRequest,
+        extra_time: Duration,
+    ) -> Result<Bytes, Status> {
+        let (mut client, limit) = match hop {
+            Hop::Node(id) if id == self.node_id() => {
+                return self.answer_query(id, &request.subject, request.question).await;
+            }
+            Hop::Node(id) => {
+                let address = self.store.address_of(id);
+                let address = address.ok_or_else(|| Status::unavailable("no such member"))?;
+                (self.client(id, &address), self.report_timeout(id))
+            }
+            Hop::Source => {
+                let source = self.freshness.source.borrow().clone();
+                (
+                    source.ok_or_else(|| Status::not_found("no source"))?,
+                    SOURCE_TIMEOUT,
+                )
+            }
+        };
+        Ok(within(limit + extra_time, client.ask(request)).await?.answer)
+    }
+}
+
+impl Network for Cluster {
+    fn me(&self) -> u64 {
+        self.node_id()
+    }
+
+    fn is_edge(&self) -> bool {
+        self.identity.peer_identity().is_edge
+    }
+
+    fn members(&self) -> Vec<u64> {
+        self.store.members().iter().map(|member| member.id).collect()
+    }
+
+    fn path(&self) -> Vec<u64> {
+        self.edges.path()
+    }
+
+    fn edges_below(&self) -> Vec<u64> {
+        self.edges.live_ids()
+    }
+
+    fn names(&self) -> Option<BTreeMap<u64, String>> {
+        let admitted = self.admitted().ok()?.into_iter();
+        Some(admitted.map(|node| (node.id, node.row.name)).collect())
+    }
+
+    fn call(
+        &self,
+        hop: Hop,
+        topic: &str,
+        question: Bytes,
+        extra_time: Duration,
+    ) -> BoxFuture<'_, Result<Bytes, Failure>> {
+        let request = wire::AskRequest {
+            subject: topic.to_owned(),
+            question,
+        };
+        Box::pin(async move {
+            let reply = self.send_query(hop, request, extra_time).await;
+            reply.map_err(|status| match status.code() {
+                Code::NotFound => Failure::Refused,
+                _ => Failure::Lost,
+            })
+        })
+    }
+}

@@ -1,0 +1,228 @@
+//! The gRPC service for cluster management calls between members.
+
+use crate::{
+    edge::endpoint_feed,
+    membership::{leadership::TransferError, members::MemberChangeError, voters::VoterChange},
+    records::epoch::{self, Epoch},
+    recovery::former_members::RECOVERED,
+    state::cluster::Cluster,
+};
+use std::{sync::Arc, time::Duration};
+use tonic::{Request, Response, Status};
+use troop_health::Exclusion;
+use troop_proto::peer::{self as wire, cluster_server, register_reply::Result as Reply};
+use troop_raft_store::{AuthenticatedPeer, ClusterCheck, MembershipError, network::admission};
+use troop_store::Revision;
+
+/// Longest a call waits for this node's data plane; callers with more time call again.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+
+pub struct ClusterService {
+    cluster: Arc<Cluster>,
+    cluster_check: Arc<dyn ClusterCheck>,
+}
+
+impl ClusterService {
+    pub fn server(
+        cluster: Arc<Cluster>,
+        cluster_check: Arc<dyn ClusterCheck>,
+    ) -> cluster_server::ClusterServer<Self> {
+        cluster_server::ClusterServer::new(ClusterService {
+            cluster,
+            cluster_check,
+        })
+    }
+
+    fn admit<T>(&self, request: &Request<T>) -> Result<AuthenticatedPeer, Status> {
+        let me = self.cluster.identity.peer_identity();
+        admission::admit(
+            &*self.cluster_check,
+            &me.cluster_id.to_string(),
+            me.node_id,
+            request,
+        )
+    }
+
+    /// Like [`ClusterService::admit`], and refuses a member that may be from before a recovery.
+    fn admit_for_change<T>(&self, request: &Request<T>) -> Result<AuthenticatedPeer, Status> {
+        let peer = self.admit(request)?;
+        if peer.is_edge {
+            return Ok(peer);
+        }
+        match epoch::of_member(&self.cluster.store, peer.node_id) {
+            Ok(Epoch::Present) => Ok(peer),
+            Ok(Epoch::Earlier | Epoch::Unknown) => Err(Status::unavailable(
+                "the cluster was recovered, and this node has no record that the caller has joined it since",
+            )),
+            Err(error) => Err(Status::unavailable(error.to_string())),
+        }
+    }
+
+    /// The reply to a change of the membership.
+    fn changed(
+        &self,
+        outcome: Result<(), MemberChangeError>,
+    ) -> Result<Response<wire::RegisterReply>, Status> {
+        let result = match outcome {
+            Ok(()) => Reply::Done(wire::Empty {}),
+            Err(MemberChangeError::NotLeader(leader)) => self.not_leader(leader),
+            Err(MemberChangeError::Refused(reason)) => Reply::Refused(reason),
+            Err(error @ MemberChangeError::Unknown(_)) => return Err(Status::not_found(error.to_string())),
+            Err(error) => return Err(Status::aborted(error.to_string())),
+        };
+        Ok(Response::new(wire::RegisterReply { result: Some(result) }))
+    }
+
+    fn not_leader(&self, leader: Option<u64>) -> Reply {
+        let address = leader
+            .and_then(|id| self.cluster.store.address_of(id))
+            .unwrap_or_default();
+        let reason = match leader {
+            Some(id) => format!("node {id} is the leader"),
+            None => "there is no leader".into(),
+        };
+        Reply::NotLeader(wire::NotLeader {
+            leader: leader.unwrap_or_default(),
+            reason,
+            address,
+        })
+    }
+}
+
+#[tonic::async_trait]
+impl cluster_server::Cluster for ClusterService {
+    type FollowEndpointsStream = endpoint_feed::Updates;
+
+    async fn register(
+        &self,
+        request: Request<wire::RegisterRequest>,
+    ) -> Result<Response<wire::RegisterReply>, Status> {
+        let peer = self.admit_for_change(&request)?;
+        if peer.is_edge {
+            let reason =
+                "an edge cannot become a member: remove it, and join with a token for a voter or a learner";
+            return Err(Status::permission_denied(reason));
+        }
+        let address = request.into_inner().address;
+        let result = match self.cluster.store.add_learner(peer.node_id, &address).await {
+            Ok(()) => Reply::Done(wire::Empty {}),
+            Err(MembershipError::NotLeader { leader }) => self.not_leader(leader),
+            Err(error) => Reply::Refused(error.to_string()),
+        };
+        Ok(Response::new(wire::RegisterReply { result: Some(result) }))
+    }
+
+    async fn remove(
+        &self,
+        request: Request<wire::RemoveRequest>,
+    ) -> Result<Response<wire::RegisterReply>, Status> {
+        self.admit_for_change(&request)?;
+        let removed = self.cluster.remove_as_leader(request.into_inner().node_id).await;
+        self.changed(removed)
+    }
+
+    async fn change_voters(
+        &self,
+        request: Request<wire::ChangeVotersRequest>,
+    ) -> Result<Response<wire::RegisterReply>, Status> {
+        self.admit_for_change(&request)?;
+        let request = request.into_inner();
+        let change = VoterChange {
+            promote: request.promote.into_iter().collect(),
+            demote: request.demote.into_iter().collect(),
+            remove: request.remove,
+        };
+        let changed = self.cluster.change_voters_as_leader(change).await;
+        self.changed(changed)
+    }
+
+    async fn renew_certificate(
+        &self,
+        request: Request<wire::Empty>,
+    ) -> Result<Response<wire::NodeReport>, Status> {
+        self.admit(&request)?;
+        let renewed = self.cluster.refresh_identity(true);
+        renewed.map_err(|error| Status::aborted(error.to_string()))?;
+        Ok(Response::new(self.cluster.report()))
+    }
+
+    async fn hand_over(
+        &self,
+        request: Request<wire::HandOverRequest>,
+    ) -> Result<Response<wire::RegisterReply>, Status> {
+        self.admit_for_change(&request)?;
+        let to = Some(request.into_inner().to).filter(|id| *id != 0);
+        let result = match self.cluster.transfer_as_leader(to).await {
+            Ok(()) => Reply::Done(wire::Empty {}),
+            Err(TransferError::NotLeader(leader)) => self.not_leader(leader),
+            Err(TransferError::Refused(reason)) => Reply::Refused(reason),
+            Err(error @ TransferError::Unknown(_)) => return Err(Status::not_found(error.to_string())),
+            Err(error) => return Err(Status::aborted(error.to_string())),
+        };
+        Ok(Response::new(wire::RegisterReply { result: Some(result) }))
+    }
+
+    async fn leave(&self, request: Request<wire::LeaveNotice>) -> Result<Response<wire::Empty>, Status> {
+        self.admit_for_change(&request)?;
+        match request.get_ref().reason.as_str() {
+            RECOVERED => self.cluster.exclude(Exclusion::Recovery),
+            reason => self.cluster.leave(reason),
+        }
+        Ok(Response::new(wire::Empty {}))
+    }
+
+    async fn report(&self, request: Request<wire::Empty>) -> Result<Response<wire::NodeReport>, Status> {
+        Ok(Response::new(if self.admit(&request)?.is_edge {
+            self.cluster.report_for_edge()
+        } else {
+            self.cluster.report()
+        }))
+    }
+
+    async fn wait_served(
+        &self,
+        request: Request<wire::WaitServedRequest>,
+    ) -> Result<Response<wire::NodeReport>, Status> {
+        self.admit(&request)?;
+        let request = request.into_inner();
+        let limit = Duration::from_millis(request.timeout_ms).min(WAIT_MAX);
+        // The report says how far this node is, also after a timeout.
+        self.cluster.serves(Revision::new(request.revision), limit).await;
+        Ok(Response::new(self.cluster.report()))
+    }
+
+    async fn announce(
+        &self,
+        request: Request<wire::AnnounceRequest>,
+    ) -> Result<Response<wire::AnnounceReply>, Status> {
+        let me = self.cluster.identity.peer_identity();
+        let peer = admission::identify(&*self.cluster_check, &me.cluster_id.to_string(), &request)?;
+        Ok(Response::new(
+            self.cluster.handle_announce(peer.node_id, request.get_ref()),
+        ))
+    }
+
+    async fn follow_endpoints(
+        &self,
+        request: Request<wire::Empty>,
+    ) -> Result<Response<endpoint_feed::Updates>, Status> {
+        self.admit(&request)?;
+        let (_, connection, _) = request.into_parts();
+        let (cluster, cluster_check) = (Arc::clone(&self.cluster), Arc::clone(&self.cluster_check));
+        Ok(Response::new(endpoint_feed::updates(
+            cluster,
+            cluster_check,
+            connection,
+        )))
+    }
+
+    async fn ask(&self, request: Request<wire::AskRequest>) -> Result<Response<wire::AskReply>, Status> {
+        let from = self.admit(&request)?.node_id;
+        let request = request.into_inner();
+        let answer = self
+            .cluster
+            .answer_query(from, &request.subject, request.question)
+            .await?;
+        Ok(Response::new(wire::AskReply { answer }))
+    }
+}

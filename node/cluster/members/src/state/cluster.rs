@@ -1,0 +1,411 @@
+//! This node as a member of its cluster: the handle shared by the program and the services of the peer port.
+
+use crate::{
+    credentials::{
+        cluster_secret::ClusterSecret,
+        current_identity::CurrentIdentity,
+        data_dir::{DataDir, Removal},
+        fingerprint::Fingerprint,
+    },
+    records::{
+        member_records::{self, Admitted, MemberRecordsError},
+        writer::Writer,
+    },
+    state::{
+        callers::Callers,
+        cluster_time::ClusterTime,
+        edge_leases::Edges,
+        freshness_marks::Freshness,
+        missing_edges::MissingEdges,
+        process::{Duplicate, Process},
+        sightings::Sightings,
+    },
+    transport::{connect::PeerConnector, listen::ConnectionOrigin},
+};
+use bytes::Bytes;
+use std::{
+    sync::{
+        Arc, Mutex, OnceLock, PoisonError,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+    time::{Duration, Instant},
+};
+use tokio::{runtime::Handle, sync::watch};
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Channel;
+use troop_api_types::cluster::ClosedListener;
+use troop_endpoints::EndpointTable;
+use troop_health::{Exclusion, OtherCluster, ProgramState};
+use troop_proto::peer::{self as wire, cluster_client::ClusterClient};
+use troop_raft_store::{Connector, RaftStatus, RaftStore, TrafficClass, network::CallMetadata};
+use troop_stdx::clock::{now_ms, system_ms};
+use troop_store::{Revision, Store, feature_level::KNOWN_LEVEL, read};
+
+/// Longest one cluster management call to another node may take.
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// A call of a foreign node counts for this long: they retry at least every second.
+const FOREIGN_CONNECTION_RECENT: Duration = Duration::from_secs(5);
+
+pub(crate) type ClusterPeer = ClusterClient<InterceptedService<Channel, CallMetadata>>;
+
+/// Why this process is no longer a node of its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Departure {
+    /// The node was removed for good.
+    Removed,
+    /// Another process runs as this node. This one uses a copy of its data directory.
+    Duplicate,
+    /// The cluster was lost. At its next start the node joins the one that has replaced it.
+    Abandoned,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct ClusterAddresses {
+    /// `host:port` under which others reach its peer port.
+    pub advertise: String,
+    /// Peer addresses of members, from the settings.
+    pub join: Vec<String>,
+}
+
+/// What the cluster asks the other parts of this node.
+pub trait QueryHandler: Send + Sync + 'static {
+    /// What the other parts of this node contribute to the verdict. Asked often.
+    fn state(&self) -> ProgramState {
+        ProgramState::default()
+    }
+
+    /// The listeners that this node does not serve. Asked often.
+    fn closed_listeners(&self) -> Vec<ClosedListener> {
+        Vec::new()
+    }
+
+    /// Certificates of the configuration that are due to be replaced, as a list.
+    fn expiring_certificates(&self) -> Option<String> {
+        None
+    }
+}
+
+pub struct Cluster {
+    pub(crate) identity: Arc<CurrentIdentity>,
+    /// Locked while the identity is replaced.
+    pub(crate) renewing: Mutex<()>,
+    /// Held by the leader while it changes who votes. Two changes that are safe alone could cost the quorum
+    /// together.
+    pub(crate) changing_voters: tokio::sync::Mutex<()>,
+    pub(crate) topics: troop_topics::ChannelState,
+    pub(crate) dir: DataDir,
+    pub(crate) store: Arc<RaftStore>,
+    pub(crate) connector: Arc<PeerConnector>,
+    pub(crate) writer: Writer,
+    pub(crate) advertise: String,
+    pub(crate) join: Vec<String>,
+    /// With it, new nodes join without a token.
+    pub(crate) cluster_secret: Option<ClusterSecret>,
+    pub(crate) process: Process,
+    pub(crate) runtime: Handle,
+    pub(crate) duplicate: Mutex<Option<Duplicate>>,
+    pub(crate) callers: Callers,
+    pub(crate) edges: Edges,
+    pub(crate) endpoints: Arc<EndpointTable>,
+    pub(crate) missing_edges: MissingEdges,
+    pub(crate) sightings: Sightings,
+    pub(crate) time: ClusterTime,
+    pub(crate) freshness: Freshness,
+    pub(crate) other_cluster: watch::Sender<Option<OtherCluster>>,
+    /// Why this node is no member any more, although it runs.
+    pub(crate) exclusion: watch::Sender<Option<Exclusion>>,
+    /// The setting `ephemeral`.
+    pub(crate) is_ephemeral: AtomicBool,
+    pub(crate) abandoned: AtomicBool,
+    /// Why the last read of the admitted nodes failed.
+    pub(crate) records_error: watch::Sender<Option<String>>,
+    foreign_connection: Mutex<Option<Instant>>,
+    pub(crate) save_state: OnceLock<SaveState>,
+    served: OnceLock<watch::Receiver<Revision>>,
+    encryption_keys: OnceLock<Vec<String>>,
+    query_handler: OnceLock<Arc<dyn QueryHandler>>,
+    departure: watch::Sender<Option<Departure>>,
+}
+
+type SaveState = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
+
+impl Cluster {
+    /// Connections are driven on `runtime`. The data plane may start later and is set with
+    /// [`Cluster::set_served`]: a joining node has nothing to serve yet.
+    pub fn new(
+        dir: DataDir,
+        store: Arc<RaftStore>,
+        connector: Arc<PeerConnector>,
+        addresses: ClusterAddresses,
+        cluster_secret: Option<ClusterSecret>,
+        runtime: Handle,
+    ) -> Arc<Self> {
+        let identity = Arc::clone(connector.identity());
+        let port: Arc<dyn Store> = store.clone();
+        let writer = Writer::new(port, format!("node {}", identity.node_id()));
+        Arc::new(Cluster {
+            identity,
+            renewing: Mutex::default(),
+            changing_voters: tokio::sync::Mutex::default(),
+            topics: troop_topics::ChannelState::default(),
+            dir,
+            store,
+            connector,
+            writer,
+            advertise: addresses.advertise,
+            join: addresses.join,
+            cluster_secret,
+            process: Process::new(),
+            runtime,
+            duplicate: Mutex::default(),
+            callers: Callers::default(),
+            edges: Edges::default(),
+            endpoints: Arc::default(),
+            missing_edges: MissingEdges::default(),
+            sightings: Sightings::new(),
+            time: ClusterTime::default(),
+            freshness: Freshness::default(),
+            other_cluster: watch::Sender::new(None),
+            exclusion: watch::Sender::new(None),
+            is_ephemeral: AtomicBool::new(false),
+            abandoned: AtomicBool::new(false),
+            records_error: watch::Sender::new(None),
+            foreign_connection: Mutex::default(),
+            save_state: OnceLock::new(),
+            served: OnceLock::new(),
+            encryption_keys: OnceLock::new(),
+            query_handler: OnceLock::new(),
+            departure: watch::Sender::new(None),
+        })
+    }
+
+    pub fn node_id(&self) -> u64 {
+        self.identity.node_id()
+    }
+
+    /// All members and edges, ordered by id. After a failure this node's report has a warning, until a read succeeds.
+    pub fn admitted(&self) -> Result<Vec<Admitted>, MemberRecordsError> {
+        let nodes = read(&*self.store, member_records::nodes);
+        self.records_error
+            .send_replace(nodes.as_ref().err().map(ToString::to_string));
+        nodes
+    }
+
+    /// Sets the revision that this node's data plane serves.
+    pub fn set_served(&self, served: watch::Receiver<Revision>) {
+        // Set once by the program.
+        let _ = self.served.set(served);
+    }
+
+    pub(crate) fn served(&self) -> Option<&watch::Receiver<Revision>> {
+        self.served.get()
+    }
+
+    /// Sets the fingerprints of the keys with which this node can read an encrypted configuration.
+    pub fn set_encryption_keys(&self, fingerprints: Vec<String>) {
+        // Set once by the program.
+        let _ = self.encryption_keys.set(fingerprints);
+    }
+
+    pub(crate) fn encryption_keys(&self) -> Vec<String> {
+        self.encryption_keys.get().cloned().unwrap_or_default()
+    }
+
+    pub fn set_query_handler(&self, query_handler: Arc<dyn QueryHandler>) {
+        // Set once by the program.
+        let _ = self.query_handler.set(query_handler);
+    }
+
+    pub(crate) fn query_handler(&self) -> Option<&Arc<dyn QueryHandler>> {
+        self.query_handler.get()
+    }
+
+    /// The endpoints that this node serves and passes on.
+    pub fn endpoints(&self) -> &Arc<EndpointTable> {
+        &self.endpoints
+    }
+
+    pub fn name(&self) -> &str {
+        self.identity.name()
+    }
+
+    /// The address under which others reach its peer port.
+    pub fn advertised(&self) -> &str {
+        &self.advertise
+    }
+
+    pub fn raft_status(&self) -> RaftStatus {
+        self.store.status()
+    }
+
+    /// Set when this process learns that it is no longer a node of the cluster.
+    pub fn departure(&self) -> watch::Receiver<Option<Departure>> {
+        self.departure.subscribe()
+    }
+
+    /// Whether this node has left a lost cluster for good, and only serves its last configuration.
+    pub(crate) fn has_abandoned(&self) -> bool {
+        self.abandoned.load(SeqCst)
+    }
+
+    pub(crate) fn has_departed(&self) -> bool {
+        self.departure.borrow().is_some()
+    }
+
+    /// Only the first reason is kept.
+    pub(crate) fn depart(&self, why: Departure) -> bool {
+        self.departure
+            .send_if_modified(|departure| departure.replace(departure.unwrap_or(why)).is_none())
+    }
+
+    /// Handles an incoming connection on the peer port.
+    pub(crate) fn record_connection(&self, origin: ConnectionOrigin) {
+        match origin {
+            ConnectionOrigin::Member(identity) => {
+                if self.connector.backoff(identity.node_id).reset() {
+                    tracing::info!(node_id = identity.node_id, "member reachable again");
+                }
+            }
+            ConnectionOrigin::Foreign => {
+                let mut last = self
+                    .foreign_connection
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner);
+                *last = Some(Instant::now());
+            }
+        }
+    }
+
+    /// Whether this looks like a member that lost its data directory and created a new cluster instead of
+    /// joining: it is alone, was never configured, and nodes of another cluster call it.
+    pub(crate) fn seems_lost(&self) -> bool {
+        let last = *self
+            .foreign_connection
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        last.is_some_and(|last| last.elapsed() < FOREIGN_CONNECTION_RECENT)
+            && !self.is_ephemeral.load(SeqCst)
+            && self.store.members().len() <= 1
+            && self.store.unchanged_since(Revision::ZERO).unwrap_or(false)
+    }
+
+    /// The message of a refusal. If it says that this node was removed, this node leaves the cluster.
+    pub(crate) fn check_refusal(&self, status: &tonic::Status) -> String {
+        if crate::transport::require_member::is_of_earlier_epoch(status, self.store.status().term) {
+            return "it was left out by `troop recover`".to_owned();
+        }
+        if let Some(exclusion) = crate::transport::require_member::exclusion_in(status) {
+            self.exclude(exclusion);
+        } else if crate::transport::require_member::says_removed(status) {
+            self.leave(status.message());
+        }
+        status.message().to_owned()
+    }
+
+    /// Records that this node was removed: it will not start from this directory again.
+    pub(crate) fn leave(&self, reason: &str) {
+        self.mark_removed();
+        if self.depart(Departure::Removed) {
+            tracing::error!(reason, "this node no longer belongs to the cluster");
+        }
+    }
+
+    pub(crate) fn mark_removed(&self) {
+        let me = self.identity.peer_identity();
+        let removal = Removal {
+            cluster_id: me.cluster_id,
+            node_id: me.node_id,
+            removed_at_ms: now_ms(),
+        };
+        if let Err(error) = self.dir.mark_removed(removal) {
+            tracing::error!(%error, "cannot record that this node was removed; it may start again");
+        }
+    }
+
+    /// A client for cluster management calls to another node.
+    pub(crate) fn client(&self, id: u64, address: &str) -> ClusterPeer {
+        self.client_over(self.connector.channel(id, address, TrafficClass::Control), id)
+    }
+
+    /// The same to an edge, which may be far away.
+    pub(crate) fn edge_client(&self, id: u64, address: &str) -> ClusterPeer {
+        self.client_over(self.connector.edge_channel(id, address), id)
+    }
+
+    pub(crate) fn client_over(&self, channel: Channel, id: u64) -> ClusterPeer {
+        let me = self.identity.peer_identity();
+        let metadata = CallMetadata {
+            cluster: me.cluster_id.to_string(),
+            from: me.node_id,
+            to: id,
+        };
+        ClusterClient::with_interceptor(channel, metadata)
+    }
+
+    /// This node's state for other nodes.
+    pub(crate) fn report(&self) -> wire::NodeReport {
+        self.report_with(Self::self_report)
+    }
+
+    /// Each edge asks when its health is checked, so the cost must not depend on the number of edges.
+    pub(crate) fn report_for_edge(&self) -> wire::NodeReport {
+        self.report_with(Self::self_report_without_edges)
+    }
+
+    fn report_with(&self, own: fn(&Self) -> troop_health::SelfReport) -> wire::NodeReport {
+        let status = self.store.status();
+        let summary = self.store.summary().unwrap_or_default();
+        // Before the report on itself, which must not be older.
+        let served_revision = self.served().map_or(0, |served| served.borrow().get());
+        let (warnings, observation) = crate::state::reports::encode(&own(self));
+        wire::NodeReport {
+            node_id: self.node_id(),
+            served_revision,
+            applied_index: status.applied_index,
+            last_log_index: status.last_log_index,
+            applied_revision: summary.revision.get(),
+            digest: Bytes::copy_from_slice(&summary.digest.to_le_bytes()),
+            chain: Bytes::copy_from_slice(&summary.chain.to_le_bytes()),
+            clock_ms: system_ms(),
+            disk_is_short: self.store.disk_space().is_some_and(|disk| disk.is_short()),
+            warnings,
+            observation,
+            feature_level: KNOWN_LEVEL,
+            certificate: Some(self.certificate_report()),
+            encryption_keys: self.encryption_keys(),
+        }
+    }
+
+    /// In milliseconds since 1970.
+    pub fn certificate_expires_at_ms(&self) -> u64 {
+        self.identity.load().validity_ms().end
+    }
+
+    pub(crate) fn certificate_report(&self) -> wire::CertificateReport {
+        let identity = self.identity.load();
+        let bytes = |fingerprint: Fingerprint| Bytes::copy_from_slice(fingerprint.as_bytes());
+        let trusted = identity.authorities().iter();
+        let validity = identity.validity_ms();
+        wire::CertificateReport {
+            authority: bytes(identity.ca_fingerprint()),
+            trusted: trusted
+                .map(|authority| bytes(Fingerprint::of_certificate(authority)))
+                .collect(),
+            issued_at_ms: validity.start,
+            expires_at_ms: validity.end,
+            file_format: self.file_format(&identity),
+        }
+    }
+}
+
+pub(crate) async fn within<T>(
+    limit: Duration,
+    call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+) -> Result<T, tonic::Status> {
+    match tokio::time::timeout(limit, call).await {
+        Ok(reply) => reply.map(tonic::Response::into_inner),
+        Err(_) => Err(tonic::Status::deadline_exceeded(format!(
+            "no reply within {limit:?}"
+        ))),
+    }
+}

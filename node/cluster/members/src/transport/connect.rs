@@ -1,0 +1,291 @@
+//! Connections to other nodes: one TLS connection per node and class of traffic, made on first use and again
+//! when it broke.
+//!
+//! HTTP/2 pings detect a peer that disappeared without closing the connection, within [`PING_INTERVAL`] plus
+//! [`PING_TIMEOUT`]. [`Watched`] keeps these times, and extends them for a node that answers and has a slow link.
+
+use crate::{
+    credentials::{current_identity::CurrentIdentity, identity::NodeIdentity, tls},
+    transport::{
+        liveness::{Arrivals, PING_REPLY_MAX, Pings, Watched},
+        peer_names, refusals,
+    },
+};
+use futures_util::future::BoxFuture;
+use hyper_util::rt::TokioIo;
+use std::{
+    collections::HashMap,
+    future::Future,
+    io,
+    pin::Pin,
+    sync::{Arc, Mutex, PoisonError},
+    task::{Context, Poll},
+    time::Duration,
+};
+use tokio::{net::TcpStream, runtime::Handle};
+use tokio_rustls::{TlsConnector, client::TlsStream};
+use tonic::transport::{Channel, Endpoint};
+use troop_raft_store::{Backoff, Connector, TrafficClass, store::forward::NotConnected};
+
+/// Longest a connection may take to make: two round trips with TLS, of a second each between the most distant voters.
+/// No election waits for it, since the voters are asked at the same time.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const PING_INTERVAL: Duration = Duration::from_secs(1);
+/// The connection is closed when nothing arrives for this long after a ping.
+const PING_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same on the connection for snapshots, because a snapshot that is interrupted must be sent again whole.
+const SNAPSHOT_PING_TIMEOUT: Duration = Duration::from_secs(10);
+/// Connections kept. Beyond it (addresses of nodes long gone) all are dropped and made again.
+const CHANNELS_MAX: usize = 256;
+
+pub struct PeerConnector {
+    identity: Arc<CurrentIdentity>,
+    runtime: Handle,
+    channels: Mutex<HashMap<(u64, String, TrafficClass), Channel>>,
+    backoffs: Mutex<HashMap<u64, Arc<Backoff>>>,
+    /// By the id and the address of the node.
+    arrivals: Mutex<HashMap<(u64, String), Arc<Arrivals>>>,
+}
+
+impl PeerConnector {
+    /// Connections are driven on `runtime`.
+    pub fn new(identity: NodeIdentity, runtime: Handle) -> Self {
+        PeerConnector {
+            identity: Arc::new(CurrentIdentity::new(identity)),
+            runtime,
+            channels: Mutex::default(),
+            backoffs: Mutex::default(),
+            arrivals: Mutex::default(),
+        }
+    }
+
+    /// The identity with which it connects.
+    pub fn identity(&self) -> &Arc<CurrentIdentity> {
+        &self.identity
+    }
+
+    /// Makes new connections for calls from now on. Calls that are in progress end on the old ones.
+    pub(crate) fn reconnect(&self) {
+        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        channels.clear();
+    }
+
+    fn arrivals(&self, node_id: u64, address: &str) -> Arc<Arrivals> {
+        let mut arrivals = self.arrivals.lock().unwrap_or_else(PoisonError::into_inner);
+        arrivals.retain(|_, of_node| Arc::strong_count(of_node) > 1);
+        Arc::clone(arrivals.entry((node_id, address.to_owned())).or_default())
+    }
+
+    /// A channel for a single call to an edge.
+    pub(crate) fn edge_channel(&self, node_id: u64, address: &str) -> Channel {
+        let config = self.identity.peer_config(node_id);
+        channel(&self.runtime, address, config, CONNECT_TIMEOUT)
+    }
+}
+
+impl Connector for PeerConnector {
+    fn channel(&self, node_id: u64, address: &str, class: TrafficClass) -> Channel {
+        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        if channels.len() >= CHANNELS_MAX {
+            channels.clear();
+        }
+        let make = || {
+            let identity = Arc::clone(&self.identity);
+            let connector = ChannelConnector {
+                address: address.to_owned(),
+                tls: Arc::new(move || identity.peer_config(node_id)),
+                timeout: CONNECT_TIMEOUT,
+                member: Some(Member {
+                    node_id,
+                    backoff: self.backoff(node_id),
+                }),
+                ping_timeout: match class {
+                    TrafficClass::Snapshot => SNAPSHOT_PING_TIMEOUT,
+                    TrafficClass::Log | TrafficClass::Heartbeat | TrafficClass::Control => PING_TIMEOUT,
+                },
+                arrivals: self.arrivals(node_id, address),
+            };
+            lazy(&self.runtime, connector)
+        };
+        channels
+            .entry((node_id, address.to_owned(), class))
+            .or_insert_with(make)
+            .clone()
+    }
+
+    fn backoff(&self, node_id: u64) -> Arc<Backoff> {
+        let mut backoffs = self.backoffs.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(backoffs.entry(node_id).or_default())
+    }
+
+    fn is_refused(&self, _node_id: u64, address: &str) -> BoxFuture<'static, bool> {
+        Box::pin(is_refused(address.to_owned()))
+    }
+}
+
+/// Whether the system at this address refuses the connection, as it does if no process listens.
+async fn is_refused(address: String) -> bool {
+    let connecting = tokio::time::timeout(CONNECT_TIMEOUT, peer_names::connect(&address)).await;
+    matches!(connecting, Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused)
+}
+
+/// A channel to `address` that connects with `config` on use. Without backoff: the caller decides how often
+/// to try.
+pub fn channel(
+    runtime: &Handle,
+    address: &str,
+    config: Arc<rustls::ClientConfig>,
+    connect_timeout: Duration,
+) -> Channel {
+    counted_channel(runtime, address, config, connect_timeout, Arc::default())
+}
+
+/// A [`channel`] that counts what it reads in `arrivals`.
+pub(crate) fn counted_channel(
+    runtime: &Handle,
+    address: &str,
+    config: Arc<rustls::ClientConfig>,
+    connect_timeout: Duration,
+    arrivals: Arc<Arrivals>,
+) -> Channel {
+    let connector = ChannelConnector {
+        address: address.to_owned(),
+        tls: Arc::new(move || Arc::clone(&config)),
+        timeout: connect_timeout,
+        member: None,
+        ping_timeout: PING_TIMEOUT,
+        arrivals,
+    };
+    lazy(runtime, connector)
+}
+
+fn lazy(runtime: &Handle, connector: ChannelConnector) -> Channel {
+    // The endpoint's name is never resolved: the connector knows the address and has its own timeout.
+    let endpoint = Endpoint::from_static("http://node.troop.internal")
+        .http2_keep_alive_interval(PING_INTERVAL)
+        .keep_alive_timeout(PING_REPLY_MAX)
+        .keep_alive_while_idle(true);
+    let _driven_by = runtime.enter();
+    endpoint.connect_with_connector_lazy(connector)
+}
+
+/// Returns the configuration for the next connection.
+type ClientTls = Arc<dyn Fn() -> Arc<rustls::ClientConfig> + Send + Sync>;
+
+#[derive(Clone)]
+struct ChannelConnector {
+    address: String,
+    tls: ClientTls,
+    timeout: Duration,
+    member: Option<Member>,
+    ping_timeout: Duration,
+    arrivals: Arc<Arrivals>,
+}
+
+/// A member that is called repeatedly, with backoff while it does not respond.
+#[derive(Clone)]
+struct Member {
+    node_id: u64,
+    backoff: Arc<Backoff>,
+}
+
+impl Member {
+    fn was_reached(&self, address: &str) {
+        if self.backoff.reset() {
+            tracing::info!(node_id = self.node_id, address, "member reachable again");
+        }
+    }
+
+    fn was_not_reached(&self, address: &str, reason: &str) {
+        if self.backoff.failed(reason) {
+            tracing::warn!(
+                node_id = self.node_id,
+                address,
+                reason,
+                "cannot reach a member; retrying at least every second"
+            );
+        }
+    }
+}
+
+type Connected = TokioIo<refusals::Outgoing<Watched<TlsStream<TcpStream>>>>;
+
+impl tower_service::Service<http::Uri> for ChannelConnector {
+    type Response = Connected;
+    type Error = NotConnected;
+    type Future = Pin<Box<dyn Future<Output = Result<Connected, NotConnected>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), NotConnected>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: http::Uri) -> Self::Future {
+        let ChannelConnector {
+            address,
+            tls,
+            timeout,
+            member,
+            ping_timeout,
+            arrivals,
+        } = self.clone();
+        Box::pin(async move {
+            if let Some(member) = &member
+                && let Err(reason) = member.backoff.check()
+            {
+                return Err(NotConnected { address, reason });
+            }
+            let connected = tokio::time::timeout(timeout, connect(&address, tls())).await;
+            let connected = connected
+                .unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "connection timed out")));
+            match connected {
+                Ok(stream) => {
+                    if let Some(member) = &member {
+                        member.was_reached(&address);
+                    }
+                    let pings = Pings {
+                        interval: PING_INTERVAL,
+                        timeout: ping_timeout,
+                    };
+                    let stream = Watched::new(stream, pings, Some(arrivals));
+                    Ok(TokioIo::new(refusals::Outgoing::new(stream, address)))
+                }
+                Err(error) => {
+                    refusals::outgoing(&address, &error);
+                    let reason =
+                        crate::credentials::tls::explain(&error).unwrap_or_else(|| error.to_string());
+                    if let Some(member) = &member {
+                        member.was_not_reached(&address, &reason);
+                    }
+                    Err(NotConnected { address, reason })
+                }
+            }
+        })
+    }
+}
+
+async fn connect(address: &str, config: Arc<rustls::ClientConfig>) -> io::Result<TlsStream<TcpStream>> {
+    let stream = peer_names::connect(address).await?;
+    // Without it a small message waits 40 ms for the acknowledgement of the one before.
+    stream.set_nodelay(true)?;
+    TlsConnector::from(config)
+        .connect(tls::server_name(), stream)
+        .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::net::TcpSocket;
+
+    #[tokio::test]
+    async fn a_port_refuses_connections_only_if_no_process_listens() {
+        // Bound from the beginning, so that no other socket gets the port.
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = socket.local_addr().unwrap().to_string();
+        assert!(is_refused(address.clone()).await);
+        // Nobody accepts the connection, as in a process that hangs.
+        let _listener = socket.listen(1).unwrap();
+        assert!(!is_refused(address).await);
+    }
+}

@@ -1,0 +1,113 @@
+//! Names refused certificates in the verdict, on the side that calls and on the side that is called.
+//!
+//! Only a refusal that repeats is named: a single one may be a mistyped address. Whoever reaches the peer port can cause
+//! them, so they fail no check.
+
+use crate::credentials::tls;
+use std::{
+    collections::BTreeMap,
+    io,
+    net::IpAddr,
+    pin::Pin,
+    sync::{Mutex, PoisonError},
+    task::{Context, Poll, ready},
+    time::{Duration, Instant},
+};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use troop_telemetry::incident::{self, IncidentKind::HandshakeRefused};
+
+/// Nodes try again at least this often.
+const LASTING: Duration = Duration::from_secs(2);
+/// More than the verdict shows. Refusals of further addresses are not named until a place is free.
+const ADDRESSES_MAX: usize = 64;
+
+/// The first and the last refusal, by direction and address.
+static RECENT: Mutex<BTreeMap<String, (Instant, Instant)>> = Mutex::new(BTreeMap::new());
+
+pub(crate) fn incoming(from: IpAddr, error: &io::Error) {
+    record(&format!("from {from}"), error, Instant::now());
+}
+
+pub(crate) fn outgoing(address: &str, error: &io::Error) {
+    record(&format!("to {address}"), error, Instant::now());
+}
+
+/// The verdict has a better reason for the refusals at this address. They are not named while this is repeated every second.
+pub(crate) fn excuse(address: &str) {
+    let subject = format!("to {address}");
+    RECENT
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .remove(&subject);
+    incident::resolve(HandshakeRefused, subject.as_str());
+}
+
+fn record(subject: &str, error: &io::Error, now: Instant) {
+    let Some(cause) = tls::explain(error).filter(|_| tls::is_refusal(error)) else {
+        return;
+    };
+    let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+    recent.retain(|_, (_, last)| now < *last + incident::HOLD);
+    if recent.len() >= ADDRESSES_MAX && !recent.contains_key(subject) {
+        return;
+    }
+    let (first, last) = recent.entry(subject.to_owned()).or_insert((now, now));
+    *last = now;
+    if now >= *first + LASTING {
+        incident::report(HandshakeRefused, subject, || format!("{subject}: {cause}"));
+    }
+}
+
+/// A connection to another node. In TLS 1.3, a client learns only from its first read that it was refused.
+pub(crate) struct Outgoing<S> {
+    stream: S,
+    /// Until the first read.
+    address: Option<String>,
+}
+
+impl<S> Outgoing<S> {
+    pub(crate) fn new(stream: S, address: String) -> Self {
+        let address = Some(address);
+        Outgoing { stream, address }
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Outgoing<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let read = ready!(Pin::new(&mut self.stream).poll_read(cx, buf));
+        if let (Some(address), Err(error)) = (self.address.take(), &read) {
+            outgoing(&address, error);
+        }
+        Poll::Ready(read)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Outgoing<S> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, buf)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, bufs)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}

@@ -1,0 +1,145 @@
+//! Authentication of calls on the peer port.
+
+use crate::{
+    credentials::{
+        current_identity::{CallerCertificate, CurrentIdentity},
+        peer::PeerIdentity,
+    },
+    records::{
+        epoch::{self, Epoch},
+        member_records,
+    },
+    transport::listen::Connection,
+};
+use std::sync::Arc;
+use tonic::{Code, Extensions, Request, Status, metadata::MetadataValue};
+use troop_health::Exclusion;
+use troop_raft_store::{AuthenticatedPeer, ClusterCheck, RaftStore, epoch::is_after_recovery};
+use troop_store::read;
+
+/// Reply to a removed node. The node compares the text, so it must not change.
+pub const REMOVED: &str = "this node was removed from the cluster";
+
+/// Metadata of that reply: why, unless an operator has removed this very node.
+const EXCLUSION: &str = "troop-exclusion";
+
+/// Metadata of that reply: the term of the node that refuses.
+const TERM: &str = "troop-term";
+
+fn word_of(exclusion: Exclusion) -> &'static str {
+    match exclusion {
+        Exclusion::Absence => "absence",
+        Exclusion::Recovery => "recovery",
+    }
+}
+
+fn removal(exclusion: Option<Exclusion>, term: u64) -> Status {
+    let mut refusal = Status::permission_denied(REMOVED);
+    refusal.metadata_mut().insert(TERM, term.into());
+    if let Some(exclusion) = exclusion {
+        refusal
+            .metadata_mut()
+            .insert(EXCLUSION, MetadataValue::from_static(word_of(exclusion)));
+    }
+    refusal
+}
+
+/// Why the caller was removed, if a refusal says so. That of an earlier release does not.
+pub(crate) fn exclusion_in(refusal: &Status) -> Option<Exclusion> {
+    let word = refusal
+        .metadata()
+        .get(EXCLUSION)
+        .filter(|_| says_removed(refusal))?;
+    [Exclusion::Absence, Exclusion::Recovery]
+        .into_iter()
+        .find(|known| word == word_of(*known))
+}
+
+/// Whether a refusal comes from a node that a recovery has left behind. That of an earlier release does not say so.
+pub(crate) fn is_of_earlier_epoch(refusal: &Status, own_term: u64) -> bool {
+    let term = refusal
+        .metadata()
+        .get(TERM)
+        .and_then(|term| term.to_str().ok()?.parse().ok());
+    // Raft reports term 0 in the first moments of a process.
+    term.is_some_and(|term| term > 0 && is_after_recovery(own_term, term))
+}
+
+/// Whether a refusal says that the caller was removed.
+pub(crate) fn says_removed(refusal: &Status) -> bool {
+    refusal.code() == Code::PermissionDenied && refusal.message() == REMOVED
+}
+
+/// Refuses a call on a connection without a certificate.
+pub(crate) fn require_certificate(request: Request<()>) -> Result<Request<()>, Status> {
+    caller(request.extensions())?;
+    Ok(request)
+}
+
+/// The node that the certificate of a connection names, and the certificate.
+fn caller(connection: &Extensions) -> Result<(PeerIdentity, &CallerCertificate), Status> {
+    let caller = connection
+        .get::<Connection>()
+        .and_then(|connection| Some((connection.identity?, connection.certificate.as_deref()?)));
+    caller.ok_or_else(|| Status::unauthenticated("this call needs a node's certificate"))
+}
+
+/// Accepts every node with a certificate of the cluster's authority and without a tombstone, except the members from
+/// before a recovery.
+///
+/// It does not require a record of the node: a member that was away has old records, and must accept the new
+/// leader to get newer ones.
+pub struct RequireMember {
+    store: Arc<RaftStore>,
+    me: Arc<CurrentIdentity>,
+}
+
+impl RequireMember {
+    pub fn new(store: Arc<RaftStore>, me: Arc<CurrentIdentity>) -> Self {
+        RequireMember { store, me }
+    }
+
+    fn is_fenced(&self, caller: PeerIdentity) -> Result<bool, Status> {
+        if caller.is_edge {
+            return Ok(false);
+        }
+        let epoch = epoch::of_member(&self.store, caller.node_id);
+        Ok(epoch.map_err(|error| Status::unavailable(error.to_string()))? == Epoch::Earlier)
+    }
+}
+
+impl ClusterCheck for RequireMember {
+    fn authenticate(&self, connection: &Extensions) -> Result<AuthenticatedPeer, Status> {
+        let (identity, certificate) = caller(connection)?;
+        if !self.me.trusts(certificate) {
+            return Err(Status::unauthenticated(
+                "the authority of this connection's certificate was replaced: connect again",
+            ));
+        }
+        if identity.cluster_id != self.me.cluster_id() {
+            return Err(Status::permission_denied(format!(
+                "{identity} does not belong to this cluster"
+            )));
+        }
+        let refusal = |exclusion| removal(exclusion, self.store.status().term);
+        let removed = read(&*self.store, |view| {
+            member_records::tombstone(view, identity.node_id)
+        });
+        // Release 0.2.0 writes the tombstone of a voter first. The cluster may need that vote to complete the removal.
+        let votes = || {
+            let members = self.store.members();
+            members
+                .iter()
+                .any(|member| member.id == identity.node_id && member.voter)
+        };
+        match removed.map(|tombstone| tombstone.filter(|_| !votes())) {
+            Ok(None) if self.is_fenced(identity)? => Err(refusal(Some(Exclusion::Recovery))),
+            Ok(None) => Ok(AuthenticatedPeer {
+                node_id: identity.node_id,
+                is_edge: identity.is_edge,
+            }),
+            Ok(Some(tombstone)) => Err(refusal(tombstone.exclusion)),
+            Err(error) => Err(Status::unavailable(error.to_string())),
+        }
+    }
+}
