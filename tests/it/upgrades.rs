@@ -188,6 +188,32 @@ fn a_rolling_upgrade_and_the_way_back_keep_every_change() {
 
 #[test]
 #[ignore = "needs the latest release"]
+fn voters_are_replaced_in_the_middle_of_an_upgrade_whichever_version_leads() {
+    with_cluster_of(release::latest_binary(), 3, |cluster| {
+        let upgraded = cluster.node_mut(1);
+        upgraded.stop();
+        upgraded.set_program(None);
+        upgraded.start();
+        upgraded.wait_healthy();
+        for (leader, old) in [(1, 3), (2, 1)] {
+            let new = cluster.join("learner");
+            cluster.wait_same_state();
+            cluster.make_leader(leader);
+            let ids = [old, new].map(|n| cluster.node(n).id());
+            let [old_id, new_id] = ids.map(|id| id.to_string());
+            let command = ["node", "replace", &old_id, &new_id];
+            cluster.node(2).run_when_members_respond(&command).expecting(0);
+            cluster.wait_left(old);
+            for n in cluster.numbers() {
+                cluster.wait_removed(n, ids[0]);
+                cluster.wait_voters(n, 3);
+            }
+        }
+    });
+}
+
+#[test]
+#[ignore = "needs the latest release"]
 fn the_latest_release_takes_over_an_encrypted_cluster_with_an_edge() {
     let origin = Origin::start("origin");
     with_cluster_and(1, &[release::data::ENCRYPTION_KEY], |cluster| {
