@@ -575,6 +575,7 @@ settings! {
         raft_snapshot_every: u64 = "50000";
         /// Log entries kept after a snapshot, so that a member that was offline can catch up from the log. A
         /// member that lags further receives the whole state. Values below the default are for tests.
+        /// Fewer are kept if the log exceeds 128 MiB, or if the disk is nearly full.
         raft_log_keep: u64 = "50000";
         /// Time between two heartbeats of the leader, from 10 ms to 1 s, and at most a quarter of
         /// `raft_election_timeout`. Unset: 150 ms. A member gets the next one only when it has answered the last. Set the
