@@ -5,7 +5,7 @@ use crate::{
     epoch,
     network::{admission, convert},
     options::{BATCH_MAX_PROPOSALS, INSTALL_WAIT, MESSAGE_MAX_BYTES, SNAPSHOT_PART_TIMEOUT},
-    store::{Raft, RaftStore, leader::LocalWrite},
+    store::{Raft, RaftStore, attempts::LocalWrite},
     types::{LogId, Types, Vote},
 };
 use bytes::Bytes;

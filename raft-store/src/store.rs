@@ -1,11 +1,12 @@
 //! The store on one node: opens the data directory, runs Raft on it and reports its status. Local reads still
 //! work after Raft has stopped.
 
+pub(crate) mod attempts;
 mod batches;
 mod dead_leader;
 mod elections;
 pub mod forward;
-pub(crate) mod leader;
+mod leader;
 mod leading;
 mod measuring;
 mod read_index;
@@ -23,6 +24,7 @@ use crate::{
     state_machine::{Progress, StateMachine},
     types::{Types, Vote},
 };
+use attempts::{Forwarded, LocalWrite};
 use batches::Batches;
 use futures_util::future::BoxFuture;
 use openraft::{
@@ -100,8 +102,8 @@ pub struct RaftStore {
     /// Permits for proposals in flight, in KiB.
     proposals: Semaphore,
     /// Proposals on their way into the log of this node, and to another leader.
-    appends: Batches<leader::LocalWrite>,
-    forwards: Batches<forward::Forwarded>,
+    appends: Batches<LocalWrite>,
+    forwards: Batches<Forwarded>,
     stopped: watch::Receiver<Option<String>>,
     leader_changes: watch::Receiver<Option<u64>>,
     /// Why this node has stopped Raft itself.
@@ -180,8 +182,8 @@ impl RaftStore {
             progress,
             network,
             proposals: Semaphore::new(options::PROPOSALS_MAX_BYTES >> 10),
-            appends: leader::append_in_batches(store.clone()),
-            forwards: forward::forward_in_batches(store.clone()),
+            appends: RaftStore::append_in_batches(store.clone()),
+            forwards: RaftStore::forward_in_batches(store.clone()),
             stopped,
             leader_changes,
             own_reason,

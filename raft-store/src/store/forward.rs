@@ -4,7 +4,12 @@
 //! arrived when time runs out, the error says that nothing was written; otherwise it says that the outcome is
 //! unknown.
 
-use super::{RaftStore, batches::Batches, leader::LocalWrite, turns::Update};
+use super::{
+    RaftStore,
+    attempts::{Attempt, Forwarded, LocalWrite},
+    batches::Batches,
+    turns::Update,
+};
 use crate::{
     network::{TrafficClass, client::Client},
     options::{PROPOSAL_MIN_BYTES, PROPOSALS_MAX_BYTES},
@@ -144,28 +149,6 @@ fn weight(packed: &Bytes) -> u32 {
     (packed.len().clamp(PROPOSAL_MIN_BYTES, PROPOSALS_MAX_BYTES) >> 10) as u32
 }
 
-/// The result of one attempt.
-#[derive(Clone)]
-pub(super) enum Attempt {
-    Done(Outcome),
-    /// No node will do it.
-    Final(String),
-    /// It did not reach the leader.
-    NotSent(String),
-    /// It may have reached the leader.
-    PerhapsSent(String),
-}
-
-impl Attempt {
-    fn unanswered() -> Self {
-        Attempt::PerhapsSent("the leader did not reply in time".into())
-    }
-}
-
-/// The result of a proposal that was sent with others. `None` if the leader has ignored it: up to version 0.2.0, a leader
-/// reads only the first transaction of a call.
-pub(super) type Forwarded = Option<Attempt>;
-
 /// Whether the leader can answer about a transaction together with others. It may hold back an update, and a staged
 /// change set takes long to apply.
 fn can_share_call(txn: &Txn, packed: &Bytes) -> bool {
@@ -199,15 +182,17 @@ async fn try_propose(store: &RaftStore, txn: &Txn, packed: Bytes) -> Attempt {
     }
 }
 
-pub(super) fn forward_in_batches(store: Weak<RaftStore>) -> Batches<Forwarded> {
-    Batches::start(move |proposals| {
-        let client = store.upgrade().and_then(|store| match find_leader(&store) {
-            Target::Node(id) => client_of(&store, id),
-            Target::Local | Target::Unknown => None,
-        });
-        let results = forward(client, proposals).map(stream::iter).flatten_stream();
-        results.map(Some).chain(stream::repeat(None)).boxed()
-    })
+impl RaftStore {
+    pub(super) fn forward_in_batches(store: Weak<RaftStore>) -> Batches<Forwarded> {
+        Batches::start(move |proposals| {
+            let client = store.upgrade().and_then(|store| match find_leader(&store) {
+                Target::Node(id) => client_of(&store, id),
+                Target::Local | Target::Unknown => None,
+            });
+            let results = forward(client, proposals).map(stream::iter).flatten_stream();
+            results.map(Some).chain(stream::repeat(None)).boxed()
+        })
+    }
 }
 
 /// Sends transactions to the leader in one call. Returns the results of those that the leader has read.

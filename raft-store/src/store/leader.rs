@@ -4,7 +4,7 @@
 //! Entries in the log are applied by every node, and one that cannot be decoded stops all of them. So the
 //! leader decodes each transaction before it appends it.
 
-use super::{DiskSpace, Raft, RaftStore, batches::Batches, turns::Update};
+use super::{DiskSpace, Raft, RaftStore, attempts::LocalWrite, batches::Batches, turns::Update};
 use crate::types::{ApplyResponse, Packed, Types, Vote};
 use bytes::Bytes;
 use futures_util::{
@@ -18,20 +18,7 @@ use openraft::{
 };
 use std::sync::Weak;
 use tokio::time::Instant;
-use troop_store::{ChangeNote, Op, Outcome, Txn, codec, entry::ENTRY_MAX_BYTES, feature_level};
-
-/// Result of a write on this node.
-#[derive(Debug)]
-pub enum LocalWrite {
-    /// It was applied, or refused by a guard.
-    Done(Outcome),
-    /// Not proposed: this node is not the leader. Names the leader, if known.
-    NotLeader(Option<u64>, String),
-    /// Not proposed, and no other node would accept it either.
-    Refused(String),
-    /// It may have been proposed.
-    Unknown(String),
-}
+use troop_store::{ChangeNote, Op, Txn, codec, entry::ENTRY_MAX_BYTES, feature_level};
 
 impl RaftStore {
     /// Proposes an encoded transaction if this node is the leader, and waits until it is applied here.
@@ -88,23 +75,23 @@ impl RaftStore {
             Err(error) => Err((None, error.to_string())),
         }
     }
-}
 
-/// Refuses a whole batch while the free space is below the reserve. If the free space is not known, the write is tried.
-pub(super) fn append_in_batches(store: Weak<RaftStore>) -> Batches<LocalWrite> {
-    Batches::start(move |proposals| {
-        let Some(store) = store.upgrade() else {
-            return stream::empty().boxed();
-        };
-        let Some(disk) = store.disk_space().filter(DiskSpace::is_full) else {
-            return append(store.raft(), proposals);
-        };
-        let free_mib = disk.free_bytes >> 20;
-        let reason = format!(
-            "the leader's disk is nearly full ({free_mib} MiB free): only deletes are accepted until there is space"
-        );
-        stream::repeat_with(move || LocalWrite::Refused(reason.clone())).boxed()
-    })
+    /// Refuses a whole batch while the free space is below the reserve. If the free space is not known, the write is tried.
+    pub(super) fn append_in_batches(store: Weak<RaftStore>) -> Batches<LocalWrite> {
+        Batches::start(move |proposals| {
+            let Some(store) = store.upgrade() else {
+                return stream::empty().boxed();
+            };
+            let Some(disk) = store.disk_space().filter(DiskSpace::is_full) else {
+                return append(store.raft(), proposals);
+            };
+            let free_mib = disk.free_bytes >> 20;
+            let reason = format!(
+                "the leader's disk is nearly full ({free_mib} MiB free): only deletes are accepted until there is space"
+            );
+            stream::repeat_with(move || LocalWrite::Refused(reason.clone())).boxed()
+        })
+    }
 }
 
 /// Appends the transactions, and gives the result of each when it is applied.
