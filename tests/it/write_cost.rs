@@ -2,6 +2,7 @@
 //! every feature that makes a write slower raises it. A ceiling rises only for a reason that the commit gives.
 
 use serde_json::{Value, json};
+use std::{thread, time::Instant};
 use troop_tests::{
     cluster::with_cluster,
     node::Node,
@@ -9,7 +10,7 @@ use troop_tests::{
 };
 
 const WRITES: u64 = 100;
-/// Timers and heartbeats allocate too, and more so in a round that a busy machine makes long. The cheapest round counts.
+/// The median of the rounds counts, so that one with an election or a compaction does not.
 const ROUNDS: u64 = 3;
 
 /// A path, the body of the write with a number, and the ceilings for the leader and for a follower.
@@ -19,17 +20,17 @@ const KINDS: [Kind; 3] = [
     (
         "/services",
         |n| json!({"name": format!("service-{n}"), "host": "origin.test"}),
-        [695, 300],
+        [650, 280],
     ),
     (
-        "/services/service-0/routes",
-        |n| json!({"name": format!("route-{n}"), "paths": [format!("/path-{n}/")]}),
-        [2_680, 355],
+        "/routes",
+        |n| json!({"service": {"name": format!("service-{n}")}, "paths": [format!("/path-{n}/")]}),
+        [1_050, 320],
     ),
     (
         "/consumers",
         |n| json!({"username": format!("consumer-{n}")}),
-        [485, 215],
+        [475, 210],
     ),
 ];
 
@@ -40,25 +41,39 @@ fn allocations(node: &Node) -> u64 {
     count.expect("a debug build").parse().expect("a number")
 }
 
+/// Timers and heartbeats allocate too, and more so in a round that a busy machine makes long. So the allocations of an
+/// equally long time without writes are subtracted.
+fn per_write(nodes: [&Node; 2], write: impl Fn(u64)) -> [u64; 2] {
+    let (before, started) = (nodes.map(allocations), Instant::now());
+    (0..WRITES).for_each(write);
+    let (took, after) = (started.elapsed(), nodes.map(allocations));
+    thread::sleep(took);
+    let later = nodes.map(allocations);
+    [0, 1].map(|at| (after[at] - before[at]).saturating_sub(later[at] - after[at]) / WRITES)
+}
+
 #[test]
 fn a_write_stays_below_its_ceiling_of_allocations() {
     with_cluster(3, |cluster| {
         let mut exceeded = Vec::new();
         for (path, body, ceilings) in KINDS {
-            let mut least = [u64::MAX; 2];
-            for round in 0..ROUNDS {
+            let mut rounds = Vec::from_iter((0..ROUNDS).map(|round| {
                 let leader = cluster.leader();
                 let nodes = [leader, cluster.others(leader)[0]].map(|n| cluster.node(n));
-                let before = nodes.map(allocations);
-                for n in round * WRITES..(round + 1) * WRITES {
-                    nodes[0].admin().post(path, &body(n)).expecting(201);
-                }
-                let after = nodes.map(allocations);
-                least = [0, 1].map(|at| least[at].min((after[at] - before[at]) / WRITES));
-            }
-            println!("POST {path}: {least:?} allocations at the leader and at a follower");
-            if least[0] > ceilings[0] || least[1] > ceilings[1] {
-                exceeded.push(format!("POST {path} takes {least:?}, and may take {ceilings:?}"));
+                per_write(nodes, |n| {
+                    nodes[0]
+                        .admin()
+                        .post(path, &body(round * WRITES + n))
+                        .expecting(201);
+                })
+            }));
+            let counts = [0, 1].map(|at| {
+                rounds.sort_unstable_by_key(|round| round[at]);
+                rounds[rounds.len() / 2][at]
+            });
+            println!("POST {path}: {counts:?} allocations at the leader and at a follower");
+            if counts[0] > ceilings[0] || counts[1] > ceilings[1] {
+                exceeded.push(format!("POST {path} takes {counts:?}, and may take {ceilings:?}"));
             }
         }
         assert!(exceeded.is_empty(), "{exceeded:#?}");
