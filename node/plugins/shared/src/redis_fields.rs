@@ -4,6 +4,9 @@ use super::redis_client::Address;
 use serde_json::Value;
 use troop_schema::{Check, Field, FieldError, Masking, Match, PluginSchema, Shape, typedef};
 
+/// Only the plugins that count in windows have this default. The others require a host.
+pub(crate) const DEFAULT_HOST: &str = "127.0.0.1";
+
 pub fn field() -> Field {
     record(Shape::new(all_fields())).describe("Redis server for the policy `redis`.")
 }
@@ -108,7 +111,7 @@ fn connection_fields() -> [(&'static str, Field); 4] {
 /// Kong: `host` is called `ip` in a cluster, and both lists have these defaults.
 fn nodes(host: &'static str) -> Field {
     let name = typedef::host().required().default("127.0.0.1");
-    let port = typedef::port().required().default(6379);
+    let port = typedef::port().required().default(Address::DEFAULT_PORT);
     let node = vec![
         (host, name.describe("Host name or IP address.")),
         ("port", port.describe("Port.")),

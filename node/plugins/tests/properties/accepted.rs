@@ -283,6 +283,17 @@ async fn every_accepted_configuration_of_a_bundled_plugin_compiles() {
     );
 }
 
+#[test]
+fn a_null_in_the_address_of_redis_stands_for_its_default() {
+    let registry = Registry::new(troop_plugins::schemas(&troop_plugins::bundled())).expect("a registry");
+    for redis in [json!({"host": null}), json!({"port": null})] {
+        let config =
+            json!({"limit": [1], "window_size": [1], "strategy": "redis", "sync_rate": 0, "redis": redis});
+        let body = json!({"name": "rate-limiting-advanced", "config": config});
+        checked(&registry, body).expect("an instance");
+    }
+}
+
 /// There is no runtime, as in a command that checks a file.
 #[test]
 fn a_value_that_a_plugin_cannot_use_is_an_error_of_its_field() {

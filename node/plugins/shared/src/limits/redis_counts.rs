@@ -63,7 +63,8 @@ impl RedisCounts {
         counters: &Arc<Counters>,
         read_times: &Arc<ReadTimes>,
     ) -> Result<Self, Misconfigured> {
-        let client = clients.client(RedisServer::configure(setup.config)?, setup.background_tasks);
+        let server = RedisServer::with_default_host(setup.config, Some(crate::redis_fields::DEFAULT_HOST))?;
+        let client = clients.client(server, setup.background_tasks);
         // Kong: -1 stands for no exchange.
         let sync_rate = sync_rate.filter(|rate| *rate > 0.0);
         let interval = sync_rate.and_then(|rate| Duration::try_from_secs_f64(rate).ok());

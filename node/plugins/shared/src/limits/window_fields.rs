@@ -92,7 +92,7 @@ pub fn schema(name: &'static str, shape: Shape) -> PluginSchema {
 }
 
 fn counting() -> [(&'static str, Field); 8] {
-    let host = typedef::host().default("127.0.0.1");
+    let host = typedef::host().default(redis_fields::DEFAULT_HOST);
     let redis = Shape::new(redis_fields::all_fields())
         .with_field("host", host.describe("Host name or IP address of the server."));
     [

@@ -90,12 +90,17 @@ struct LoginFields {
 impl RedisServer {
     /// Reads Kong's record `redis`.
     pub fn configure(config: &Record) -> Result<Self, Misconfigured> {
+        RedisServer::with_default_host(config, None)
+    }
+
+    /// The same for a plugin whose schema has a default for the host, which also stands for null.
+    pub(crate) fn with_default_host(config: &Record, host: Option<&str>) -> Result<Self, Misconfigured> {
         let Redis::<LoginFields> { redis } = read_part(config)?;
         let Redis { redis: addresses } = read_part(config)?;
         let text = |text: Option<String>| text.filter(|text| !text.is_empty());
         let time = |ms: Option<u64>| Duration::from_millis(ms.or(redis.timeout).unwrap_or(2_000));
         Ok(RedisServer {
-            topology: Topology::configure(addresses)?,
+            topology: Topology::configure(addresses, host)?,
             login: Login {
                 egress: Egress::current(),
                 uses_tls: redis.ssl,

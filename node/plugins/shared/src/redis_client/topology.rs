@@ -16,6 +16,8 @@ pub struct Address {
 }
 
 impl Address {
+    pub(crate) const DEFAULT_PORT: u16 = 6379;
+
     /// `host:port`. Redis writes IPv6 addresses without brackets.
     pub fn parse(text: &str) -> Option<Self> {
         let (host, port) = text.rsplit_once(':')?;
@@ -61,7 +63,7 @@ pub(super) struct Fields {
 
 impl Topology {
     /// Reads the record `redis`. Kong: `host` counts last, as Enterprise gives it a default.
-    pub fn configure(fields: Fields) -> Result<Self, Misconfigured> {
+    pub fn configure(fields: Fields, default_host: Option<&str>) -> Result<Self, Misconfigured> {
         let sentinels = addresses(fields.sentinel_nodes, fields.sentinel_addresses);
         if !sentinels.is_empty() {
             let name = fields.sentinel_master;
@@ -75,10 +77,11 @@ impl Topology {
                 redirections_max: fields.cluster_max_redirections.unwrap_or(REDIRECTIONS_MAX),
             });
         }
-        let host = fields.host.filter(|host| !host.is_empty());
+        let host = fields.host.or(default_host.map(str::to_owned));
+        let host = host.filter(|host| !host.is_empty());
         Ok(Topology::Single(Address {
             host: host.ok_or_else(|| wrong("redis", "no host"))?,
-            port: fields.port.ok_or_else(|| wrong("redis", "no port"))?,
+            port: fields.port.unwrap_or(Address::DEFAULT_PORT),
         }))
     }
 }
