@@ -91,23 +91,6 @@ pub fn changed(field: &Value, old: &Value, random: &mut StdRng) -> Value {
     }
 }
 
-/// The value with the default in place of each null, at any depth.
-pub fn with_defaults(field: &Value, value: &Value) -> Value {
-    match value {
-        Value::Null => field["default"].clone(),
-        Value::Array(list) => list
-            .iter()
-            .map(|one| with_defaults(&field["elements"], one))
-            .collect(),
-        _ => members(field)
-            .into_iter()
-            .filter(|(name, _)| value.get(name).is_some())
-            .fold(value.clone(), |record, (name, member)| {
-                with(&record, name, with_defaults(member, &value[name]))
-            }),
-    }
-}
-
 /// A value with all that is required.
 fn sample(field: &Value, random: &mut StdRng) -> Value {
     let listed = |rule: &str, random: &mut StdRng| field[rule].as_array()?.choose(random).cloned();
@@ -152,7 +135,7 @@ pub fn members(field: &Value) -> Vec<(&str, &Value)> {
     fields.map(|(name, field)| (name.as_str(), field)).collect()
 }
 
-fn with(record: &Value, name: &str, value: Value) -> Value {
+pub fn with(record: &Value, name: &str, value: Value) -> Value {
     let mut record = record.as_object().cloned().unwrap_or_default();
     record.insert(name.to_owned(), value);
     Value::Object(record)
