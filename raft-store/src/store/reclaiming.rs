@@ -89,7 +89,8 @@ async fn compact(weak: Weak<RaftStore>) {
         let begun = Instant::now();
         run(move || state.current().compact(summary.events_from, disk.free_bytes)).await;
         not_before = Instant::now() + COMPACTION_PAUSE_MIN.max(begun.elapsed() * COMPACTION_PAUSE_FACTOR);
-        // The last snapshot has hard links to the former files. An error means that Raft has stopped.
+        // The last snapshot keeps the compacted files alive through hard links, so a new snapshot must replace it.
+        // An error means that Raft has stopped.
         if let Some(raft) = running(&weak).map(|store| store.raft()) {
             let _ = raft.trigger().snapshot().await;
         }

@@ -18,7 +18,7 @@ pub struct Affected {
     pub handshakes: bool,
     /// The services whose requests are all affected.
     pub services: BTreeSet<Uuid>,
-    /// The routes whose requests are all affected.
+    /// The routes for which the change may affect any request.
     pub routes: BTreeSet<Uuid>,
 }
 

@@ -334,7 +334,7 @@ impl Cluster {
         self.begin_change(change, exclusion, &states).await
     }
 
-    /// A voter that can lead after the change. Refuses a change after which no majority would respond.
+    /// Returns a voter that can lead after the change. Fails if no majority of the new voters would respond.
     pub(crate) async fn successor_after(&self, change: &VoterChange) -> Result<u64, MemberChangeError> {
         let has_quorum = |states: &[MemberState]| change.clone().with_quorum(states);
         let states = self

@@ -20,7 +20,8 @@ use tokio::{
 
 /// The slowest supported link has 256 kbit/s. A quarter of that is left to headers and to other connections.
 const SLOWEST_BYTES_PER_SECOND: u32 = 24_000;
-/// The longest allowance for data on its way: the largest HTTP/2 window of a stream, 2 MiB, on the slowest link.
+/// The most extra time that a peer gets to answer while sent data is still in transit. It is the time that the largest
+/// HTTP/2 stream window, 2 MiB, takes on the slowest link.
 const IN_FLIGHT_MAX: Duration = Duration::from_secs(90);
 /// The limit of HTTP/2 itself for the reply to a ping. It ends only a connection on which nothing else is written.
 pub(crate) const PING_REPLY_MAX: Duration = Duration::from_secs(120);
