@@ -5,7 +5,7 @@
 //! are functions are left out. A large record that repeats an earlier one refers to it.
 
 use crate::{
-    check::{Branch, Check},
+    check::Check,
     entity::Entity,
     field::{Auto, Field, Kind, OnDelete, Shape, Shorthand},
     registry::Registry,
@@ -22,6 +22,10 @@ const CELL_MAX_BYTES: usize = 160;
 
 /// Smaller records are repeated, which is easier to read than a cross-reference.
 const SHARED_MIN_ROWS: usize = 8;
+
+/// The rule that most plugins have for `protocols`. The introduction of their page states it once.
+const USUAL_PROTOCOLS: &str =
+    r#"Each item of `protocols` must be `"grpc"`, `"grpcs"`, `"http"`, `"https"`, `"ws"` or `"wss"`."#;
 
 /// Maps the rows of each record that a page already lists to the place where it lists them.
 type Listed = BTreeMap<String, String>;
@@ -43,7 +47,7 @@ pub fn plugins(registry: &Registry) -> String {
     for plugin in registry.plugins() {
         let (name, shape) = (plugin.name(), plugin.shape());
         let fields = table(name, "config.", plugin.config(), &mut listed);
-        write!(page, "\n## {name}\n\n{}\n\n{fields}", applicability(&shape))
+        write!(page, "\n## {name}\n\n{}{fields}", applicability(&shape))
             .expect("invariant: writing to a String cannot fail");
         shorthands(plugin.config(), "config.", &mut page);
         checks(&shape, &mut page);
@@ -64,7 +68,8 @@ fn applicability(shape: &Shape) -> String {
             refused.push(format!("a {}", name.replace('_', " ")));
             continue;
         }
-        sentences.extend(constraints(&format!("`{name}`"), &format!(" of `{name}`"), field));
+        let rules = constraints(&format!("`{name}`"), &format!(" of `{name}`"), field);
+        sentences.extend(rules.into_iter().filter(|rule| rule != USUAL_PROTOCOLS));
         let usual = json!(["grpc", "grpcs", "http", "https"]);
         let default = field.default.as_ref().filter(|default| **default != usual);
         sentences.extend(default.map(|default| format!("`{name}` defaults to {}.", code(default))));
@@ -72,10 +77,13 @@ fn applicability(shape: &Shape) -> String {
     if !refused.is_empty() {
         sentences.push(format!(
             "This plugin cannot be scoped to {}.",
-            refused.join(" or ")
+            alternatives(&refused)
         ));
     }
-    sentences.join("\n")
+    match sentences.is_empty() {
+        true => String::new(),
+        false => sentences.join("\n") + "\n\n",
+    }
 }
 
 fn table(section: &str, prefix: &str, shape: &Shape, listed: &mut Listed) -> String {
@@ -225,7 +233,10 @@ fn attributes(field: &Field) -> Vec<String> {
 }
 
 fn rules(field: &Field) -> impl Iterator<Item = String> {
-    field.rules.iter().filter_map(|own| match own {
+    let is_choice = field.rules.iter().any(|own| matches!(own, Rule::OneOf(_)));
+    field.rules.iter().filter_map(move |own| match own {
+        // The list of choices already decides whether the value may be empty.
+        Rule::LenMin(0) if is_choice => None,
         Rule::OneOf(values) => rule(
             &Rule::OneOf([&values[..], &field.unlisted_values[..]].concat()),
             &field.kind,
@@ -301,7 +312,10 @@ fn predicate(message: &str) -> String {
 }
 
 fn list(values: &[Value]) -> String {
-    let texts: Vec<String> = values.iter().map(code).collect();
+    alternatives(&values.iter().map(code).collect::<Vec<_>>())
+}
+
+fn alternatives(texts: &[String]) -> String {
     match texts.split_last() {
         Some((last, others)) if !others.is_empty() => format!("{} or {last}", others.join(", ")),
         _ => texts.concat(),
@@ -360,7 +374,7 @@ fn checks(shape: &Shape, page: &mut String) {
     let mut lines: Vec<String> = shape
         .checks
         .iter()
-        .flat_map(check)
+        .filter_map(check)
         .map(|line| format!("* {line}\n"))
         .collect();
     lines.dedup();
@@ -370,23 +384,17 @@ fn checks(shape: &Shape, page: &mut String) {
     }
 }
 
-fn check(check: &Check) -> Vec<String> {
-    let one = match check {
+/// A conditional rule is stated in the description of its field, because its error message is no sentence.
+fn check(check: &Check) -> Option<String> {
+    Some(match check {
         Check::AtLeastOneOf(fields) => format!("Set at least one of {}.", names(fields)),
         Check::OnlyOneOf(fields) => format!("Set exactly one of {}.", names(fields)),
         Check::MutuallyRequired(fields) => format!("Set all or none of {}.", names(fields)),
         Check::MutuallyExclusive(fields) => format!("Set at most one of {}.", names(fields)),
         Check::MutuallyExclusiveSets(a, b) => format!("Do not combine {} with {}.", names(a), names(b)),
         Check::Distinct(fields) => format!("The values of {} must differ.", names(fields)),
-        Check::Conditional { then_err, .. } => return Vec::from_iter(then_err.map(str::to_owned)),
-        Check::ConditionalAtLeastOneOf(branches) => return branches.iter().map(branch).collect(),
-        Check::Custom { .. } => return Vec::new(),
-    };
-    vec![one]
-}
-
-fn branch(branch: &Branch) -> String {
-    branch.then_err.to_owned()
+        Check::Conditional { .. } | Check::ConditionalAtLeastOneOf(_) | Check::Custom { .. } => return None,
+    })
 }
 
 #[cfg(test)]

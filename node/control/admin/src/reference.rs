@@ -18,8 +18,9 @@ const PLUGINS: &str = "# Plugins
 This page lists the `config` fields of each plugin, and the scopes and protocols that the plugin supports. The fields that
 all plugins share are under [Entities](entities.md#plugins). `GET /schemas/plugins/{plugin}` returns a schema as JSON.
 
-Unless a plugin's section says otherwise, `protocols` defaults to `grpc`, `grpcs`, `http` and `https`. In addition to the
-rules listed here, troop validates formats, such as host names, and some combinations of fields.
+Unless a plugin's section says otherwise, the plugin's field `protocols` defaults to `grpc`, `grpcs`, `http` and `https`,
+and may also contain `ws` and `wss`. In addition to the rules on this page, troop validates formats, such as host names,
+and some combinations of fields.
 ";
 
 pub fn entities(registry: &Registry) -> String {

@@ -3,7 +3,7 @@
 
 use clap::{Arg, Args, Command, CommandFactory};
 
-use crate::args::{Cli, Target};
+use crate::args::{Cli, GuardArgs, Target};
 
 const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/src/reference/cli.md");
 
@@ -25,15 +25,33 @@ fn the_reference_page_matches_the_commands() {
 fn page() -> String {
     let mut cli = Cli::command().disable_help_subcommand(true);
     cli.build();
-    let mut connection = Target::augment_args(Command::new("connection"));
-    connection.build();
+    let shared = Shared::new();
     let mut page = format!("{INTRODUCTION}\n{}", overview(&cli));
-    page += "\n## Connection options\n\nEvery command that talks to a node has these options.\n\n";
-    page += &table(&arguments(&connection));
+    page += "\n## Connection options\n\nEvery command that talks to a node has these options:\n\n";
+    page += &table(&arguments(&shared.connection));
+    page += "\n## Roll-out options\n\nMany commands that change the configuration have these options, which let the cluster \
+             [withdraw a harmful change](../guides/safe-changes.md):\n\n";
+    page += &table(&arguments(&shared.rollout));
     for command in cli.get_subcommands() {
-        page += &section(command, &connection, "##");
+        page += &section(command, &shared, "##");
     }
     page
+}
+
+/// The groups of options that the page lists once.
+struct Shared {
+    connection: Command,
+    rollout: Command,
+}
+
+impl Shared {
+    fn new() -> Self {
+        let mut connection = Target::augment_args(Command::new("connection"));
+        let mut rollout = GuardArgs::augment_args(Command::new("rollout"));
+        connection.build();
+        rollout.build();
+        Shared { connection, rollout }
+    }
 }
 
 fn overview(parent: &Command) -> String {
@@ -49,7 +67,7 @@ fn overview(parent: &Command) -> String {
     )
 }
 
-fn section(command: &Command, connection: &Command, level: &str) -> String {
+fn section(command: &Command, groups: &Shared, level: &str) -> String {
     let mut text = format!("\n{level} `{}`\n\n{}\n", name(command), about(command));
     if !command.is_subcommand_required_set() {
         let usage = command.clone().render_usage().to_string();
@@ -59,21 +77,34 @@ fn section(command: &Command, connection: &Command, level: &str) -> String {
             .map(str::trim)
             .collect();
         text += &format!("\n```text\n{}\n```\n", usage.join("\n"));
-        text += &options(command, connection);
+        text += &options(command, groups);
     }
     for command in command.get_subcommands() {
-        text += &section(command, connection, "###");
+        text += &section(command, groups, "###");
     }
     text
 }
 
-fn options(command: &Command, connection: &Command) -> String {
+fn options(command: &Command, groups: &Shared) -> String {
     let mut own = arguments(command);
     let mut shared = Vec::new();
-    if own.iter().any(|arg| arg.get_id() == "admin") {
-        let common = arguments(connection);
-        own.retain(|arg| common.iter().all(|other| other.get_id() != arg.get_id()));
-        shared.push("the [connection options](#connection-options)");
+    for (marker, group, link) in [
+        (
+            "admin",
+            &groups.connection,
+            "the [connection options](#connection-options)",
+        ),
+        (
+            "guard",
+            &groups.rollout,
+            "the [roll-out options](#roll-out-options)",
+        ),
+    ] {
+        if own.iter().any(|arg| arg.get_id() == marker) {
+            let common = arguments(group);
+            own.retain(|arg| common.iter().all(|other| other.get_id() != arg.get_id()));
+            shared.push(link);
+        }
     }
     if own.iter().any(|arg| arg.get_id() == "proxy_listen") {
         let settings = troop_settings::table();
@@ -85,7 +116,7 @@ fn options(command: &Command, connection: &Command) -> String {
         text += &format!("\n{}", table(&own));
     }
     if !shared.is_empty() {
-        text += &format!("\nThis command accepts {}.\n", shared.join(", and "));
+        text += &format!("\nThis command accepts {}.\n", shared.join(" and "));
     }
     text
 }
