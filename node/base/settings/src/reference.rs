@@ -22,16 +22,19 @@ Settings configure a single node. A value can come from five places, and later p
 To read a setting from a file, append `_FILE` to the name of its `TROOP_*` environment variable. For example, `TROOP_TOKEN_FILE` is the path of a file that contains the value of
 `TROOP_TOKEN`. The value `{vault://env/NAME}` is replaced by the environment variable `NAME`.
 
-An empty value, or `NONE`, selects the default. Security settings are stricter, so that a missing secret cannot turn a protection off.
-The node does not start in these cases:
+Giving a setting an empty value, or the value `NONE`, selects its default. However, a missing secret must not turn a protection off,
+so a node refuses to start in these cases:
 
-* A security setting comes from an empty file or vault secret, or its `TROOP_*_FILE` variable is empty.
+* A secret, or a setting that protects the node (such as `ssl_cert` or `upstream_tls_verify`), is read from a file or a vault, and the
+  result is empty. An empty `TROOP_*_FILE` variable for such a setting is also an error.
 * An environment variable or flag gives an empty value to `encryption_key`, `cluster_secret`, `admin_auth`, `admin_ssl_client_ca`,
   `tracing_ca_cert`, `lua_plugin_upload` or an access key for backups. In the settings file, an empty value for these settings causes a warning.
 
-A `kong.conf` can be used unchanged. Kong settings that troop does not have are ignored and listed in one warning. However, the node refuses to start if it finds unsupported
-[settings that may affect security](../kong/settings.md#directives-of-nginx). A name in the file that neither troop nor Kong knows is an error. A `TROOP_*` variable that looks like a misspelled setting is also an error. Other
-unknown variables are ignored with a warning. `troop settings` prints the value of every setting and where that value comes from.
+A node also reads a `kong.conf`. It ignores the Kong settings that troop lacks, and lists them in one warning. However, the node refuses to
+start if one of the ignored settings [may affect security](../kong/settings.md#directives-of-nginx).
+
+An unknown name in the settings file is an error, and so is a `TROOP_*` variable that looks like a misspelled setting. Other unknown
+variables are ignored with a warning. `troop settings` prints the value of every setting and where that value comes from.
 
 After you change a setting, restart the node, unless this page marks the setting as [reloaded](../operate/restart.md#reload-settings).
 ";
@@ -54,8 +57,7 @@ fn entry(setting: &Setting) -> String {
         default => format!("`{default}`"),
     };
     let kong = match setting.kong {
-        Some(kong) if kong == setting.name => "\n* Kong: the same name".to_owned(),
-        Some(kong) => format!("\n* Kong: `{kong}`"),
+        Some(kong) => format!("\n* Name in Kong: `{kong}`"),
         None => String::new(),
     };
     let reloaded = if setting.is_reloaded {

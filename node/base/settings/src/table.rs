@@ -180,7 +180,7 @@ settings! {
         /// Name of the claim in which tokens from `admin_openid_issuer` carry the user's role or list of roles. Use
         /// dots for nested claims, as in `realm_access.roles`.
         admin_openid_role_claim: String = "roles";
-        /// Allows `admin_listen` on addresses other than loopback without TLS and credentials. Anyone who can
+        /// Lets the Admin API listen on a non-loopback address even if TLS or authentication is missing. Anyone who can
         /// reach the address can change the whole configuration, unless `admin_auth` is on.
         insecure_admin: bool = "off";
         /// Allows the Admin API to listen on non-loopback addresses without TLS or credentials. Unlike
@@ -190,10 +190,10 @@ settings! {
         insecure_kong_admin: bool = "off";
         /// Addresses of the web [console](../guides/console.md); `off` disables it. The supported flags are `http2`
         /// and `ssl`. With `ssl`, the console uses the Admin API's certificate. `admin_auth` decides whether users
-        /// must log in. The console listens on a non-loopback address only if the address has the flag `ssl` and
-        /// users need a token or a client certificate. `insecure_admin` lifts both requirements. So does
-        /// `insecure_kong_admin`, which is on in troop's container images. The node skips addresses that are
-        /// already in use.
+        /// must log in. To listen on a non-loopback address, the console requires both the flag `ssl` and
+        /// authentication by token or client certificate. `insecure_admin` lifts both requirements. So does
+        /// `insecure_kong_admin`, which is on in troop's container images. The node skips addresses that are already in
+        /// use.
         admin_gui_listen: Vec<Listen> = "127.0.0.1:8002", kong "admin_gui_listen";
         /// URLs of web pages that may call the Admin API from a browser, such as Kong Manager's. Pages at
         /// `localhost`, at loopback addresses and at the API's own address are always allowed.
@@ -224,10 +224,10 @@ settings! {
         /// node in `join` belongs to a cluster, the node listed first creates the cluster; see [Shared
         /// secrets](../operate/compose.md).
         cluster_secret: Option<Secret> = "", secret true;
-        /// Whether nodes lose their data directory when their container or pod is replaced. With `on`, a majority
-        /// of voters that restart without data form a new cluster. The other nodes then **discard the
-        /// configuration**, exit, and join the new cluster at their next start. This setting requires
-        /// `cluster_secret`, and `join` must list every member; see [Without
+        /// Whether nodes lose their data directory when their container or pod is replaced. With `on`, if more than
+        /// half of the voters have restarted without data, they form a new, empty cluster. Nodes that still have the
+        /// old data then **discard the configuration**, exit, and join the new cluster at their next start. This
+        /// setting requires `cluster_secret`, and `join` must list every member; see [Without
         /// volumes](../operate/kubernetes.md#without-volumes).
         ephemeral: bool = "off";
         /// Key that [encrypts the stored configuration](../operate/encryption.md): at least 43 random characters,
@@ -246,9 +246,9 @@ settings! {
         /// File with the configuration of the cluster (services, routes, plugins …) in Kong's format. At startup,
         /// the node validates and applies the file before it opens the proxy ports. Unless `database` is `off`, the
         /// file is applied only if the cluster has no configuration yet. A relative path is resolved against the
-        /// working directory. See [Starting from a file](../guides/declarative.md#starting-from-a-file). If the
-        /// node is configured for Kong's Postgres mode, it ignores a file named in `KONG_DECLARATIVE_CONFIG` or
-        /// `kong.conf`.
+        /// working directory. See [Starting from a file](../guides/declarative.md#starting-from-a-file). Like Kong, a
+        /// node ignores a file named in `KONG_DECLARATIVE_CONFIG` or `kong.conf` if its settings select Postgres, for
+        /// example with `database = postgres`.
         declarative_config: Option<PathBuf> = "", kong "declarative_config";
         /// A declarative configuration as a string. `declarative_config` takes precedence.
         declarative_config_string: Option<Secret> = "", kong "declarative_config_string", secret true;
@@ -262,10 +262,10 @@ settings! {
         /// The Kong database mode to imitate; troop itself never needs a database. With `off`, the configuration
         /// comes only from `POST /config` or from `declarative_config`, which is applied at every start and on
         /// SIGHUP. Other changes are then refused, and a node is not ready until it has a configuration. With
-        /// `postgres`, the Admin API reports a database and accepts all changes. If the setting is unset, the
-        /// cluster also accepts all changes and normally reports a database. After a `POST /config`, however, it
-        /// reports `off` until another kind of request changes the configuration. The setting must be the same on
-        /// every node.
+        /// `postgres`, the Admin API accepts all changes, and `GET /` tells tools such as decK that the database is
+        /// `postgres`. If the setting is unset, the Admin API also accepts all changes. `GET /` then reports `off` if
+        /// the latest change was a `POST /config`, and `postgres` otherwise. The setting must be the same on every
+        /// node.
         database: Option<Database> = "", kong "database";
         /// Address of Kong's Postgres database. Unless `database` is `off`, a new cluster imports Kong's
         /// configuration from this database when it first starts; see [Importing Kong's
@@ -338,8 +338,9 @@ settings! {
         /// with a trace header keeps the sampling decision in that header.
         tracing_sampling_rate: Share = "0.01", kong "tracing_sampling_rate";
         /// URL of the OTLP collector that receives spans: `http[s]://HOST:PORT/PATH` or `grpc[s]://HOST:PORT`. With
-        /// `off`, the node itself does not export spans or send trace headers, but tracing plugins still do. As in
-        /// Kong, `off` is the default if `tracing_instrumentations` is set in a `KONG_*` variable or a `kong.conf`.
+        /// `off`, the node itself does not export spans or send trace headers, but tracing plugins still do. Kong
+        /// exports spans only through plugins, so the default changes to `off` if you enable tracing with
+        /// `KONG_TRACING_INSTRUMENTATIONS` or in a `kong.conf`.
         tracing_endpoint: String = "http://127.0.0.1:4318/v1/traces";
         /// PEM file with the CA certificates that verify the trace collector if `tracing_endpoint` uses `https` or
         /// `grpcs`. By default, `trusted_certificates` is used. A relative path is resolved against `data_dir`.
@@ -420,9 +421,9 @@ settings! {
         /// Configures the file vault for references such as `{vault://fs/NAME}`. An example is
         /// `prefix=/run/secrets, ttl=10`.
         vault_fs: Option<Secret> = "", secret true;
-        /// Directories from which vaults may read files. This covers the secrets of `fs` vaults and the credential
-        /// files of other vaults. By default, any directory is allowed. Files in `data_dir`, `/proc` and `/sys` are
-        /// never read.
+        /// Directories from which vaults may read files. The restriction applies to the secrets that an `fs` vault
+        /// reads, and to the token files with which troop logs in to external vaults. By default, any directory is
+        /// allowed. Files in `data_dir`, `/proc` and `/sys` are never read.
         vault_directories: Vec<String> = "";
         /// How routes are defined and prioritized. `traditional_compatible` matches by hosts, paths, methods and
         /// similar fields. `traditional` uses the same fields, but orders routes as Kong did before 3.0 and
@@ -446,8 +447,8 @@ settings! {
         /// Selects the client address when the header named by `real_ip_header` lists several addresses. With `on`,
         /// the node uses the last address that is not in `trusted_ips`. With `off`, it uses the last address.
         real_ip_recursive: bool = "off", kong "real_ip_recursive", reloaded true;
-        /// Headers that the gateway adds to responses: `server_tokens`, `latency_tokens`, names of individual
-        /// headers, or `off`.
+        /// Headers that the gateway adds to responses, or `off` for none. The list may contain header names and two
+        /// groups: `server_tokens` stands for `Server` and `Via`, and `latency_tokens` stands for the latency headers.
         headers: Headers = "server_tokens, latency_tokens, x-kong-request-id", kong "headers";
         /// Headers that the gateway adds to requests to the upstream.
         headers_upstream: HeadersUpstream = "x-kong-request-id", kong "headers_upstream";
@@ -460,9 +461,9 @@ settings! {
         /// names. It does not contain query strings, header values, bodies or client addresses.
         request_sample: bool = "on";
         /// Makes `ai-mcp-proxy` behave as in older releases during an
-        /// [upgrade](../operate/upgrade-steps.md#from-91f41cf-to-020). The plugin then accepts any origin by
-        /// default and forwards clients' tokens to the APIs that its tools call. New sessions are not pinned to one
-        /// replica of the MCP server.
+        /// [upgrade](../operate/upgrade-steps.md#from-91f41cf-to-020). While this setting is on, the plugin accepts any
+        /// origin by default and forwards clients' tokens to the APIs that its tools call. It also stops pinning new
+        /// sessions to one replica of the MCP server.
         mcp_legacy: bool = "off";
         /// Charset that is added to the `Content-Type` of text responses that do not declare a charset. `off`
         /// leaves the header unchanged.
@@ -654,15 +655,15 @@ settings! {
         /// because a client is slow may use at most half of this space. With 0, no body is written to disk.
         body_files_max_size: ByteSize = "4g";
         /// Minimum rate, in bytes per second, at which a client must send request bodies and read responses; 0
-        /// disables the limit. Request bodies without a declared length are exempt, but only up to 4096 at a time
-        /// per worker.
+        /// disables the limit. On each worker, up to 4096 concurrent requests whose body has no declared length are
+        /// exempt from the limit.
         client_min_rate: ByteSize = "256", reloaded true;
         /// How long a client's transfer rate may stay below `client_min_rate`.
         client_min_rate_grace: Duration = "10s", reloaded true;
         /// How long a client connection may stay idle between two requests before it is closed.
         client_keepalive_timeout: Duration = "75s", kong "nginx_http_keepalive_timeout", reloaded true;
-        /// Maximum number of requests on one client connection. Closing connections periodically rebalances clients
-        /// across the workers.
+        /// Maximum number of requests on one client connection. A client that reaches the limit must reconnect, which
+        /// spreads the clients evenly across the workers.
         client_keepalive_requests: u64 = "10000", kong "nginx_http_keepalive_requests", reloaded true;
     }
     Store {
@@ -690,8 +691,9 @@ settings! {
         /// by proxied requests, such as new OAuth tokens, have a separate limit of the same size.
         history_max_changes: u64 = "100000";
         /// Maximum size of the configuration history, before compression. 0 disables the limit. Changes made by
-        /// operators can use all of this space. Changes caused by proxied requests, such as new OAuth tokens, get
-        /// the remainder, but at least a quarter. The history can therefore grow to 1.25 times the limit.
+        /// operators may fill the whole size. Changes caused by proxied requests, such as new OAuth tokens, use the
+        /// space that is left, and may always use a quarter of the size. The history can therefore grow to 1.25 times
+        /// this setting.
         history_max_size: ByteSize = "1g";
         /// How long changes stay in the configuration history. 0 disables the limit.
         history_max_age: Duration = "0";

@@ -207,7 +207,7 @@ metrics! {
     /// full.
     RATE_LIMIT_COUNTERS_EVICTED_TOTAL: Counter = "troop_rate_limit_counters_evicted_total"
         ["plugin": "plugin name or `all`", "policy": "`local`, `cluster`, `redis`"];
-    /// Rate limit counters sent to other nodes.
+    /// Updates of rate limit counters that this node has sent to other nodes.
     RATE_LIMIT_COUNTS_SENT_TOTAL: Counter = "troop_rate_limit_counts_sent_total";
     /// Messages with rate limit counters that another node did not acknowledge. The counters are sent again.
     RATE_LIMIT_SYNC_FAILURES_TOTAL: Counter = "troop_rate_limit_sync_failures_total";
@@ -245,8 +245,9 @@ const HEAD: &str = "# Metrics
 `GET /metrics` on the status listener returns all metrics in Prometheus's text format. As in Kong, the Admin API has the same endpoint. For scraping and alerts see
 [Metrics and alerts](../operate/metrics.md).
 
-Label values are fixed words or names of entities, never something that a client sends, so the number of time series is bounded. The plugin
-`prometheus` keeps at most 50,000 time series per metric; dropped series are counted in `kong_nginx_metric_errors_total`.
+The number of time series is bounded, because label values are fixed words or names of entities. Only the name of an AI model can come
+from a client, and the metrics distinguish at most 1,000 models. The plugin `prometheus` keeps at most 50,000 time series per metric;
+dropped series are counted in `kong_nginx_metric_errors_total`.
 
 ## Metrics of troop
 

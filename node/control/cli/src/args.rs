@@ -183,8 +183,8 @@ pub(crate) enum Command {
         /// Cancel the prepared downgrade.
         #[arg(long)]
         cancel: bool,
-        /// The feature level (data format version) of the older release: 1 (the default), 4, or 5 (troop 0.2.0).
-        /// Edge nodes and encryption remain available at levels 4 and 5.
+        /// The feature level (data format version) to return to: 1 (the default), 4 or 5. Use 5 to go back to troop
+        /// 0.2.0. Edge nodes and encryption remain available at levels 4 and 5.
         #[arg(long, conflicts_with = "cancel")]
         level: Option<u32>,
         #[command(flatten)]
@@ -257,7 +257,7 @@ pub(crate) enum HealthCheck {
     Ready,
     /// Whether the configuration can be changed through this node.
     Writable,
-    /// Whether the process is responsive. A supervisor should restart the node if this check fails.
+    /// Whether the process is responsive. A supervisor should restart a node whose `live` check fails.
     Live,
 }
 

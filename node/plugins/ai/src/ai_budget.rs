@@ -77,8 +77,8 @@ impl Plugin for AiBudget {
                     .len_min(1)
                     .custom(are_distinct)
                     .describe(
-                        "Spending limits. A request is allowed only if its estimated usage fits within \
-                         every budget that applies to it.",
+                        "Spending limits. A request is refused if any budget that applies to it is used up. \
+                         The last request that is allowed may exceed the budget.",
                     ),
             ),
             (
@@ -101,8 +101,8 @@ impl Plugin for AiBudget {
                     .describe(
                         "How to charge a request that ends before the provider has reported its usage. \
                          `estimated` charges an estimate of the prompt and of the text generated so far. \
-                         `reserved` does the same, but charges at least as many completion tokens as were \
-                         reserved when the request started.",
+                         `reserved` does the same, but charges at least the completion tokens that the \
+                         plugin set aside from the budget when it admitted the request.",
                     ),
             ),
             (

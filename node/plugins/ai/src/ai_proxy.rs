@@ -66,7 +66,14 @@ impl Plugin for AiProxy {
                     .default(true)
                     .describe("Whether responses have the header `X-Kong-LLM-Model`."),
             ),
-            ("llm_format", llm_format_field()),
+            (
+                "llm_format",
+                llm_format_field().describe(
+                    "API format in which clients send their requests. Formats other than `openai` require \
+                     the route type `llm/v1/chat`. The formats `bedrock` and `gemini` work only with the \
+                     provider of the same name.",
+                ),
+            ),
         ];
         PluginSchema::with_config("ai-proxy", endpoints::proxy_shape(fields, None))
             .config_rule(endpoints::has_endpoint)

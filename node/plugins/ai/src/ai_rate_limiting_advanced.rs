@@ -134,8 +134,8 @@ fn policies() -> Field {
             "match",
             conditions::field(true).describe(
                 "The policy applies to requests that meet all of these conditions. A policy without \
-                 conditions applies to requests that match no other policy, and has a separate counter for \
-                 each value of `identifier`.",
+                 conditions is the fallback for requests that match no other policy. The fallback policy \
+                 counts each client separately, as `identifier` specifies.",
             ),
         ),
         (

@@ -42,7 +42,8 @@ pub(crate) fn llm_format_field() -> Field {
 /// The field `max_request_body_size`.
 pub(crate) fn max_body_field() -> Field {
     Field::integer().default(8_192).gt(0).describe(
-        "Maximum size of a request body, in bytes. As a special case, the default value means 8 MiB.",
+        "Maximum size of a request body, in bytes. Kong's default of 8192 is too small for most prompts, so \
+         troop treats that value as 8 MiB.",
     )
 }
 
@@ -55,7 +56,7 @@ pub(crate) fn model_shape(more: Vec<(&'static str, Field)>) -> Shape {
                 .required()
                 .one_of(["llm/v1/chat", "llm/v1/completions", "preserve"])
                 .describe(
-                    "Kind of API through which the model is called. The AI transformer plugins require \
+                    "Kind of API through which the model is called. This plugin refuses every value except \
                      `llm/v1/chat`.",
                 ),
         ),
@@ -160,9 +161,15 @@ fn options() -> Field {
         ),
         (
             "input_cost",
-            cost("Price of a million prompt tokens, for logs and metrics."),
+            cost("Price of a million prompt tokens, for logs, metrics, cost limits and budgets."),
         ),
-        ("output_cost", cost("Price of a million completion tokens.")),
+        (
+            "output_cost",
+            cost(
+                "Price of a million completion tokens, for logs, metrics, cost limits and \
+            budgets.",
+            ),
+        ),
         (
             "cache_read_cost",
             cache_cost(

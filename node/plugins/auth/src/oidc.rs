@@ -279,8 +279,8 @@ fn browser() -> Fields {
             "redirect_uri_path",
             Field::string().starts_with("/").describe(
                 "Path on the requested host to which the provider redirects the browser after login. If \
-                 null, the request's path is used with one change: a trailing slash is removed if present, \
-                 and added otherwise.",
+                 null, a login that starts at `/app` returns to `/app/`, and a login that starts at `/app/` \
+                 returns to `/app`.",
             ),
         ),
         (

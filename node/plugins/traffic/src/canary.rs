@@ -143,8 +143,9 @@ fn client_fields() -> Fields {
                 .or_unlisted(["whitelist", "blacklist"])
                 .describe(
                     "Property of the request that is hashed to choose between the canary and the service. \
-                     With `allow` or `deny`, the choice depends on the ACL groups listed in `groups` \
-                     instead.",
+                     Two values select clients by ACL group instead: `allow` sends only the members of \
+                     `groups` to the canary, and `deny` sends everybody else. `whitelist` and `blacklist` \
+                     are their older names.",
                 ),
         ),
         (

@@ -37,9 +37,9 @@ impl Plugin for GrpcWeb {
                 (
                     "pass_stripped_path",
                     Field::boolean().describe(
-                        "Whether the gRPC method is taken from the path that the service gets, rather than \
-                         from the client's original path. The service gets its own `path`, followed by what \
-                         remains after the route's `strip_path` is applied.",
+                        "Whether the gRPC method is taken from the upstream path, after the route's \
+                         `strip_path` and the service's `path` have been applied. Otherwise it is taken from \
+                         the client's original path.",
                     ),
                 ),
                 (

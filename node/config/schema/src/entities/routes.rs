@@ -154,7 +154,8 @@ fn fields() -> Vec<(&'static str, Field)> {
             "snis",
             Field::set(typedef::wildcard_host())
                 .describe("The route matches only if the client requests one of these server names (SNI) \
-                           in the TLS handshake. If null, any name matches."),
+                           in the TLS handshake. If null, any name matches. This field requires that \
+                           `protocols` contains a protocol with TLS."),
         ),
         ("alpn", alpn()),
         ("listeners", listeners()),
@@ -284,8 +285,8 @@ fn headers() -> Field {
         .masked(Masking::Never)
         .describe(
             "Headers that the request must have, each with one of the listed values. A value that starts \
-             with `~*` is a regular expression. With `router_flavor = traditional`, this applies only if it \
-             is the header's only value.",
+             with `~*` is a regular expression. With `router_flavor = traditional`, a regular expression \
+             works only as the single value of a header.",
         )
 }
 

@@ -88,8 +88,8 @@ pub(crate) fn table() -> Entity {
                 "client_certificate",
                 Field::foreign("certificates").describe(
                     "Client certificate that the gateway presents to the service. If null, the upstream's \
-                     client certificate is used. If that is also null, the setting `client_ssl_cert` is \
-                     used if `client_ssl` is on.",
+                     client certificate is used. The last fallback is the node's setting `client_ssl_cert`, \
+                     which requires `client_ssl = on`.",
                 ),
             ),
             (
@@ -168,8 +168,8 @@ fn tls_sans() -> Field {
         (
             "exclusive",
             Field::boolean().default(false).unlisted().describe(
-                "Whether the certificate must have one of the names in `tls_sans`, even if it matches the \
-                 server name.",
+                "Whether the service's certificate must contain one of the names in `tls_sans`. If false, a \
+                 certificate for the service's own host name is accepted too.",
             ),
         ),
     ];

@@ -96,8 +96,8 @@ pub(crate) enum AuditCommand {
         /// Print only the lines after this sequence number.
         #[arg(long, value_name = "NUMBER", default_value_t)]
         after: u64,
-        /// Write the audit logs to this directory, as one file `node-ID.jsonl` for each node that --admin lists.
-        /// The exit code is 1 if --admin does not list every node.
+        /// Write each node's audit log to the file `node-ID.jsonl` in this directory. Pass the addresses of all nodes
+        /// in --admin. If a node is missing there, the command exits with 1.
         #[arg(long, value_name = "DIRECTORY", conflicts_with = "after")]
         directory: Option<PathBuf>,
         #[command(flatten)]

@@ -7,7 +7,8 @@ use crate::target_args::Target;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum EntityCommand {
-    /// Create an entity of the type that the command names: a service, an upstream or a consumer.
+    /// Create an entity. For example, `troop service add` creates a service, and `troop consumer add` creates a
+    /// consumer.
     Add {
         /// Name of the new entity.
         name: String,
@@ -51,8 +52,8 @@ pub(crate) enum StoredCommand {
         #[command(flatten)]
         target: Target,
     },
-    /// Remove an entity together with its plugins, credentials or targets. If `troop route add` created a service
-    /// or upstream along with the entity, that service or upstream is removed too, unless another entity uses it.
+    /// Remove a route, service, upstream or consumer, together with any plugins, credentials or targets that belong to
+    /// it. A service or upstream that `troop route add` created is removed as well once nothing uses it.
     Remove {
         /// Name or id of the entity.
         name: String,

@@ -63,7 +63,7 @@ impl From<RolloutArgs> for GuardArgs {
 pub(crate) enum GuardCommand {
     /// List the changes made with --guard or --rollout that are pending or have recently ended.
     List {
-        /// List only the changes that are still pending.
+        /// List only the changes that are still being monitored or are waiting for a confirmation.
         #[arg(long)]
         pending: bool,
         #[command(flatten)]

@@ -8,8 +8,8 @@ pub(crate) struct ImpactArgs {
     /// as authentication. Exit with 9 if the impact cannot be determined.
     #[arg(long)]
     pub(crate) fail_on_impact: bool,
-    /// Do not let --fail-on-impact refuse a change whose effect on traffic is unknown, for example because there
-    /// was no recent traffic.
+    /// With --fail-on-impact, accept a change whose effect on traffic is unknown, for example because there was no
+    /// recent traffic.
     #[arg(long, requires = "fail_on_impact")]
     pub(crate) allow_unknown_impact: bool,
 }

@@ -22,8 +22,8 @@ pub(crate) enum NodeCommand {
         #[command(flatten)]
         target: Target,
     },
-    /// Promote learners to voters. The number of voters must stay odd, so specify two learners. A single learner is
-    /// enough if another learner is already waiting for promotion.
+    /// Promote learners to voters. The number of voters must stay odd, so specify two learners. One learner is enough
+    /// if another node has joined as a voter but is still a learner, because the command then promotes both.
     Promote {
         /// Ids or names of the nodes, as `node list` prints them.
         #[arg(required = true)]

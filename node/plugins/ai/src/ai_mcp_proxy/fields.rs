@@ -55,15 +55,15 @@ pub(super) fn all() -> Fields {
                 .default("username")
                 .one_of(["consumer_id", "custom_id", "username"])
                 .describe(
-                    "Field by which access lists identify consumers. This field is read from the plugin \
-                     instance that receives the MCP request, even for tools that other instances define.",
+                    "Field by which access lists identify consumers. If one instance of the plugin serves \
+                     the tools of other instances, only the value in the serving instance counts.",
                 ),
         ),
         (
             "include_consumer_groups",
             flag(false).describe(
-                "Whether access lists may contain consumer groups. This field is read from the plugin \
-                 instance that receives the MCP request, even for tools that other instances define.",
+                "Whether access lists may contain consumer groups. If one instance of the plugin serves the \
+                 tools of other instances, only the value in the serving instance counts.",
             ),
         ),
         (

@@ -40,8 +40,11 @@ pub(crate) struct OwnKey {
 
 /// The entity with the keys of a plugin.
 pub(crate) fn entity(name: &'static str) -> Entity {
-    let key = Field::string().describe("Name of the set of keys. The set in use is named `current`.");
-    let keys = Field::string().describe("The key pairs as JSON.");
+    let key = Field::string().describe(
+        "Name of this set of keys. The plugin signs its requests to the \
+        identity provider with the set named `current`.",
+    );
+    let keys = Field::string().describe("The private and public keys of the set, as JSON.");
     stored_secret::entity(name, ("name", key), ("keys", keys))
 }
 

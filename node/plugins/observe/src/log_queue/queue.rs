@@ -75,8 +75,8 @@ pub(crate) fn queue_field() -> Field {
             "concurrency_limit",
             Field::integer().default(1).one_of([-1, 1]).describe(
                 "Controls parallel sending. With -1, each entry is sent immediately without batching, in up \
-                 to 64 parallel HTTP requests. With 1, batches are sent one at a time. The exception is \
-                 `http-log` with a `max_batch_size` of 1, which sends entries in parallel to clear a \
+                 to 64 parallel HTTP requests. With 1, batches are sent one at a time. In the `http-log` \
+                 plugin, batches of a single entry are still sent in parallel when the queue has a \
                  backlog.",
             ),
         ),
@@ -115,8 +115,8 @@ pub(crate) fn old_queue_fields(plugin: &str) -> [(&'static str, Field); 3] {
             Field::number()
                 .deprecated(&deprecated("flush_timeout", "max_coalescing_delay"), 2)
                 .describe(
-                    "Deprecated name of `queue.max_coalescing_delay`. Any value other than 2 overrides that \
-                     field.",
+                    "Deprecated name of `queue.max_coalescing_delay`. It overrides that field, unless it has \
+                     its former default value of 2.",
                 ),
         ),
     ]

@@ -57,7 +57,7 @@ fn fields() -> Vec<(&'static str, Field)> {
                     "key_id",
                     Field::string()
                         .required()
-                        .describe("The `kid` of the `keys` entity."),
+                        .describe("Key id (`kid`) of the stored key that the ACME account uses."),
                 ),
                 (
                     "key_set",
@@ -78,9 +78,10 @@ fn fields() -> Vec<(&'static str, Field)> {
         ),
         (
             "tos_accepted",
-            Field::boolean()
-                .default(false)
-                .describe("Whether you accept the CA's terms of service."),
+            Field::boolean().default(false).describe(
+                "Whether you accept the CA's terms of service. Must be true if the CA is Let's \
+                    Encrypt.",
+            ),
         ),
         (
             "eab_kid",
@@ -168,7 +169,7 @@ fn on_demand_limit() -> Field {
         .describe(
             "Limits the certificates that are ordered on demand, when a client first requests a host name. \
              The value is the maximum number of host names per week under each registered domain, such as \
-             `example.com`. In addition, at most twice as many host names are allowed across all domains in \
+             `example.com`. A second limit, twice this value, applies to the orders for all domains within \
              three hours. 0 disables both limits.",
         )
 }

@@ -54,8 +54,8 @@ fn backends() -> Field {
         (
             "service",
             filters::service().describe(
-                "Name or id of the service that gets this backend's share of the traffic. If null, those \
-                 requests fail with the code in `status`.",
+                "Name or id of the service that gets this backend's share of the traffic. If null, the \
+                 requests in that share get an error response with this backend's `status`.",
             ),
         ),
         (

@@ -27,8 +27,8 @@ pub(super) fn field() -> Field {
         .default("any_labels")
         .describe("How many labels of a host name a `*` in `hosts` may match.");
     let order = Field::string().describe(
-        "Tie-breaker between routes whose rules are equally specific. The route whose `order` sorts first is \
-         tried first.",
+        "Tie-breaker for routes that the [router](router.md) ranks equally by their `match.rules`. The route \
+         whose `order` sorts first is tried first.",
     );
     Field::record(vec![("rules", rules), ("wildcard", wildcard), ("order", order)])
         .nullable()
@@ -80,8 +80,8 @@ fn rule() -> Field {
         (
             "priority",
             priority.describe(
-                "Rules with a higher priority are tried first. However, a route with a more specific match \
-                 in `hosts` takes precedence regardless of priority.",
+                "If the rules of several routes match a request, the rule with the highest priority wins. \
+                 Priorities are compared only between routes whose `hosts` match the request equally well.",
             ),
         ),
     ])
