@@ -69,7 +69,8 @@ metrics! {
     PROPAGATION_SECONDS: Histogram = "troop_propagation_seconds";
     /// Time to compile one batch of configuration changes, or the whole configuration at startup.
     CONFIG_BUILD_SECONDS: Histogram = "troop_config_build_seconds";
-    /// Stored entities that the gateway could not compile. `troop status` lists them.
+    /// Stored entities, such as routes or plugins, that this node could not load into its running configuration.
+    /// `troop status` lists them.
     RECORDS_SKIPPED_TOTAL: Counter = "troop_records_skipped_total";
     /// Number of Kubernetes Service endpoints known to this node. Each pair of address and port counts as one
     /// endpoint.
@@ -83,14 +84,14 @@ metrics! {
     KUBERNETES_SYNCED: Gauge = "troop_kubernetes_synced";
     /// Number of Kubernetes objects that the controller watches, by `kind`.
     KUBERNETES_RESOURCES: Gauge = "troop_kubernetes_resources";
-    /// Number of Kubernetes resources that translate into gateway entities that troop rejects.
+    /// Number of Kubernetes resources whose configuration troop has rejected.
     KUBERNETES_REFUSED_RESOURCES: Gauge = "troop_kubernetes_refused_resources";
-    /// Configuration changes that the Kubernetes controller has made on this node.
+    /// Configuration changes that the Kubernetes controller has made while it ran on this node.
     KUBERNETES_CHANGES_TOTAL: Counter = "troop_kubernetes_changes_total";
     /// List and watch requests to the Kubernetes API that failed or were interrupted.
     KUBERNETES_WATCH_FAILURES_TOTAL: Counter = "troop_kubernetes_watch_failures_total";
-    /// Failed requests from the controller to the Kubernetes API. The count excludes list requests, watch requests
-    /// and conflict errors.
+    /// Failed requests from troop's Kubernetes controller to the Kubernetes API. The count excludes list requests,
+    /// watch requests and conflict errors.
     KUBERNETES_REQUEST_FAILURES_TOTAL: Counter = "troop_kubernetes_request_failures_total";
     /// Number of secrets from external vaults that this node uses.
     VAULT_SECRETS: Gauge = "troop_vault_secrets"
@@ -110,10 +111,12 @@ metrics! {
     /// Round-trip time to each reachable Raft member. An edge node, which does not take part in Raft, reports only
     /// the time to the node from which it receives the configuration.
     MEMBER_ROUND_TRIP_SECONDS: Gauge = "troop_member_round_trip_seconds" ["member": "the id of a node"];
-    /// Typical time to sync the Raft log to disk, for this node and for each reachable member.
+    /// Time to sync the Raft log to disk, for this node and for each reachable member. The value is the median of
+    /// the last three syncs.
     MEMBER_SYNC_SECONDS: Gauge = "troop_member_sync_seconds" ["member": "the id of a node"];
 
-    /// Raft role of this node: 1 for the current role, 0 for the others. All are 0 if Raft has stopped.
+    /// Raft role of this node: 1 for the current role, 0 for the others. An `edge` node receives the configuration
+    /// without taking part in Raft. All values are 0 if Raft has stopped.
     RAFT_ROLE: Gauge = "troop_raft_role" ["role": "`leader`, `follower`, `candidate`, `learner`, `edge`"];
     /// 1 if this node knows the current leader, else 0.
     RAFT_LEADER_KNOWN: Gauge = "troop_raft_leader_known";
@@ -129,21 +132,21 @@ metrics! {
     /// Number of entries in this node's Raft log that are not applied yet.
     RAFT_LAG_ENTRIES: Gauge = "troop_raft_lag_entries";
     /// Expiry time of this node's certificate for connections to other nodes, in seconds since 1970. The
-    /// certificate is renewed automatically, months earlier.
+    /// certificate is renewed automatically four months before it expires.
     CERTIFICATE_EXPIRY_SECONDS: Gauge = "troop_certificate_expiry_timestamp_seconds";
     /// Expiry time of each certificate that this node presents to clients or services, in seconds since 1970. Only
     /// the 1,000 certificates that expire first are reported.
     SERVED_CERTIFICATE_EXPIRY_SECONDS: Gauge = "troop_served_certificate_expiry_timestamp_seconds"
         ["certificate": "an SNI, or the paths of the certificate files"];
     /// Time at which `troop status` starts to warn that a served certificate will expire, in seconds since 1970.
-    /// This is two weeks before the expiry, or one week for `acme` certificates. The warning period is shorter for
-    /// short-lived certificates.
+    /// This is two weeks before the expiry, or one week for `acme` certificates. The warning period is never longer
+    /// than a sixth of the certificate's lifetime.
     SERVED_CERTIFICATE_WARNING_SECONDS: Gauge = "troop_served_certificate_warning_timestamp_seconds"
         ["certificate": "an SNI, or the paths of the certificate files"];
     /// Free space in bytes on the file system of the data directory.
     DISK_FREE_BYTES: Gauge = "troop_disk_free_bytes";
-    /// 1 if the free disk space is less than twice `disk_reserve`, else 0. A leader whose free space falls below
-    /// `disk_reserve` refuses all changes except deletions.
+    /// 1 if the free disk space is less than twice `disk_reserve`, else 0. This is an early warning: if the free
+    /// space on the leader falls further, below `disk_reserve`, the leader refuses all changes except deletions.
     DISK_SHORT: Gauge = "troop_disk_short";
     /// Time of the last verified backup of the cluster, in seconds since 1970. The metric is absent before the
     /// first backup, and on nodes without `backup_target`.
@@ -174,7 +177,7 @@ metrics! {
     RETRIES_TOTAL: Counter = "troop_retries_total";
     /// Retries that were not sent because the service's retry budget was exhausted.
     RETRIES_REFUSED_TOTAL: Counter = "troop_retries_refused_total";
-    /// Requests answered with 503 because a worker was overloaded.
+    /// Requests answered with 503 because a worker thread was overloaded.
     REQUESTS_SHED_TOTAL: Counter = "troop_requests_shed_total";
     /// Requests and TCP or UDP sessions that were refused to protect the node or a service.
     REQUESTS_REFUSED_TOTAL: Counter = "troop_requests_refused_total"
@@ -199,8 +202,8 @@ metrics! {
     /// Background tasks that panicked.
     TASK_PANICS_TOTAL: Counter = "troop_task_panics_total";
 
-    /// Rate limit counters whose windows have not ended. Counters of the policy `cluster` are reported together,
-    /// under the plugin label `all`.
+    /// Number of rate limit counters whose time windows have not ended. Counters of the policy `cluster` are
+    /// reported together, under the plugin label `all`.
     RATE_LIMIT_COUNTERS: Gauge = "troop_rate_limit_counters"
         ["plugin": "plugin name or `all`", "policy": "`local`, `cluster`, `redis`"];
     /// Rate limit counters that were lost before the end of their windows because the node's table of counters was
@@ -214,8 +217,9 @@ metrics! {
     /// Rate limit counters that this node received from other nodes but ignored because its table of counters was
     /// full.
     RATE_LIMIT_COUNTS_IGNORED_TOTAL: Counter = "troop_rate_limit_counts_ignored_total";
-    /// 1 if this node does not receive the rate limit counters of a majority of the nodes, else 0. While the value
-    /// is 1, rate limits apply per node instead of across the cluster.
+    /// 1 if this node is cut off from the majority of the nodes and cannot exchange rate limit counters with them,
+    /// else 0. While the value is 1, the policy `cluster` applies its limits per node, or refuses requests if the
+    /// plugin has `fault_tolerant` off.
     RATE_LIMIT_ISOLATED: Gauge = "troop_rate_limit_isolated";
     /// Memory used by the responses that `proxy-cache` has stored on this node.
     PROXY_CACHE_BYTES: Gauge = "troop_proxy_cache_bytes";
@@ -245,14 +249,15 @@ const HEAD: &str = "# Metrics
 `GET /metrics` on the status listener returns all metrics in Prometheus's text format. As in Kong, the Admin API has the same endpoint. For scraping and alerts see
 [Metrics and alerts](../operate/metrics.md).
 
-The number of time series is bounded, because label values are fixed words or names of entities. Only the name of an AI model can come
-from a client, and the metrics distinguish at most 1,000 models. The plugin `prometheus` keeps at most 50,000 time series per metric;
+The number of time series is bounded. The only label value that a client can choose is the name of an AI model. After 1,000 different
+models, further models are counted together under an empty name. The plugin `prometheus` keeps at most 50,000 time series per metric;
 dropped series are counted in `kong_nginx_metric_errors_total`.
 
 ## Metrics of troop
 
-The `troop_rate_limit_*` metrics appear once a rate-limiting plugin is configured. The metrics about exchanging counters between nodes also
-require the policy `cluster`. The `troop_spans_*` metrics appear if tracing is on.
+The `troop_rate_limit_*` metrics appear once a rate-limiting plugin is configured. Those that describe the exchange of counters between
+nodes, such as `troop_rate_limit_isolated`, appear only if such a plugin uses the policy `cluster`. The `troop_spans_*` metrics
+appear if tracing is on.
 
 | metric | type | labels | meaning |
 |---|---|---|---|
@@ -261,20 +266,22 @@ require the policy `cluster`. The `troop_spans_*` metrics appear if tracing is o
 const KONG: &str = "
 ## Metrics with Kong's names
 
-| metric | type | labels | when it is reported |
+These metrics are always reported, except those that need a field of the `prometheus` plugin to be on.
+
+| metric | type | labels | meaning |
 |---|---|---|---|
-| `kong_node_info` | gauge | `node_id`, `version` | always |
-| `kong_nginx_connections_total` | gauge | `node_id`, `subsystem`, `state` | always |
-| `kong_nginx_requests_total` | gauge | `node_id`, `subsystem` | always |
-| `kong_datastore_reachable` | gauge | | always. The value is 0 while configuration changes are impossible |
-| `kong_memory_workers_lua_vms_bytes` | gauge | `node_id`, `pid`, `kong_subsystem` | always. The value is the process's memory usage |
-| `kong_memory_lua_shared_dict_bytes`, `kong_memory_lua_shared_dict_total_bytes` | gauge | `node_id`, `shared_dict`, `kong_subsystem` | always. The value is the memory used by `rate-limiting` counters |
-| `kong_nginx_metric_errors_total` | counter | | always |
-| `kong_http_requests_total` | counter | `service`, `route`, `code`, `source`, `workspace`, `consumer` | if the `prometheus` plugin enables `status_code_metrics` |
-| `kong_stream_sessions_total` | counter | `service`, `route`, `code`, `source`, `workspace` | for TCP and UDP sessions, if the `prometheus` plugin enables `status_code_metrics` |
-| `kong_bandwidth_bytes` | counter | `service`, `route`, `direction`, `workspace`, for requests also `consumer` | if the `prometheus` plugin enables `bandwidth_metrics` |
-| `kong_kong_latency_ms`, `kong_upstream_latency_ms`, `kong_request_latency_ms`, `kong_session_duration_ms` | histogram | `service`, `route`, `workspace` | if the `prometheus` plugin enables `latency_metrics` |
-| `kong_upstream_target_health` | gauge | `upstream`, `target`, `address`, `state`, `subsystem` | if the `prometheus` plugin enables `upstream_health_metrics` |
+| `kong_node_info` | gauge | `node_id`, `version` | Always 1. The labels identify the node. |
+| `kong_nginx_connections_total` | gauge | `node_id`, `subsystem`, `state` | Number of client connections, by state. |
+| `kong_nginx_requests_total` | gauge | `node_id`, `subsystem` | Requests received from clients. |
+| `kong_datastore_reachable` | gauge | | 1 if the configuration can be changed, else 0. The value is 0, for example, when the cluster has no quorum. |
+| `kong_memory_workers_lua_vms_bytes` | gauge | `node_id`, `pid`, `kong_subsystem` | Resident memory of the whole troop process. Despite its name, the metric does not measure Lua VMs. |
+| `kong_memory_lua_shared_dict_bytes`, `kong_memory_lua_shared_dict_total_bytes` | gauge | `node_id`, `shared_dict`, `kong_subsystem` | The first metric is the memory that the counters of `rate-limiting` use. The second is the memory reserved for them. |
+| `kong_nginx_metric_errors_total` | counter | | Time series that the `prometheus` plugin has dropped. |
+| `kong_http_requests_total` | counter | `service`, `route`, `code`, `source`, `workspace`, `consumer` | HTTP requests. Needs `status_code_metrics` in the `prometheus` plugin. |
+| `kong_stream_sessions_total` | counter | `service`, `route`, `code`, `source`, `workspace` | TCP, TLS and UDP sessions. Needs `status_code_metrics` in the `prometheus` plugin. |
+| `kong_bandwidth_bytes` | counter | `service`, `route`, `direction`, `workspace`, `consumer` | Bytes received and sent. TCP and UDP traffic has no label `consumer`. Needs `bandwidth_metrics` in the `prometheus` plugin. |
+| `kong_kong_latency_ms`, `kong_upstream_latency_ms`, `kong_request_latency_ms`, `kong_session_duration_ms` | histogram | `service`, `route`, `workspace` | Latencies and session durations, in milliseconds. Needs `latency_metrics` in the `prometheus` plugin. |
+| `kong_upstream_target_health` | gauge | `upstream`, `target`, `address`, `state`, `subsystem` | Health of each target, as this node sees it. Needs `upstream_health_metrics` in the `prometheus` plugin. |
 
 The label `consumer` is empty unless the `prometheus` plugin has `per_consumer` on. `kong_upstream_target_health` has a time series for each
 address of a target and each `state`: `healthchecks_off`, `healthy`, `unhealthy` and `dns_error`. A series has the value 1 if it represents the address's
@@ -287,7 +294,7 @@ There is no `kong_nginx_timers`. In place of `kong_data_plane_*`, each [edge nod
 const DEPRECATED_HEAD: &str = "
 ## Deprecated names
 
-These metrics have the same values as their replacements.
+Some metrics have been renamed. troop still reports each of them under its old name too, with the same value.
 
 | metric | replacement |
 |---|---|

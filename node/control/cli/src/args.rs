@@ -178,13 +178,14 @@ pub(crate) enum Command {
     /// Encrypt the configuration on the disks of the nodes and in backups.
     #[command(subcommand)]
     Encryption(EncryptionCommand),
-    /// Prepare the cluster for a downgrade. Without this step, nodes of an older version refuse to start.
+    /// Prepare the cluster for a downgrade. The command lowers the cluster's feature level (data format version),
+    /// because an older version of troop refuses to start on data whose level it does not support.
     Downgrade {
-        /// Cancel the prepared downgrade.
+        /// Let the cluster raise its feature level again after `troop downgrade` has lowered it.
         #[arg(long)]
         cancel: bool,
         /// The feature level (data format version) to return to: 1 (the default), 4 or 5. Use 5 to go back to troop
-        /// 0.2.0. Edge nodes and encryption remain available at levels 4 and 5.
+        /// 0.2.0. Level 1 allows neither encryption at rest nor nodes with the role `edge`.
         #[arg(long, conflicts_with = "cancel")]
         level: Option<u32>,
         #[command(flatten)]
@@ -263,7 +264,7 @@ pub(crate) enum HealthCheck {
 
 #[derive(Debug, Args)]
 pub(crate) struct SettingsArgs {
-    /// Print the reference of all settings instead, as Markdown.
+    /// Print the documentation of all settings as Markdown, instead of their values.
     #[arg(long, conflicts_with = "output")]
     pub(crate) reference: bool,
     /// Output format.
@@ -275,11 +276,11 @@ pub(crate) struct SettingsArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum TopRows {
-    /// Services.
+    /// Show one row per service.
     Services,
-    /// Routes, each with its service.
+    /// Show one row per route.
     Routes,
-    /// The addresses of upstream servers. In this view, each retry counts as a separate request.
+    /// Show one row per upstream server address, and count each retry as a separate request.
     Targets,
 }
 

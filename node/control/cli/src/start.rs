@@ -180,7 +180,8 @@ impl Args for StartArgs {
             .value_name("FILE")
             .value_parser(value_parser!(PathBuf));
         let conf = conf.help("Settings file: lines of `name = value`").long_help(format!(
-            "Settings file: lines of `name = value`; default: the file in TROOP_CONF, or {DEFAULT_FILE} if it exists"
+            "The settings file, which has one `name = value` per line. The default is the file that the environment \
+             variable TROOP_CONF names, or else {DEFAULT_FILE} if it exists"
         ));
         command
             .arg(conf)

@@ -70,8 +70,8 @@ pub(crate) enum AdminRoleCommand {
         /// it; may be repeated.
         #[arg(long = "path", value_name = "PREFIX")]
         paths: Vec<String>,
-        /// Reserve an upstream name or pattern, such as shop-pool or 'shop-*', so that other roles cannot use it;
-        /// may be repeated.
+        /// Reserve an upstream name or pattern, such as shop-pool or 'shop-*'. Other roles then cannot create or
+        /// change a matching upstream, or point a service at it. May be repeated.
         #[arg(long = "upstream", value_name = "NAME")]
         upstreams: Vec<String>,
         #[command(flatten)]
@@ -96,8 +96,8 @@ pub(crate) enum AuditCommand {
         /// Print only the lines after this sequence number.
         #[arg(long, value_name = "NUMBER", default_value_t)]
         after: u64,
-        /// Write each node's audit log to the file `node-ID.jsonl` in this directory. Pass the addresses of all nodes
-        /// in --admin. If a node is missing there, the command exits with 1.
+        /// Write each node's audit log to the file `node-ID.jsonl` in this directory. Pass the addresses of all
+        /// nodes in --admin. The command exits with 1 if it does not get every node's log.
         #[arg(long, value_name = "DIRECTORY", conflicts_with = "after")]
         directory: Option<PathBuf>,
         #[command(flatten)]

@@ -9,8 +9,8 @@ use crate::target_args::Target;
 pub(crate) enum CertCommand {
     /// List the certificates with which the nodes authenticate each other.
     List(Target),
-    /// Give the nodes new certificates. Nodes also renew their certificates automatically, long before the
-    /// certificates expire.
+    /// Renew the certificates with which the nodes authenticate each other. Nodes also renew these certificates
+    /// automatically, long before they expire.
     Renew {
         /// Id or name of a node. By default, all nodes get new certificates.
         id: Option<NodeName>,

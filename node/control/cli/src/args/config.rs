@@ -26,7 +26,7 @@ pub(crate) enum ConfigCommand {
     Diff {
         #[command(flatten)]
         file: DocumentArgs,
-        /// Leave out consumers, their credentials and their plugins.
+        /// Leave consumers, their credentials and their plugins out of the comparison.
         #[arg(long)]
         skip_consumers: bool,
         #[command(flatten)]
@@ -98,8 +98,8 @@ pub(crate) enum ConfigCommand {
     },
     /// Write the configuration of the cluster to a file that `apply` reads. The file contains secrets, unless you pass --minimal.
     ///
-    /// decK cannot read a file written with --minimal, or a file that contains hashed passwords, expiring keys, or
-    /// troop-specific fields or entities.
+    /// decK cannot read a file written with --minimal. Nor can it read a file that contains hashed passwords, API
+    /// keys with an expiry time, or anything that exists only in troop.
     Export {
         /// Write a sorted file that is suitable for git. Default values and unnecessary ids are omitted, and
         /// secrets are replaced by variables.
@@ -117,13 +117,14 @@ pub(crate) enum ConfigCommand {
         /// Include entities that nodes create at run time: OAuth 2.0 tokens and codes, sessions, ACME storage.
         #[arg(long)]
         run_time: bool,
-        /// Leave out consumers, their credentials and their plugins. Apply the file with the same flag.
+        /// Do not export consumers, their credentials and their plugins. Pass --skip-consumers to `config apply`
+        /// too, or applying the exported file deletes them.
         #[arg(long)]
         skip_consumers: bool,
         /// Output file. The default is standard output.
         #[arg(long, short = 'o', value_name = "FILE")]
         file: Option<PathBuf>,
-        /// File format. The default is the format given by --output, or YAML.
+        /// File format. The default is YAML, or JSON if you pass `--output json`.
         #[arg(long, value_enum, conflicts_with = "output")]
         format: Option<TextFormat>,
         #[command(flatten)]
@@ -134,21 +135,23 @@ pub(crate) enum ConfigCommand {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct DocumentArgs {
     /// Files in Kong's or decK's format, YAML or JSON, or folders with such files. All files are merged into one
-    /// configuration. Symbolic links are followed, and skipped files are reported. Use `-` to read from standard
-    /// input.
+    /// configuration. In a folder, hidden files and files that do not end in .yaml, .yml or .json are skipped with
+    /// a warning. Symbolic links are followed. Use `-` to read from standard input.
     #[arg(value_name = "FILE", required = true)]
     pub(crate) paths: Vec<PathBuf>,
-    /// Take the values of `DECK_` variables from this YAML or JSON file, such as the secrets file from
-    /// `export --minimal`. The environment takes precedence.
+    /// A YAML or JSON file with the values for placeholders such as `${{ env "DECK_KEY" }}` in the configuration.
+    /// `config export --minimal --secrets-file` writes such a file. Environment variables take precedence over the
+    /// file.
     #[arg(long, value_name = "FILE")]
     pub(crate) secrets_file: Option<PathBuf>,
-    /// Exit with code 1, and change nothing, if there is a warning about the configuration.
+    /// Treat warnings about the configuration as errors, so that the command stops with exit code 1.
     #[arg(long)]
     pub(crate) fail_on_warnings: bool,
     /// Do not fail for warnings with this code, such as literal-path; may be repeated.
     #[arg(long, value_name = "CODE", requires = "fail_on_warnings", value_parser = warning_code)]
     pub(crate) accept_warning: Vec<Code>,
-    /// Manage only entities with this tag, and add the tag to all entities in the file; may be repeated.
+    /// Give this tag to every entity that is read from the files. With this flag, `config apply` changes or deletes
+    /// only entities that have the tag. May be repeated.
     #[arg(long = "select-tag", value_name = "TAG")]
     pub(crate) select_tags: Vec<String>,
 }

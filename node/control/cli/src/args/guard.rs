@@ -13,9 +13,9 @@ pub(crate) struct GuardArgs {
     /// rises. The command waits for the result.
     #[arg(long, value_name = "TIME", group = "guarded", value_parser = troop_stdx::parse_duration)]
     pub(crate) guard: Option<Duration>,
-    /// Preview the change, then roll it out in three stages: one node, up to half of the nodes, and all nodes. TIME
-    /// is the duration of each stage, from 5s to 30m. The change is withdrawn if it makes requests fail. The
-    /// command waits for the result.
+    /// Roll out the change in three stages: one node, up to half of the nodes, and all nodes. TIME is the duration
+    /// of each stage, from 5s to 30m. The cluster undoes the change if it makes requests fail. The command waits
+    /// for the result.
     #[arg(long, value_name = "TIME", group = "guarded", conflicts_with = "guard", value_parser = troop_stdx::parse_duration)]
     pub(crate) rollout: Option<Duration>,
     /// Have the cluster undo the change unless `troop guard confirm` is run within this time, up to 24h.
@@ -36,11 +36,12 @@ impl GuardArgs {
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct RolloutArgs {
     /// Roll out the new version of the plugin in three stages: one node, up to half of the nodes, and all nodes.
-    /// The roll-out is aborted if the new version makes requests fail. TIME is the duration of each stage, from 5s
-    /// to 30m. The command waits for the result.
+    /// TIME is the duration of each stage, from 5s to 30m. The cluster undoes the upload if the new version makes
+    /// requests fail before it has reached all nodes. The command waits for the result.
     #[arg(long, value_name = "TIME", value_parser = troop_stdx::parse_duration)]
     rollout: Option<Duration>,
-    /// Abort the roll-out unless you run `troop guard confirm` within this time. The maximum is 24h.
+    /// With --rollout, have the cluster undo the upload unless you run `troop guard confirm` within this time. The
+    /// maximum is 24h.
     #[arg(long, value_name = "TIME", requires = "rollout", conflicts_with = "all", value_parser = troop_stdx::parse_duration)]
     confirm_within: Option<Duration>,
     /// Do not wait for the result of --rollout.
@@ -69,7 +70,7 @@ pub(crate) enum GuardCommand {
         #[command(flatten)]
         target: Target,
     },
-    /// Show the state of a change made with --guard or --rollout.
+    /// Show the progress or result of a configuration change that was made with --guard or --rollout.
     Show(OneGuard),
     /// Wait for the result of a change made with --guard or --rollout. The exit code is 0 (change kept), 10 (rolled
     /// back or aborted), 11 (rollback failed) or 12 (effect unknown).
@@ -77,7 +78,7 @@ pub(crate) enum GuardCommand {
     /// Confirm a pending change, so that it is not undone automatically. Confirming a staged roll-out applies its
     /// change to all nodes immediately.
     Confirm(OneGuard),
-    /// Undo a change that --guard is still monitoring, or abort a roll-out started with --rollout.
+    /// Undo a configuration change that was made with --guard or --rollout and is still pending.
     Undo(OneGuard),
 }
 

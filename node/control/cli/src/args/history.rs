@@ -60,8 +60,7 @@ pub(crate) enum HistoryCommand {
     /// Permanently remove old revisions from the configuration history, including the secrets that they contain.
     /// The current configuration stays as it is, but a rollback to a removed revision is no longer possible.
     Purge {
-        /// The first revision to keep. You can also give a time or an age, such as 2d, to remove all revisions made
-        /// up to that point.
+        /// Remove the revisions before this revision or time. An age such as 2d means two days ago.
         #[arg(long, value_name = "WHEN")]
         before: String,
         /// Do not ask for confirmation.

@@ -14,11 +14,12 @@ pub(crate) struct HttpsArgs {
     /// Email address of your account at the ACME CA.
     #[arg(long, value_name = "ADDRESS", requires = "accept_tos")]
     pub(crate) email: Option<String>,
-    /// Directory URL of an ACME CA to use instead of Let's Encrypt. This CA then also issues the certificates for
+    /// Directory URL of an ACME CA to use instead of Let's Encrypt. This CA also replaces the cluster's own CA for
     /// local host names, such as shop.localhost.
     #[arg(long, value_name = "URL", requires = "https")]
     pub(crate) acme_url: Option<String>,
-    /// Port to which HTTP requests are redirected. The default is the node's TLS port, as mapped by `port_maps`.
+    /// Port to use in redirects from HTTP to HTTPS. The default is the node's TLS port, or the public port that the
+    /// setting `port_maps` gives for it.
     #[arg(long, value_name = "PORT", requires = "https")]
     pub(crate) https_port: Option<u16>,
 }

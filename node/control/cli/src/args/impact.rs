@@ -4,8 +4,8 @@ use clap::Args;
 
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub(crate) struct ImpactArgs {
-    /// Apply nothing and exit with 8 if the change would break recently seen requests or remove a protection such
-    /// as authentication. Exit with 9 if the impact cannot be determined.
+    /// Stop with exit code 8 if the change would break recently seen requests or remove a protection such as
+    /// authentication. Stop with exit code 9 if the impact cannot be determined.
     #[arg(long)]
     pub(crate) fail_on_impact: bool,
     /// With --fail-on-impact, accept a change whose effect on traffic is unknown, for example because there was no

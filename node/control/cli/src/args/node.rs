@@ -22,8 +22,8 @@ pub(crate) enum NodeCommand {
         #[command(flatten)]
         target: Target,
     },
-    /// Promote learners to voters. The number of voters must stay odd, so specify two learners. One learner is enough
-    /// if another node has joined as a voter but is still a learner, because the command then promotes both.
+    /// Promote learners to voters. The number of voters must stay odd, so specify two learners. If you specify only
+    /// one, the command also promotes a learner that is waiting for automatic promotion, or fails if there is none.
     Promote {
         /// Ids or names of the nodes, as `node list` prints them.
         #[arg(required = true)]
@@ -48,7 +48,7 @@ pub(crate) enum NodeCommand {
         #[command(flatten)]
         target: Target,
     },
-    /// Remove a node from the cluster permanently. This works even for the leader and for the node that the command
+    /// Remove a node from the cluster permanently. You can remove even the leader, or the node that the command
     /// connects to.
     Remove {
         /// Id or name of the node, as `node list` prints it.

@@ -47,9 +47,9 @@ pub(crate) enum PluginCommand {
         #[arg(value_name = "NAME=VALUE", value_parser = field, required = true)]
         fields: Vec<(String, String)>,
     },
-    /// Delete a plugin's configuration or its uploaded code. With a flag such as --route or --global, the
-    /// command deletes the configuration that the flag selects. Without such a flag, it deletes the code, provided
-    /// that the plugin is not configured anywhere.
+    /// Delete a plugin's configuration or its uploaded code. With a flag such as --route or --global, the command
+    /// deletes the configuration that the flag selects. Without such a flag, it deletes the uploaded code, which
+    /// fails while any configuration of the plugin exists.
     #[command(mut_group("guarded", |group| group.requires("scope")))]
     Remove(InstanceArgs),
     /// Upload or update the code of a Lua plugin. The command returns when all reachable nodes have loaded the
@@ -69,9 +69,9 @@ pub(crate) enum PluginCommand {
         #[command(flatten)]
         target: Target,
     },
-    /// Check whether Lua plugins use modules or functions that are unavailable in troop. The result depends on the
-    /// node settings that you pass to the command. The command runs the plugins' code on this machine, and does not
-    /// need a running node.
+    /// Check whether Lua plugins use modules or functions that are unavailable in troop. Pass the same Lua settings
+    /// as to `troop start`, such as --lua-package-path, because they affect the result. The command runs the
+    /// plugins' code on this machine, and does not need a running node.
     Check(CheckArgs),
 }
 
@@ -95,7 +95,7 @@ pub(crate) struct ShowPluginArgs {
     pub(crate) name: String,
     #[command(flatten)]
     pub(crate) scope: ScopeArgs,
-    /// Also print the values that may be secrets, if your role may read them.
+    /// Print secrets, such as passwords, instead of hiding them. Your role must have permission to read secrets.
     #[arg(long)]
     pub(crate) show_secrets: bool,
     #[command(flatten)]
@@ -117,7 +117,7 @@ pub(crate) struct ScopeArgs {
     /// The consumer group for which the plugin is configured.
     #[arg(long, value_name = "NAME")]
     pub(crate) consumer_group: Option<String>,
-    /// Select the plugin's global configuration, which applies to all requests.
+    /// Act on the plugin's global configuration, which applies to all requests.
     #[arg(long, conflicts_with_all = ["route", "service", "consumer", "consumer_group"])]
     pub(crate) global: bool,
 }
@@ -127,7 +127,8 @@ pub(crate) struct CheckArgs {
     /// A plugin's directory or archive, as for `troop plugin add`. You can also give a directory that contains
     /// `kong/plugins`, such as a copy of Kong's `/usr/local/share/lua/5.1`.
     pub(crate) path: PathBuf,
-    /// The plugin to check. By default, every plugin that Kong does not bundle is checked.
+    /// The plugin to check. By default, all plugins in PATH are checked. If PATH is a copy of Kong's Lua files, the
+    /// plugins that troop bundles are skipped.
     #[arg(value_parser = id)]
     pub(crate) name: Option<String>,
     /// Output format.

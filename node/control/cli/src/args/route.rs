@@ -58,14 +58,16 @@ pub(crate) struct AddArgs {
     /// Include the port from the client's Host header in X-Forwarded-Host. Container registries need this flag.
     #[arg(long)]
     pub(crate) preserve_port: bool,
-    /// Forward the path without normalizing its double slashes and escapes. S3 servers need this flag.
+    /// Keep double slashes and percent-encoding in the forwarded path, instead of normalizing them. S3 servers need
+    /// this flag.
     #[arg(long)]
     pub(crate) preserve_path: bool,
     /// The `stream_listen` port on which a TCP, TLS or UDP route receives traffic. You can omit the flag if only
     /// one port accepts the route's protocol.
     #[arg(long, value_name = "PORT")]
     pub(crate) port: Option<u16>,
-    /// Accept this ALPN protocol, such as postgresql, on a TLS port of `stream_listen`; may be repeated.
+    /// Negotiate this ALPN protocol, such as postgresql, in the TLS handshake with clients. The flag is for routes
+    /// on a TLS port of `stream_listen`, and may be repeated.
     #[arg(long, value_name = "PROTOCOL")]
     pub(crate) alpn: Vec<String>,
     #[command(flatten)]

@@ -34,7 +34,8 @@ pub(crate) enum SnapshotCommand {
     /// Write the state of a running cluster to a file. The file contains the configuration, its history and the
     /// RBAC roles. It includes secrets.
     Save {
-        /// The snapshot file to write. It appears only when it is complete and verified.
+        /// The snapshot file to write. The file is created under this name only after the snapshot is complete and
+        /// verified.
         file: PathBuf,
         /// Save this node's local copy of the data, even if the cluster has no quorum.
         #[arg(long)]

@@ -23,7 +23,7 @@ pub(crate) enum TokenCommand {
         #[command(flatten)]
         target: Target,
     },
-    /// List the valid tokens.
+    /// List the join tokens that are still valid.
     List(Target),
     /// Revoke a token.
     Revoke {
@@ -42,8 +42,8 @@ pub(crate) enum Role {
     Voter,
     /// The node replicates the Raft log and proxies requests, but does not vote until it is promoted.
     Learner,
-    /// The node receives the configuration and proxies requests without joining Raft. Use this role for tens or
-    /// hundreds of nodes.
+    /// The node receives the configuration and proxies requests without joining Raft. Use this role to grow a
+    /// cluster to tens or hundreds of nodes.
     Edge,
 }
 

@@ -10,7 +10,7 @@ const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/src/refer
 const INTRODUCTION: &str = "\
 # Command line
 
-This page lists all commands of `troop`. `troop COMMAND --help` prints the same texts. See also the [exit codes](exit-codes.md).
+This page lists all commands of `troop`. `troop COMMAND --help` prints a command's description and options. See also the [exit codes](exit-codes.md).
 ";
 
 #[test]
@@ -29,8 +29,8 @@ fn page() -> String {
     let mut page = format!("{INTRODUCTION}\n{}", overview(&cli));
     page += "\n## Connection options\n\nEvery command that talks to a node has these options:\n\n";
     page += &table(&arguments(&shared.connection));
-    page += "\n## Roll-out options\n\nMany commands that change the configuration have these options, which let the cluster \
-             [withdraw a harmful change](../guides/safe-changes.md):\n\n";
+    page += "\n## Roll-out options\n\nMany commands that change the configuration have these options. With them, the cluster \
+             can [undo a harmful change automatically](../guides/safe-changes.md):\n\n";
     page += &table(&arguments(&shared.rollout));
     for command in cli.get_subcommands() {
         page += &section(command, &shared, "##");
