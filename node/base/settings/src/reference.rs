@@ -20,18 +20,22 @@ Settings configure a single node. A value can come from five places, and later p
 5. Flags of `troop start` use the setting's name with dashes, such as `--proxy-listen`.
 
 To read a setting from a file, append `_FILE` to the name of its `TROOP_*` environment variable. For example, `TROOP_TOKEN_FILE` is the path of a file that contains the value of
-`TROOP_TOKEN`. The value `{vault://env/NAME}` is replaced by the environment variable `NAME`.
+`TROOP_TOKEN`.
 
-Giving a setting an empty value, or the value `NONE`, selects its default. However, a missing secret must not turn a protection off,
-so a node refuses to start in these cases:
+To read a setting from an environment variable of your choice, give the setting the value `{vault://env/NAME}`, where `NAME` is the variable.
 
-* A secret, or a setting that protects the node (such as `ssl_cert` or `upstream_tls_verify`), is read from a file or a vault, and the
-  result is empty. An empty `TROOP_*_FILE` variable for such a setting is also an error.
+Giving a setting an empty value, or the value `NONE`, selects its default. For secrets and for security settings such as `ssl_cert` or
+`upstream_tls_verify`, an accidentally empty value could turn off encryption or authentication. A node therefore refuses to start in these cases:
+
+* The file or vault reference that should supply a secret or a security setting yields an empty value.
+* The `TROOP_*_FILE` variable of a secret or a security setting is set to an empty string instead of a path.
+* An empty environment variable or flag overrides a value that a security setting has from another place, such as the settings file.
 * An environment variable or flag gives an empty value to `encryption_key`, `cluster_secret`, `admin_auth`, `admin_ssl_client_ca`,
-  `tracing_ca_cert`, `lua_plugin_upload` or an access key for backups. In the settings file, an empty value for these settings causes a warning.
+  `tracing_ca_cert`, `lua_plugin_upload` or an access key for backups. If the empty value is in the settings file instead, the node logs
+  a warning and starts.
 
-A node also reads a `kong.conf`. It ignores the Kong settings that troop lacks, and lists them in one warning. However, the node refuses to
-start if one of the ignored settings [may affect security](../kong/settings.md#directives-of-nginx).
+The settings file may be a `kong.conf`. The node ignores the Kong settings that troop lacks, and lists them in one warning. However, it
+refuses to start if one of the ignored settings [may affect security](../kong/settings.md#directives-of-nginx).
 
 An unknown name in the settings file is an error, and so is a `TROOP_*` variable that looks like a misspelled setting. Other unknown
 variables are ignored with a warning. `troop settings` prints the value of every setting and where that value comes from.

@@ -130,26 +130,29 @@ pub fn table() -> &'static [Setting] {
 settings! {
     Listeners {
         /// Addresses for HTTP clients: `ADDRESS:PORT`, or `unix:/PATH` for a unix socket, each followed by its
-        /// flags (`ssl`, `http2`, `quic`, `proxy_protocol`, `backlog=N`). `off` disables the HTTP proxy ports. Port
-        /// 0 takes any free port. `quic` serves [HTTP/3](../guides/listeners.md#http3) on the UDP port of the same
-        /// address. An IPv6 address does not accept IPv4 connections unless it has the flag `ipv6only=off`. Every
-        /// user of the machine can connect to a unix socket (mode 0666) unless the flag `mode=0660` restricts it.
+        /// flags, such as `ssl`, `http2`, `quic`, `proxy_protocol` or `backlog=N`. `off` disables the HTTP proxy
+        /// ports. Port 0 takes any free port. `quic` serves [HTTP/3](../guides/listeners.md#http3) on the UDP port
+        /// of the same address. An IPv6 address accepts IPv4 connections only if it has the flag `ipv6only=off`.
+        /// Every user of the machine can connect to a unix socket (mode 0666) unless the flag `mode=0660` restricts
+        /// it.
         proxy_listen: Vec<Listen> = "0.0.0.0:8000, 0.0.0.0:8443 ssl http2", kong "proxy_listen";
         /// Addresses for TCP and UDP proxying, used by routes with the protocols `tcp`, `tls`, `tls_passthrough`
         /// and `udp`. The supported flags are `ssl`, `udp`, `proxy_protocol` and `backlog=N`. Unix sockets are
         /// written as in `proxy_listen`.
         stream_listen: Vec<StreamListen> = "off", kong "stream_listen";
-        /// Ports that [listener entities](../guides/listeners.md) may open on this node. Ports that are taken by
-        /// other settings, such as `proxy_listen`, are always excluded. With `off`, the node does not open any port
-        /// for listener entities.
+        /// Ports that [listener entities](../guides/listeners.md) may open on this node. A listener entity opens a
+        /// proxy port at run time, and is created through the Admin API. Ports that are taken by other settings,
+        /// such as `proxy_listen`, are always excluded. With `off`, the node does not open any port for listener
+        /// entities.
         listener_ports: PortRanges = "20000-20999";
-        /// IP addresses on which listener entities open their ports. By default, the addresses of `proxy_listen`
-        /// and `stream_listen` are used.
+        /// IP addresses on which [listener entities](../guides/listeners.md) open their ports. By default, the
+        /// addresses of `proxy_listen` and `stream_listen` are used.
         listener_addresses: Vec<IpAddr> = "";
-        /// Addresses of the Admin API. The supported flags are `ssl` and `http2`. An address other than loopback
-        /// requires `ssl`, and its clients must present a token (`admin_auth`) or a certificate
-        /// (`admin_ssl_client_ca`). `insecure_admin` lifts both requirements. A unix socket is accessible only to
-        /// the user that runs the node (mode 0600), unless you set the flag `mode`.
+        /// Addresses of the Admin API. An address may be followed by the flags `ssl` and `http2`. A non-loopback
+        /// address must have `ssl`, and must authenticate its clients by token (`admin_auth`) or by certificate
+        /// (`admin_ssl_client_ca`). The setting `insecure_admin` allows such an address without TLS or
+        /// authentication. A unix socket is accessible only to the user that runs the node (mode 0600), unless you
+        /// add a flag such as `mode=0660`.
         admin_listen: Vec<Listen> = "127.0.0.1:8001", kong "admin_listen";
         /// Addresses of the status API, for health checks by load balancers and for monitoring. The supported flags
         /// are `ssl` and `http2`.
@@ -166,9 +169,9 @@ settings! {
         /// from the cluster's CA.
         peer_listen: SocketAddr = "0.0.0.0:7443";
         /// Whether clients of the Admin API need an [Admin token](../operate/admin-security.md). `auto` requires a
-        /// token on addresses other than loopback, unless `admin_ssl_client_ca` or `insecure_admin` is set. With
-        /// `off`, no client needs a token, so addresses other than loopback require `admin_ssl_client_ca` or
-        /// `insecure_admin`.
+        /// token on addresses other than loopback, unless `admin_ssl_client_ca` or `insecure_admin` is set. `on`
+        /// always requires a token, and `off` never does. With `off` and a non-loopback address in `admin_listen`,
+        /// the node refuses to start unless you set `admin_ssl_client_ca` or `insecure_admin`.
         admin_auth: AdminAuth = "auto";
         /// URL of an OpenID Connect provider. Clients of the Admin API may then use this provider's tokens instead
         /// of Admin tokens; see [Single sign-on](../operate/admin-security.md#single-sign-on). Requires
@@ -192,15 +195,17 @@ settings! {
         /// and `ssl`. With `ssl`, the console uses the Admin API's certificate. `admin_auth` decides whether users
         /// must log in. To listen on a non-loopback address, the console requires both the flag `ssl` and
         /// authentication by token or client certificate. `insecure_admin` lifts both requirements. So does
-        /// `insecure_kong_admin`, which is on in troop's container images. The node skips addresses that are already in
-        /// use.
+        /// `insecure_kong_admin`, which is on in troop's container images. If another process already listens on
+        /// one of the console's addresses, the node logs a warning and starts without that address.
         admin_gui_listen: Vec<Listen> = "127.0.0.1:8002", kong "admin_gui_listen";
-        /// URLs of web pages that may call the Admin API from a browser, such as Kong Manager's. Pages at
-        /// `localhost`, at loopback addresses and at the API's own address are always allowed.
+        /// URLs of web pages that may call the Admin API from a browser, such as Kong Manager's. A page is always
+        /// allowed, on any port, if the host in its URL is `localhost`, a loopback address or the IP address of the
+        /// Admin API.
         admin_gui_url: Vec<WebOrigin> = "", kong "admin_gui_url";
         /// URL by which clients reach the Admin API. Set it if a proxy on the same machine forwards requests to the
-        /// Admin API under another host name. On loopback addresses, the Admin API accepts only these host names:
-        /// the host of this URL, `localhost`, the machine's host name, and the hosts in `admin_gui_url`.
+        /// Admin API under another host name. The Admin API checks the `Host` header of requests that arrive on a
+        /// loopback address. It accepts only IP addresses, `localhost`, the machine's host name, the host of this
+        /// URL, and the hosts in `admin_gui_url`.
         admin_gui_api_url: Option<ApiUrl> = "", kong "admin_gui_api_url";
     }
     Cluster {
@@ -213,27 +218,30 @@ settings! {
         /// default is the zone that EndpointSlices report for the node's pod. Elsewhere there is no default.
         zone: Option<String> = "";
         /// Address that other nodes use to connect to this node's `peer_listen` port. The default is the address of
-        /// `peer_listen`. If that is a wildcard address, the machine's own address is used.
+        /// `peer_listen`. If that is a wildcard address, the node uses the local IP address from which it reaches
+        /// the nodes in `join`, or else that of its default route.
         advertise: Option<HostPort> = "";
         /// Addresses of the `peer_listen` ports of the cluster's nodes. A node with an empty data directory joins
-        /// through the first node that responds. Joining requires `cluster_secret` or `token`. Prefer host names,
-        /// so that a member can find the cluster again if all other nodes change their IP addresses.
+        /// through the first node that responds. Joining requires `cluster_secret` or `token`. A node that has
+        /// already joined uses this list to find the cluster again if all other nodes change their IP addresses, so
+        /// prefer host names.
         join: Vec<HostPort> = "";
         /// Secret of at least 32 characters that all nodes of a cluster share. Choose it before the first node
-        /// starts, for example with `openssl rand -hex 32`. Nodes that have the secret join without a token. If no
-        /// node in `join` belongs to a cluster, the node listed first creates the cluster; see [Shared
-        /// secrets](../operate/compose.md).
+        /// starts, for example with `openssl rand -hex 32`. Nodes that have the secret join without a token. If
+        /// none of the nodes listed in the setting `join` belongs to a cluster yet, the first node in that list
+        /// creates the cluster; see [Shared secrets](../operate/compose.md).
         cluster_secret: Option<Secret> = "", secret true;
-        /// Whether nodes lose their data directory when their container or pod is replaced. With `on`, if more than
-        /// half of the voters have restarted without data, they form a new, empty cluster. Nodes that still have the
-        /// old data then **discard the configuration**, exit, and join the new cluster at their next start. This
-        /// setting requires `cluster_secret`, and `join` must list every member; see [Without
-        /// volumes](../operate/kubernetes.md#without-volumes).
+        /// Lets the nodes form a new, empty cluster after more than half of the voters have restarted without their
+        /// data. Turn it on if nodes lose their data directory when their container or pod is replaced. When a new
+        /// cluster forms, nodes that still have the old data **discard the configuration**, exit, and join the new
+        /// cluster at their next start. This setting requires `cluster_secret`, and `join` must list every member;
+        /// see [Without volumes](../operate/kubernetes.md#without-volumes).
         ephemeral: bool = "off";
         /// Key that [encrypts the stored configuration](../operate/encryption.md): at least 43 random characters,
         /// such as the output of `openssl rand -base64 32`. Must be the same on every node.
         encryption_key: Option<Secret> = "", secret true;
-        /// The previous value of `encryption_key`. Set it while you restart the nodes with a new key.
+        /// The previous value of `encryption_key`. To change the key, restart the nodes one by one, with the new
+        /// key in `encryption_key` and the old key in this setting.
         encryption_key_previous: Option<Secret> = "", secret true;
         /// Join token printed by `troop token create`. The token is used only if the data directory is empty.
         /// Requires `join`.
@@ -241,31 +249,34 @@ settings! {
         /// Role that the node takes when it joins a cluster. An `edge` node receives the configuration without
         /// being a Raft member; see [Edges](../operate/edges.md). The default is the role in the join token, or
         /// `voter` if the node joins with `cluster_secret`. This setting cannot be changed after the node has
-        /// joined. If `join` is set, Kong's value `data_plane` means `edge`. Kong's other values have no effect.
+        /// joined. Kong's role `data_plane` is treated as `edge` if `join` is set. Without `join` it has no effect,
+        /// and Kong's other roles never have one.
         role: Option<StartRole> = "", kong "role";
         /// File with the configuration of the cluster (services, routes, plugins …) in Kong's format. At startup,
-        /// the node validates and applies the file before it opens the proxy ports. Unless `database` is `off`, the
-        /// file is applied only if the cluster has no configuration yet. A relative path is resolved against the
-        /// working directory. See [Starting from a file](../guides/declarative.md#starting-from-a-file). Like Kong, a
-        /// node ignores a file named in `KONG_DECLARATIVE_CONFIG` or `kong.conf` if its settings select Postgres, for
-        /// example with `database = postgres`.
+        /// the node validates and applies the file before it opens the proxy ports. With `database = off`, the file
+        /// is applied at every start. Otherwise it is applied only if the cluster has no configuration yet. A
+        /// relative path is resolved against the working directory. See [Starting from a
+        /// file](../guides/declarative.md#starting-from-a-file). One exception exists for installations that ran
+        /// Kong with Postgres: the node ignores this setting if it comes from `KONG_DECLARATIVE_CONFIG` or a
+        /// `kong.conf`. The node assumes such an installation if `database` is `postgres`, or if `database` is
+        /// unset and `pg_host` or `pg_password` is set.
         declarative_config: Option<PathBuf> = "", kong "declarative_config";
         /// A declarative configuration as a string. `declarative_config` takes precedence.
         declarative_config_string: Option<Secret> = "", kong "declarative_config_string", secret true;
         /// Watches the file `declarative_config` and applies changes within seconds, for example when Kubernetes
         /// updates a ConfigMap. Requires `database = off`.
         declarative_config_watch: bool = "off";
-        /// Applies changes of `declarative_config` in stages, starting with one node, like the flag `--rollout`.
-        /// The value is the duration of each stage, from 5s to 30m. With 0, all nodes serve a change immediately.
-        /// Requires `database = off`.
+        /// Applies changes of `declarative_config` in three stages: on one node, on up to half of the nodes, and on
+        /// all nodes. The value is the duration of each stage, from 5s to 30m. With 0, all nodes serve a change
+        /// immediately. Requires `database = off`.
         declarative_config_rollout: Duration = "0";
         /// The Kong database mode to imitate; troop itself never needs a database. With `off`, the configuration
         /// comes only from `POST /config` or from `declarative_config`, which is applied at every start and on
         /// SIGHUP. Other changes are then refused, and a node is not ready until it has a configuration. With
         /// `postgres`, the Admin API accepts all changes, and `GET /` tells tools such as decK that the database is
-        /// `postgres`. If the setting is unset, the Admin API also accepts all changes. `GET /` then reports `off` if
-        /// the latest change was a `POST /config`, and `postgres` otherwise. The setting must be the same on every
-        /// node.
+        /// `postgres`. If the setting is unset, the Admin API also accepts all changes. In that case, `GET /`
+        /// reports the database as `off` if the latest change was a `POST /config`, and as `postgres` otherwise.
+        /// The setting must be the same on every node.
         database: Option<Database> = "", kong "database";
         /// Address of Kong's Postgres database. Unless `database` is `off`, a new cluster imports Kong's
         /// configuration from this database when it first starts; see [Importing Kong's
@@ -274,12 +285,13 @@ settings! {
         pg_host: Option<String> = "", kong "pg_host";
         /// Port of `pg_host`.
         pg_port: u16 = "5432", kong "pg_port";
-        /// User for Kong's Postgres database. The user needs only read access to the tables.
+        /// User with which troop logs in to Kong's Postgres database to import Kong's configuration. The user needs
+        /// only read access to Kong's tables.
         pg_user: String = "kong", kong "pg_user";
-        /// Password of `pg_user`. If you set a password but no `pg_host`, troop looks for Kong's database on the
-        /// local machine.
+        /// Password of `pg_user`. If you set a password but no `pg_host`, troop imports Kong's configuration from a
+        /// Postgres server on the local machine.
         pg_password: Option<Secret> = "", kong "pg_password", secret true;
-        /// Name of Kong's database at `pg_host`.
+        /// Name of the database at `pg_host` from which troop imports Kong's configuration.
         pg_database: String = "kong", kong "pg_database";
         /// Schema of Kong's tables. The default is the first schema in the search path of `pg_user`.
         pg_schema: Option<String> = "", kong "pg_schema";
@@ -288,16 +300,18 @@ settings! {
         /// If this setting and `pg_ssl` are both on, troop requires TLS for Kong's database and verifies the
         /// database's certificate against `trusted_certificates`.
         pg_ssl_verify: bool = "off", kong "pg_ssl_verify";
-        /// A member that has not responded for this long is removed from the cluster permanently. The member is
-        /// kept if removing it would reduce the cluster's fault tolerance. An edge is only taken off the node list,
-        /// and can return. 0 disables automatic removal. Must be the same on every node; see [Dead
-        /// nodes](../operate/members.md#remove-dead-nodes-automatically).
+        /// How long a node may be unresponsive before the leader removes it from the cluster; 0 disables automatic
+        /// removal. A dead voter is removed only if a learner can replace it, or if the remaining number of voters
+        /// is odd and at least three. A removed Raft member can rejoin only with an empty data directory. A removed
+        /// edge node, which proxies without being a Raft member, rejoins by itself when it reconnects. Use the same
+        /// value on every node; see [Dead nodes](../operate/members.md#remove-dead-nodes-automatically).
         dead_node_timeout: DeadNodeTimeout = "0";
-        /// `/status/ready` answers 503 if the node has not confirmed within this time that its configuration is up
-        /// to date. 0 disables the check.
+        /// Maximum time since the cluster last confirmed that this node's configuration is up to date. After this
+        /// time, `/status/ready` answers 503. 0 disables the check.
         ready_max_staleness: StalenessLimit = "0";
-        /// How long a stopping node waits for open requests before aborting them. A single-node cluster can take
-        /// twice as long to stop, because it accepts new requests during the wait and then drains those too.
+        /// How long a stopping node waits for open requests before aborting them. The node of a single-node cluster
+        /// can wait up to twice this time. It keeps accepting connections while it waits for the open ones, and
+        /// then waits again for the new ones.
         drain_timeout: Duration = "30s", reloaded true;
         /// How long a stopping node still accepts new connections while `/status/ready` answers 503, so that load
         /// balancers can take it out of rotation. The node skips this delay if `/status/ready` was not requested in
@@ -338,9 +352,9 @@ settings! {
         /// with a trace header keeps the sampling decision in that header.
         tracing_sampling_rate: Share = "0.01", kong "tracing_sampling_rate";
         /// URL of the OTLP collector that receives spans: `http[s]://HOST:PORT/PATH` or `grpc[s]://HOST:PORT`. With
-        /// `off`, the node itself does not export spans or send trace headers, but tracing plugins still do. Kong
-        /// exports spans only through plugins, so the default changes to `off` if you enable tracing with
-        /// `KONG_TRACING_INSTRUMENTATIONS` or in a `kong.conf`.
+        /// `off`, the node itself does not export spans or send trace headers, but tracing plugins still do. If
+        /// `tracing_instrumentations` comes from a `KONG_*` variable or a `kong.conf`, this setting defaults to
+        /// `off` instead of the local collector. Only plugins then export spans, as in Kong.
         tracing_endpoint: String = "http://127.0.0.1:4318/v1/traces";
         /// PEM file with the CA certificates that verify the trace collector if `tracing_endpoint` uses `https` or
         /// `grpcs`. By default, `trusted_certificates` is used. A relative path is resolved against `data_dir`.
@@ -353,9 +367,11 @@ settings! {
         /// `off` allows none. A plugin that is not bundled is loaded from the files `kong/plugins/NAME/handler.lua`
         /// and `schema.lua` on `lua_package_path`, or else from one of `plugin_servers`.
         plugins: PluginNames = "bundled", kong "plugins";
-        /// Processes that run [plugins in Go, JavaScript or Python](../guides/plugin-servers.md). Each entry has a
-        /// `name`, a `socket` and a `query_cmd`. Add `start_cmd` if the node should start the process. By default,
-        /// Kong's settings `pluginserver_names` and `pluginserver_NAME_*` are used.
+        /// Processes that run [plugins in Go, JavaScript or Python](../guides/plugin-servers.md). The value is a
+        /// JSON array with one object per process. Each object has a `name`, the path of the process's unix
+        /// `socket`, and a `query_cmd`, which is the command that prints the process's plugins. Add `start_cmd` if
+        /// the node should start the process. If this setting is unset, troop reads Kong's `pluginserver_names` and
+        /// `pluginserver_NAME_*` from the settings file or from `KONG_*` variables.
         plugin_servers: PluginServers = "", secret true;
         /// Search path for the modules of Lua plugins: patterns with `?` for the module's name, separated by
         /// semicolons. `/usr/local/share/lua/5.1/?.lua` and `/usr/local/share/lua/5.1/?/init.lua` are always
@@ -375,9 +391,9 @@ settings! {
         /// Maximum memory of each worker's Lua VM. Lua code that exceeds the limit fails with an error. 0 disables
         /// the limit, as in Kong.
         lua_memory_limit: ByteSize = "128m";
-        /// Permissions of `pre-function` and `post-function` scripts. `sandbox` allows only safe functions, and
-        /// `on` allows every function available to Lua plugins. With `off`, a request that would run a script
-        /// fails.
+        /// Permissions of `pre-function` and `post-function` scripts. `sandbox` restricts the scripts to [a subset
+        /// of Lua's modules](../guides/lua-plugins.md#the-sandbox), and `on` allows every function available to Lua
+        /// plugins. With `off`, a request that would run a script fails.
         untrusted_lua: UntrustedLua = "sandbox", kong "untrusted_lua";
         /// Lua modules that `pre-function` and `post-function` scripts may load when `untrusted_lua` is `sandbox`,
         /// such as `cjson.safe, resty.http`.
@@ -385,35 +401,39 @@ settings! {
         /// Additional global variables that `pre-function` and `post-function` scripts can use when `untrusted_lua`
         /// is `sandbox`, such as `os.getenv`.
         untrusted_lua_sandbox_environment: Vec<String> = "", kong "untrusted_lua_sandbox_environment";
-        /// Maximum number of request headers that Lua functions return, unless the caller passes its own limit.
-        /// Values above 1000 are treated as 1000.
+        /// Maximum number of request headers that `kong.request.get_headers()` and similar Lua functions return,
+        /// unless the script passes its own limit. Values above 1000 are treated as 1000.
         lua_max_req_headers: usize = "100", kong "lua_max_req_headers";
-        /// Maximum number of response headers that Lua functions return, unless the caller passes its own limit. It
-        /// works like `lua_max_req_headers`.
+        /// Maximum number of response headers that `kong.response.get_headers()` and similar Lua functions return,
+        /// unless the script passes its own limit. Values above 1000 are treated as 1000.
         lua_max_resp_headers: usize = "100", kong "lua_max_resp_headers";
-        /// Maximum number of query arguments that Lua functions return, unless the caller passes its own limit. It
-        /// works like `lua_max_req_headers`.
+        /// Maximum number of query arguments that the Lua functions `kong.request.get_query()` and
+        /// `ngx.req.get_uri_args()` return, unless the script passes its own limit. Values above 1000 are treated
+        /// as 1000.
         lua_max_uri_args: usize = "100", kong "lua_max_uri_args";
-        /// Maximum number of form fields that Lua functions return, unless the caller passes its own limit. It
-        /// works like `lua_max_req_headers`.
+        /// Maximum number of form fields that the Lua functions `kong.request.get_body()` and
+        /// `ngx.req.get_post_args()` return, unless the script passes its own limit. Values above 1000 are treated
+        /// as 1000.
         lua_max_post_args: usize = "100", kong "lua_max_post_args";
         /// Whether clients of the Admin API may upload the code of plugins, which then runs on all nodes. `auto`
         /// allows it if `admin_listen` has only loopback addresses and unix sockets.
         lua_plugin_upload: PluginUpload = "auto";
         /// Additional dictionaries in `ngx.shared`, such as `tokens 10m, keys 1m`. The workers of a node share
-        /// them. If this setting is unset, troop uses the `lua_shared_dict` directives in Kong's `nginx_http_*`
-        /// settings and in the nginx files that those settings include.
+        /// them. If this setting is unset, troop reads Kong's `nginx_http_lua_shared_dict` from the settings file
+        /// or from a `KONG_*` variable. It also reads the `lua_shared_dict` directives in the files that
+        /// `nginx_http_include` names.
         lua_shared_dicts: SharedDicts = "";
-        /// The types of [vaults](../guides/secrets.md) that this node reads. The node does not resolve references
-        /// to vaults of other types.
+        /// The types of [vaults](../guides/secrets.md) that this node reads. `bundled` stands for all supported
+        /// types. The node does not resolve references to vaults of other types.
         vaults: Vaults = "bundled", kong "vaults";
         /// Prefix of the environment variables that the `env` vault reads. For example, with the prefix `SHOP_`,
         /// the reference `{vault://env/KEY}` reads `SHOP_KEY`. Vaults that you create as `vaults` entities ignore
         /// this setting.
         vault_env_prefix: Option<String> = "", kong "vault_env_prefix";
         /// Configures HashiCorp Vault for references such as `{vault://hcv/NAME/MEMBER}`. The setting takes the
-        /// same fields as the `config` of a `vaults` entity, for example `host=vault.internal, kv=v2, token=…`. By
-        /// default, Kong's settings such as `vault_hcv_host` are used.
+        /// same fields as the `config` of a `vaults` entity, for example `host=vault.internal, kv=v2, token=…`. If
+        /// this setting is unset, troop reads Kong's `vault_hcv_*` settings, such as `vault_hcv_host`, from the
+        /// settings file or from `KONG_*` variables.
         vault_hcv: Option<Secret> = "", secret true;
         /// Configures AWS Secrets Manager for references such as `{vault://aws/NAME}`. An example is
         /// `region=eu-west-1, ttl=300`.
@@ -422,7 +442,7 @@ settings! {
         /// `prefix=/run/secrets, ttl=10`.
         vault_fs: Option<Secret> = "", secret true;
         /// Directories from which vaults may read files. The restriction applies to the secrets that an `fs` vault
-        /// reads, and to the token files with which troop logs in to external vaults. By default, any directory is
+        /// reads, and to files that hold troop's login token for an external vault. By default, any directory is
         /// allowed. Files in `data_dir`, `/proc` and `/sys` are never read.
         vault_directories: Vec<String> = "";
         /// How routes are defined and prioritized. `traditional_compatible` matches by hosts, paths, methods and
@@ -461,21 +481,24 @@ settings! {
         /// names. It does not contain query strings, header values, bodies or client addresses.
         request_sample: bool = "on";
         /// Makes `ai-mcp-proxy` behave as in older releases during an
-        /// [upgrade](../operate/upgrade-steps.md#from-91f41cf-to-020). While this setting is on, the plugin accepts any
-        /// origin by default and forwards clients' tokens to the APIs that its tools call. It also stops pinning new
-        /// sessions to one replica of the MCP server.
+        /// [upgrade](../operate/upgrade-steps.md#from-91f41cf-to-020). While this setting is on, the plugin accepts
+        /// any origin by default and forwards clients' tokens to the APIs that its tools call. The plugin also does
+        /// not pin new sessions to one replica of the MCP server, so the requests of a session may reach different
+        /// replicas.
         mcp_legacy: bool = "off";
         /// Charset that is added to the `Content-Type` of text responses that do not declare a charset. `off`
         /// leaves the header unchanged.
         response_charset: Charset = "UTF-8", kong "nginx_http_charset";
-        /// Content type of the gateway's own error responses if the client accepts any type.
+        /// Content type of the gateway's own error responses, such as 502, if the request has neither an `Accept`
+        /// nor a `Content-Type` header. Errors from plugins and from the router ignore this setting, and default to
+        /// JSON.
         error_default_type: ErrorType = "text/plain", kong "error_default_type";
         /// File with the template for the gateway's own error responses in HTML. The first `%s` is replaced by the
         /// message, the second by the request id; `%%` is a percent sign. The file is read at startup. A relative
         /// path is resolved against `data_dir`. The default is Kong's template.
         error_template_html: Option<PathBuf> = "", kong "error_template_html";
-        /// Like `error_template_html`, but for `application/json`. This template is also used for errors from
-        /// plugins and the router if the client does not request a specific content type.
+        /// Like `error_template_html`, but for `application/json`. This template is also used if the request has
+        /// `Accept: */*`.
         error_template_json: Option<PathBuf> = "", kong "error_template_json";
         /// Like `error_template_html`, but for `text/plain`.
         error_template_plain: Option<PathBuf> = "", kong "error_template_plain";
@@ -491,8 +514,9 @@ settings! {
         /// DNS servers that resolve host names, queried in the order given. By default, the system's name servers
         /// are used.
         dns_resolver: NameServers = "", kong "dns_resolver";
-        /// DNS record types to query first. The default is `SRV` for names that begin with an underscore or end
-        /// with `.consul`, and `A` for all other names.
+        /// Order in which DNS record types are queried for a host name. `A` and `AAAA` are queried last if the list
+        /// omits them. By default, `SRV` comes first for names that end with `.consul`, and `A` for other names.
+        /// For a name that begins with an underscore, only `SRV` is queried, regardless of this setting.
         dns_order: DnsOrder = "", kong "dns_order";
         /// How long DNS results are cached. By default, the TTL of the DNS record is used.
         dns_valid_ttl: Option<Duration> = "", kong "dns_valid_ttl";
@@ -501,10 +525,11 @@ settings! {
     }
     Compression {
         /// Content encodings with which [responses are compressed](../guides/caching.md#compress-responses), in
-        /// order of preference. `on` means `zstd, br, gzip`. If this is not set, Kong's `nginx_http_gzip` and
-        /// `nginx_http_brotli` apply.
+        /// order of preference. `on` means `zstd, br, gzip`. If this setting is unset, you can also enable
+        /// compression with Kong's `nginx_http_gzip` or `nginx_http_brotli`, in the settings file or as `KONG_*`
+        /// variables.
         compression: Codings = "off";
-        /// Media types of the responses that are compressed. A `*` stands for any text.
+        /// Media types of the responses that are compressed. A `*` matches any sequence of characters.
         compression_types: MediaTypes = "text/*, application/json, application/javascript, application/xml, application/x-ndjson, application/yaml, application/wasm, *+json, *+xml";
         /// Only responses with one of these status codes are compressed.
         compression_statuses: Statuses = "any";
@@ -534,8 +559,9 @@ settings! {
         /// PEM files with the proxy's default certificate and its chain. The node presents this certificate if the
         /// requested server name does not match any configured SNI. You can give two files, one per key type (ECDSA
         /// and RSA). The default is a self-signed certificate, generated at every start. A relative path is
-        /// resolved against `data_dir` or, if the file is not there, against the working directory. The paths of
-        /// all other certificates, keys and error templates are resolved in the same way.
+        /// resolved against `data_dir` or, if the file is not there, against the working directory. The same two
+        /// directories are searched for the files in all other settings for certificates, private keys and error
+        /// templates.
         ssl_cert: Vec<PemSource> = "", kong "ssl_cert";
         /// PEM files with the private keys of `ssl_cert`, in the same order.
         ssl_cert_key: Vec<PemSource> = "", kong "ssl_cert_key";
@@ -565,17 +591,19 @@ settings! {
         /// Certificate authorities for verifying `https` services that have no `ca_certificates`. The certificates
         /// are read at startup. A relative path is resolved against `data_dir`.
         upstream_tls_trusted_certificates: TrustedCertificates = "system", kong "nginx_http_proxy_ssl_trusted_certificate";
-        /// Like `upstream_tls_verify`, but for `tls` services.
+        /// Verifies the certificates of services with the protocol `tls` whose `tls_verify` is null.
         stream_tls_verify: bool = "off", kong "nginx_stream_proxy_ssl_verify";
-        /// Like `upstream_tls_verify_depth`, but for `tls` services.
+        /// Maximum number of intermediate certificates for services with the protocol `tls` whose
+        /// `tls_verify_depth` is null.
         stream_tls_verify_depth: usize = "1", kong "nginx_stream_proxy_ssl_verify_depth";
-        /// Like `upstream_tls_trusted_certificates`, but for `tls` services.
+        /// Certificate authorities for verifying services with the protocol `tls` that have no `ca_certificates`.
+        /// The certificates are read at startup. A relative path is resolved against `data_dir`.
         stream_tls_trusted_certificates: TrustedCertificates = "system", kong "nginx_stream_proxy_ssl_trusted_certificate";
         /// Certificate authorities for the node's own outgoing connections; `system` means the system's CAs. This
         /// setting applies to TLS health checks, plugins, scripts, `pg_host` (if `pg_ssl_verify` is on) and
-        /// `tracing_endpoint` (unless `tracing_ca_cert` is set). Services use their own `ca_certificates` instead.
-        /// Log plugins verify certificates only if their `ssl_verify` is on. A relative path is resolved against
-        /// `data_dir`.
+        /// `tracing_endpoint` (unless `tracing_ca_cert` is set). It does not apply to proxied requests; see
+        /// `upstream_tls_trusted_certificates` for those. Log plugins verify certificates only if their
+        /// `ssl_verify` is on. A relative path is resolved against `data_dir`.
         trusted_certificates: TrustedCertificates = "system", kong "lua_ssl_trusted_certificate";
         /// Certificate files of `admin_listen`, in the same format as `ssl_cert`. TLS versions and cipher suites
         /// are the same as on the proxy ports.
@@ -583,8 +611,8 @@ settings! {
         /// PEM files with the private keys of `admin_ssl_cert`, in the same order.
         admin_ssl_cert_key: Vec<PemSource> = "", kong "admin_ssl_cert_key";
         /// PEM file of certificate authorities. If set, clients of the Admin API that use TLS must present a
-        /// certificate issued by one of these CAs. Entries of `admin_listen` with `ssl` may then use addresses
-        /// other than loopback.
+        /// certificate issued by one of these CAs. Such a certificate counts as the authentication that a
+        /// non-loopback address in `admin_listen` requires.
         admin_ssl_client_ca: Option<PathBuf> = "";
         /// Certificate files of `status_listen`, in the same format as `ssl_cert`.
         status_ssl_cert: Vec<PemSource> = "", kong "status_ssl_cert";
@@ -593,8 +621,9 @@ settings! {
     }
     Limits {
         /// Memory that the node may use. Buffered bodies, caches and the configuration each get a share of this
-        /// memory. The node refuses new data that does not fit into the corresponding share. With 0, the node uses
-        /// the limit of its cgroup, or else the memory of the machine.
+        /// memory. When a share is used up, the node delays or rejects requests that need a buffered body, caches
+        /// less, or rejects changes that enlarge the configuration. With 0, the node uses the limit of its cgroup,
+        /// or else the memory of the machine.
         memory_limit: ByteSize = "0";
         /// Maximum number of client connections per worker. At the limit, the worker closes idle connections to
         /// make room for new connections. `auto` is 16384, or fewer if the process's limit on open files is too
@@ -626,10 +655,10 @@ settings! {
         /// shortage. See [Shares](limits.md#shares).
         protect_connections: bool = "on", reloaded true;
         /// Whether the node delays or refuses requests in order to stay within `memory_limit`. With `off`, the node
-        /// reports a shortage but does not act on it. See [Memory for bodies](limits.md#memory-for-bodies).
+        /// only reports low memory in `troop status`. See [Memory for bodies](limits.md#memory-for-bodies).
         protect_memory: bool = "on", reloaded true;
         /// Whether a worker throttles routes whose plugins use a lot of CPU time, so that they do not delay other
-        /// routes. With `off`, such routes are reported but not throttled. See [Slow
+        /// routes. With `off`, such routes are reported in `troop status`, but not throttled. See [Slow
         /// plugins](limits.md#slow-plugins).
         protect_worker_time: bool = "on", reloaded true;
         /// How long the node waits for the first byte on a new client connection before it closes the connection.
@@ -655,15 +684,15 @@ settings! {
         /// because a client is slow may use at most half of this space. With 0, no body is written to disk.
         body_files_max_size: ByteSize = "4g";
         /// Minimum rate, in bytes per second, at which a client must send request bodies and read responses; 0
-        /// disables the limit. On each worker, up to 4096 concurrent requests whose body has no declared length are
-        /// exempt from the limit.
+        /// disables the limit. A request body without `Content-Length`, such as a streamed upload, may arrive more
+        /// slowly. Each worker allows 4096 such slow bodies at a time, and rejects further ones with status 408.
         client_min_rate: ByteSize = "256", reloaded true;
         /// How long a client's transfer rate may stay below `client_min_rate`.
         client_min_rate_grace: Duration = "10s", reloaded true;
         /// How long a client connection may stay idle between two requests before it is closed.
         client_keepalive_timeout: Duration = "75s", kong "nginx_http_keepalive_timeout", reloaded true;
-        /// Maximum number of requests on one client connection. A client that reaches the limit must reconnect, which
-        /// spreads the clients evenly across the workers.
+        /// Maximum number of requests on one client connection. At the limit, the node closes the connection. The
+        /// client's next connection may go to another worker, which keeps the load on the workers even.
         client_keepalive_requests: u64 = "10000", kong "nginx_http_keepalive_requests", reloaded true;
     }
     Store {
@@ -673,27 +702,27 @@ settings! {
         /// the log. A member that is further behind receives a full snapshot. Values below the default are for
         /// tests. Fewer entries are kept if the log exceeds 128 MiB, or if the disk is nearly full.
         raft_log_keep: u64 = "50000";
-        /// Time between two heartbeats of the leader, from 10 ms to 1 s, and at most a quarter of
-        /// `raft_election_timeout`. The default is 150 ms. A member gets the next heartbeat only after it has
-        /// answered the previous heartbeat. Use the same value on all members. See [Distant
-        /// members](../operate/zones.md#distant-members).
+        /// Time between two heartbeats of the leader, from 10 ms to 1 s. The default is 150 ms. If you also set
+        /// `raft_election_timeout`, troop lowers this interval to at most a quarter of that timeout. A member gets
+        /// the next heartbeat only after it has answered the previous heartbeat. Use the same value on all members.
+        /// See [Distant members](../operate/zones.md#distant-members).
         raft_heartbeat: Option<Heartbeat> = "";
         /// How long the leader may be silent before a voter starts an election, from 200 ms to 60 s. The default is
-        /// seven heartbeat intervals or seven network round trips, whichever is longer, and at least 1.1 s. Use the
-        /// same value on all members.
+        /// seven heartbeat intervals, but at least 1.1 s. On a slow network, the default grows to seven times the
+        /// measured round-trip time between the voters, up to 7 s. Use the same value on all members.
         raft_election_timeout: Option<ElectionTimeout> = "";
         /// Amount of disk space to keep free. A Raft leader with less free space refuses all changes except
-        /// deletions. A node logs a warning when its free space falls below twice this value. If that node is the
-        /// leader, it also transfers leadership to a node with more space.
+        /// deletions. With less than twice this amount free, a node logs a warning, and a leader transfers
+        /// leadership to a voter with enough space.
         disk_reserve: ByteSize = "256m";
-        /// How many entity changes the history keeps for `troop config history` and `rollback`. At least 1000 are
-        /// kept. The cluster uses the current leader's value, so set the same value on every node. Changes caused
-        /// by proxied requests, such as new OAuth tokens, have a separate limit of the same size.
+        /// How many entity changes the history keeps for `troop config history` and `rollback`. Values below 1000
+        /// are treated as 1000. The cluster uses the current leader's value, so set the same value on every node.
+        /// Changes caused by proxied requests, such as new OAuth tokens, have a separate limit of the same size.
         history_max_changes: u64 = "100000";
         /// Maximum size of the configuration history, before compression. 0 disables the limit. Changes made by
-        /// operators may fill the whole size. Changes caused by proxied requests, such as new OAuth tokens, use the
-        /// space that is left, and may always use a quarter of the size. The history can therefore grow to 1.25 times
-        /// this setting.
+        /// operators may fill the whole size. Changes caused by proxied requests, such as new OAuth tokens, may use
+        /// the remaining space or a quarter of the size, whichever is larger. The history can therefore grow to
+        /// 1.25 times this setting.
         history_max_size: ByteSize = "1g";
         /// How long changes stay in the configuration history. 0 disables the limit.
         history_max_age: Duration = "0";
@@ -730,7 +759,8 @@ settings! {
         /// read from the key `cluster-secret`. If the key is missing, the first node to start generates a value and
         /// stores it there. This setting does not require `kubernetes = on`.
         kubernetes_cluster_secret: Option<NamespacedName> = "";
-        /// Namespaces whose resources are served. By default, all namespaces are served.
+        /// Namespaces in which troop's Kubernetes controller watches Ingresses, Gateway API resources and related
+        /// objects. By default, it watches all namespaces.
         kubernetes_namespaces: Vec<String> = "";
         /// Name of troop's Kubernetes controller. The controller serves the GatewayClasses and IngressClasses that
         /// specify this name.
@@ -738,8 +768,8 @@ settings! {
         /// Ingress classes that troop serves even if their IngressClass specifies another controller.
         kubernetes_ingress_classes: Vec<String> = "troop";
         /// The Kubernetes Service that exposes `proxy_listen`. Ingresses show this Service's addresses in their
-        /// status. Each Gateway gets its own Service with the same namespace and selector. Without this setting,
-        /// Gateways get no address.
+        /// status. troop creates another Service for each Gateway, and copies the namespace and the selector from
+        /// this Service. Without this setting, Gateways get no address.
         kubernetes_service: Option<NamespacedName> = "";
         /// IP addresses or host names to publish in the status of Ingresses. By default, the addresses of
         /// `kubernetes_service` are used.
@@ -761,9 +791,9 @@ settings! {
         /// Whether Ingresses in different namespaces may use the same host. If off, a host belongs to the namespace
         /// that used it first.
         kubernetes_shared_hosts: bool = "on";
-        /// Name of the ValidatingWebhookConfiguration for troop's admission webhook. Each Raft member adds its
-        /// certificate to that resource. By default, no [admission
-        /// webhook](../kubernetes/controller.md#the-admission-webhook) is served.
+        /// Name of the ValidatingWebhookConfiguration for troop's [admission
+        /// webhook](../kubernetes/controller.md#the-admission-webhook). Setting a name turns the webhook on. Each
+        /// node that serves the webhook adds its self-signed TLS certificate to the `caBundle` of that resource.
         kubernetes_webhook: Option<String> = "";
         /// Address on which the admission webhook accepts TLS connections. `[::]` also accepts IPv4 connections.
         kubernetes_webhook_listen: SocketAddr = "[::]:8446";
