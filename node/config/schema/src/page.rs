@@ -214,7 +214,10 @@ fn attributes(field: &Field) -> Vec<String> {
         (field.unique, "Must be unique."),
         (field.secret, "Treated as a secret."),
         (field.referenceable, "Can be a vault reference."),
-        (field.is_unlisted, "Not listed by `GET /schemas`."),
+        (
+            field.is_unlisted,
+            "Admin API responses omit this field if it is unset or at its default.",
+        ),
     ];
     let mut attributes: Vec<String> = flags
         .into_iter()
@@ -307,7 +310,10 @@ fn predicate(message: &str) -> String {
     let message = message.trim_start_matches("invalid wildcard: ");
     message
         .replace("must be placed at leftmost", "may have it only in the leftmost")
-        .replace("should start with:", "must start with")
+        .replace(
+            "should start with: / (fixed path) or ~/ (regex path)",
+            "must start with `/` or `~/`",
+        )
         .replace("cannot contain '", "must not be the '")
 }
 

@@ -78,7 +78,8 @@ impl Plugin for AiBudget {
                     .custom(are_distinct)
                     .describe(
                         "Spending limits. A request is refused if any budget that applies to it is used up. \
-                         The last request that is allowed may exceed the budget.",
+                         Spending can overshoot a limit, because a request is admitted as long as some \
+                         budget is left.",
                     ),
             ),
             (
@@ -99,17 +100,18 @@ impl Plugin for AiBudget {
                     .default("reserved")
                     .one_of(["reserved", "estimated"])
                     .describe(
-                        "How to charge a request that ends before the provider has reported its usage. \
-                         `estimated` charges an estimate of the prompt and of the text generated so far. \
-                         `reserved` does the same, but charges at least the completion tokens that the \
-                         plugin set aside from the budget when it admitted the request.",
+                        "How to charge a request that ends before the provider has reported its usage. With \
+                         `estimated`, the plugin estimates the tokens of the prompt and of the completion so \
+                         far. With `reserved`, the completion counts as at least the request's `max_tokens`, \
+                         or as at least `reserved_completion_tokens` if the request sets no maximum.",
                     ),
             ),
             (
                 "fault_tolerant",
                 flag(true).describe(
-                    "Whether a node allows requests while it cannot get the current spending from a majority \
-                     of the cluster's members.",
+                    "Whether a node allows requests while it is cut off from the majority of the cluster, \
+                     and so does not know what the other nodes have spent. If false, such requests get a \
+                     503.",
                 ),
             ),
             (

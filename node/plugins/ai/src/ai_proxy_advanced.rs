@@ -73,8 +73,8 @@ impl Plugin for AiProxyAdvanced {
                     .default(targets::KONG_BODY_MAX_BYTES)
                     .between(0, u32::MAX)
                     .describe(
-                        "Maximum size of a request body, in bytes. troop treats the values 0 and 1048576 \
-                         (Kong's default) as a limit of 8 MiB.",
+                        "Maximum size of a request body, in bytes. Two values are special: with 0, and with \
+                         the default of 1048576, the limit is 8 MiB.",
                     ),
             ),
             (

@@ -133,9 +133,10 @@ fn policies() -> Field {
         (
             "match",
             conditions::field(true).describe(
-                "The policy applies to requests that meet all of these conditions. A policy without \
-                 conditions is the fallback for requests that match no other policy. The fallback policy \
-                 counts each client separately, as `identifier` specifies.",
+                "The policy applies to requests that meet all of these conditions. These requests share one \
+                 counter, unless a condition sets `partition_by`. A policy without conditions is the \
+                 fallback for requests that match no other policy. The fallback has one counter per client, \
+                 as defined by `identifier`.",
             ),
         ),
         (
@@ -148,8 +149,8 @@ fn policies() -> Field {
         ("window_type", window_fields::window_type()),
     ]);
     Field::array(Field::record_of(policy.leaving_out("id", Some(Value::Null)))).describe(
-        "Limits for requests that are selected by consumer, model or other properties. This field is an \
-         alternative to `llm_providers`.",
+        "Each policy selects requests, for example by consumer or model, and sets limits for them. This \
+         field is an alternative to `llm_providers`.",
     )
 }
 

@@ -75,8 +75,8 @@ impl Measure {
             .one_of(Measure::ALL.map(Measure::name))
             .describe(
                 "What counts toward the limit: all tokens, prompt tokens, completion tokens or the cost. \
-                 The cost is calculated from the model's prices, `input_cost` and `output_cost`, which must \
-                 be set.",
+                 `cost` requires the model's prices, `input_cost` and `output_cost`, in `ai-proxy` or \
+                 `ai-proxy-advanced`.",
             )
     }
 

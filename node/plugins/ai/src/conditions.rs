@@ -32,17 +32,17 @@ pub(crate) fn field(partitions: bool) -> Field {
         (
             "key",
             Field::string().describe(
-                "Name of the header, consumer field (`id`, `username` or `custom_id`) or consumer group \
-                 field (`id` or `name`) to compare with `values`. By default, consumers and groups match by \
-                 id or name.",
+                "What is compared with `values`. For the type `header`, give the name of the header. For \
+                 `consumer`, give `id`, `username` or `custom_id`. For `consumer_group`, give `id` or \
+                 `name`. If null, `values` may contain both ids and names of consumers or groups.",
             ),
         ),
         (
             "values",
             Field::array(Field::string()).describe(
                 "The condition is met if the request property selected by `type` has one of these values. \
-                 An IP range matches every address in the range, and a path also matches all paths below \
-                 it. If null, any value matches.",
+                 For the type `ip`, a value can be a CIDR range. For the type `path`, a value also matches \
+                 all paths below it. If null, any value matches.",
             ),
         ),
     ];
@@ -50,8 +50,10 @@ pub(crate) fn field(partitions: bool) -> Field {
         let partition_by = Field::boolean().default(false);
         fields.push((
             "partition_by",
-            partition_by
-                .describe("Whether each matching value, such as each consumer, has a separate counter."),
+            partition_by.describe(
+                "Whether there is a separate counter for each value of the property that `type` selects. For \
+                 example, with the type `model`, each model has its own counter.",
+            ),
         ));
     }
     Field::array(Field::record(fields).custom(check))

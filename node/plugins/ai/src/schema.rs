@@ -56,8 +56,8 @@ pub(crate) fn model_shape(more: Vec<(&'static str, Field)>) -> Shape {
                 .required()
                 .one_of(["llm/v1/chat", "llm/v1/completions", "preserve"])
                 .describe(
-                    "Kind of API through which the model is called. This plugin refuses every value except \
-                     `llm/v1/chat`.",
+                    "Kind of API through which the model is called. Use `llm/v1/chat`: the schema lists \
+                     other values, but this plugin refuses them.",
                 ),
         ),
         ("auth", auth()),
@@ -248,8 +248,10 @@ fn options() -> Field {
                 ),
                 (
                     "wait_for_model",
-                    Field::boolean()
-                        .describe("Whether Hugging Face waits for a model that is not loaded yet."),
+                    Field::boolean().describe(
+                        "Whether Hugging Face is asked to hold the request until the model is loaded. The \
+                         value is sent in the header `x-wait-for-model`.",
+                    ),
                 ),
             ])
             .nullable()

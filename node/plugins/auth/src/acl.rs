@@ -57,8 +57,8 @@ fn schema() -> PluginSchema {
             (
                 "always_use_authenticated_groups",
                 flag(false).describe(
-                    "Whether to check the groups that an authentication plugin found in a token, instead of \
-                     the consumer's ACL groups.",
+                    "Whether groups from an authentication plugin, such as those in a token, take the place \
+                     of the consumer's ACL groups when `allow` and `deny` are applied.",
                 ),
             ),
             (

@@ -61,8 +61,8 @@ fn call_fields() -> Vec<(&'static str, Field)> {
         (
             "url",
             url(UrlTemplate::of_authorizer).required().describe(
-                "URL of the authorization server. Its query may contain variables such as `$host`. A URL \
-                 without a query may end with `$request_uri`.",
+                "URL of the authorization server. Variables such as `$host` are allowed only in the query. \
+                 As the one exception, the path may end with `$request_uri` if no query follows.",
             ),
         ),
         (
@@ -154,9 +154,9 @@ fn decision_fields() -> Vec<(&'static str, Field)> {
                 .default("response")
                 .one_of(["response", "status"])
                 .describe(
-                    "What the client gets when the authorization server rejects a request. With `response`, \
-                     the client gets that server's whole response. With `status`, it gets a generic 401 or \
-                     403 if the server returned that status, and a 500 otherwise.",
+                    "What the client gets when the authorization server rejects a request. `response` relays \
+                     the server's whole response. `status` keeps a status of 401 or 403 but sends a generic \
+                     body, and turns any other rejection into a 500.",
                 ),
         ),
         (

@@ -76,11 +76,11 @@ fn fields() -> Vec<(&'static str, Field)> {
         ),
         (
             "include_service_in_opa_input",
-            flag(false).describe("Whether the service is included in the input that is sent to OPA."),
+            flag(false).describe("Whether OPA's input includes the whole service entity."),
         ),
         (
             "include_route_in_opa_input",
-            flag(false).describe("Whether the route is included in the input that is sent to OPA."),
+            flag(false).describe("Whether OPA's input includes the whole route entity."),
         ),
         (
             "include_consumer_in_opa_input",

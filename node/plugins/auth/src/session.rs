@@ -106,8 +106,8 @@ fn schema() -> PluginSchema {
                 "rolling_timeout",
                 seconds(
                     3600,
-                    "A session ends this many seconds after it was last renewed. A request in the last \
-                     quarter of this time renews the session. 0 disables this timeout.",
+                    "A session ends this many seconds after it was last renewed. A request renews the \
+                     session once three quarters of the timeout have passed. 0 disables this timeout.",
                 ),
             ),
             (

@@ -97,8 +97,8 @@ fn schema() -> PluginSchema {
                     "opentelemetry: config.batch_span_count is deprecated, please use config.queue.max_batch_size instead",
                     200,
                 )
-                .describe("Deprecated name of `queue.max_batch_size`. It overrides that field, unless it has \
-                    its former default value of 200."),
+                .describe("Deprecated; use `queue.max_batch_size`. The former default, 200, is ignored. Any \
+                           other value overrides `queue.max_batch_size`."),
         ),
         (
             "batch_flush_delay",
@@ -107,8 +107,8 @@ fn schema() -> PluginSchema {
                     "opentelemetry: config.batch_flush_delay is deprecated, please use config.queue.max_coalescing_delay instead",
                     3,
                 )
-                .describe("Deprecated name of `queue.max_coalescing_delay`. It overrides that field, unless \
-                    it has its former default value of 3."),
+                .describe("Deprecated; use `queue.max_coalescing_delay`. The former default, 3, is ignored. \
+                           Any other value overrides `queue.max_coalescing_delay`."),
         ),
         (
             "connect_timeout",

@@ -251,8 +251,8 @@ pub(crate) fn propagation_field(default_format: &str) -> Field {
         (
             "extract",
             Field::array(Field::string().one_of(extracted)).describe(
-                "Header formats from which the client's trace context is read. The first format found is \
-                 used. If null, no context is read.",
+                "Header formats from which the client's trace context is read. If a request has several of \
+                 them, the earliest in this list is used. If null, no context is read.",
             ),
         ),
         (
@@ -277,8 +277,8 @@ pub(crate) fn propagation_field(default_format: &str) -> Field {
     ])
     .default(json!({ "default_format": default_format }))
     .describe(
-        "How the trace context is read from requests and passed to the service. If none of `extract`, \
-         `inject` and `clear` is set, the deprecated field `header_type` determines the header formats.",
+        "How the trace context is read from requests and passed to the service. Setting `extract`, `inject` \
+         or `clear` turns off the deprecated field `header_type`. Setting only `default_format` does not.",
     )
 }
 
@@ -290,8 +290,8 @@ pub(crate) fn header_type_field(plugin: &str) -> Field {
         .one_of(["preserve", "ignore"].into_iter().chain(formats))
         .deprecated(&replaced_by_propagation(plugin, "header_type"), "preserve")
         .describe(
-            "The service gets trace headers both in this format and in the format that the client used. \
-             `preserve` adds no second format, and `ignore` disregards the client's trace headers and \
+            "Format of the trace headers that the service gets in addition to the format that the client \
+             used. `preserve` adds no second format, and `ignore` disregards the client's trace headers and \
              starts a new trace. This field is superseded by `propagation`.",
         )
 }

@@ -60,7 +60,10 @@ fn fields() -> Vec<(&'static str, Field)> {
         ),
         (
             "api_spec_encoded",
-            flag(true).describe("Whether the document in `api_spec` may be URL-encoded."),
+            flag(true).describe(
+                "Whether `api_spec` is URL-decoded. A document that contains a literal `{` or several lines \
+                 is recognized as plain text and is never decoded.",
+            ),
         ),
         (
             "include_base_path",

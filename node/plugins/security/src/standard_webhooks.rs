@@ -29,8 +29,8 @@ impl Plugin for StandardWebhooks {
                 (
                     "secret_v1",
                     Field::string().required().secret().referenceable().describe(
-                        "Webhook signing secret. The plugin does not Base64-decode the secret or remove a \
-                         prefix.",
+                        "Webhook signing secret. The plugin uses this text as the HMAC key exactly as you \
+                         enter it. It neither removes a `whsec_` prefix nor decodes Base64.",
                     ),
                 ),
                 (

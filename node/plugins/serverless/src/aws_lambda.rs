@@ -171,8 +171,8 @@ fn schema() -> PluginSchema {
             "forward_request_body",
             switch(
                 false,
-                "Whether the request body is passed to the function in `request_body` and \
-                           `request_body_args`.",
+                "Whether the function's event contains the request body, under the keys `request_body` (raw) \
+                 and `request_body_args` (parsed).",
             ),
         ),
         (
@@ -199,13 +199,17 @@ fn schema() -> PluginSchema {
             "skip_large_bodies",
             switch(
                 true,
-                "Has no effect. Bodies up to the node's size limit are always sent, and larger \
-                          requests get a 413.",
+                "Has no effect. The plugin never skips a large request body. If it has to read a body of \
+                 more than 8 MiB, the client gets a 413.",
             ),
         ),
         (
             "base64_encode_body",
-            switch(true, "Whether bodies that are not text are sent in base64."),
+            switch(
+                true,
+                "Whether binary request bodies are passed to the function in base64. With \
+                 `awsgateway_compatible`, text bodies are encoded too.",
+            ),
         ),
         (
             "aws_imds_protocol_version",

@@ -55,8 +55,8 @@ pub fn flag(default: bool) -> Field {
 
 /// A field that Kong has since 3.13, in plugins that verified nothing before.
 pub fn ssl_verify() -> Field {
-    let about = "Whether the server's certificate is verified. Verification uses the CAs in the node setting \
-                 `trusted_certificates` by default.";
+    let about = "Whether the server's certificate is verified against the CAs in the node setting \
+                 `trusted_certificates`.";
     Field::boolean().default(false).unlisted().describe(about)
 }
 

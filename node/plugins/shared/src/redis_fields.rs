@@ -99,15 +99,15 @@ fn connection_fields() -> [(&'static str, Field); 4] {
         (
             "send_timeout",
             typedef::timeout().describe(
-                "Timeout for a Redis command, in ms. If `read_timeout` is also set, the larger value is \
-                 used.",
+                "Timeout for a Redis command, in ms. The larger of `read_timeout` and `send_timeout` \
+                 applies. If neither is set, `timeout` applies.",
             ),
         ),
         (
             "read_timeout",
             typedef::timeout().describe(
-                "Timeout for a Redis command, in ms. If this field and `send_timeout` are both null, \
-                 `timeout` is used.",
+                "Timeout for a Redis command, in ms. The larger of `read_timeout` and `send_timeout` \
+                 applies. If neither is set, `timeout` applies.",
             ),
         ),
         (

@@ -143,9 +143,9 @@ fn client_fields() -> Fields {
                 .or_unlisted(["whitelist", "blacklist"])
                 .describe(
                     "Property of the request that is hashed to choose between the canary and the service. \
-                     Two values select clients by ACL group instead: `allow` sends only the members of \
-                     `groups` to the canary, and `deny` sends everybody else. `whitelist` and `blacklist` \
-                     are their older names.",
+                     The values `allow` and `deny` choose by ACL group instead. With `allow`, the members of \
+                     `groups` go to the canary. With `deny`, the authenticated clients outside `groups` go \
+                     to the canary. `whitelist` and `blacklist` are older names of these two values.",
                 ),
         ),
         (
@@ -155,8 +155,8 @@ fn client_fields() -> Fields {
         (
             "groups",
             Field::array(Field::string()).describe(
-                "ACL groups whose members' requests are sent to the canary if `hash` is `allow`, or kept \
-                 away from it if `hash` is `deny`.",
+                "ACL groups that decide who goes to the canary. With `hash: allow`, their members go to the \
+                 canary. With `hash: deny`, their members stay on the service.",
             ),
         ),
         (

@@ -140,8 +140,9 @@ fn schema() -> PluginSchema {
                     .required()
                     .default(json!(["text/plain", "application/json"]))
                     .describe(
-                        "Content types of the responses that are cached. Parameters such as `charset` must \
-                         match exactly. `*` matches any type or subtype.",
+                        "Content types of the responses that are cached. Parameters must match too, so \
+                         `application/json` does not match `application/json; charset=utf-8`. `*` matches \
+                         any type or subtype.",
                     ),
             ),
             (
@@ -153,10 +154,9 @@ fn schema() -> PluginSchema {
             ),
             (
                 "strategy",
-                Field::string()
-                    .required()
-                    .one_of(["memory"])
-                    .describe("Each node caches responses in its own memory."),
+                Field::string().required().one_of(["memory"]).describe(
+                    "Where responses are cached. With `memory`, each node caches them in its own memory.",
+                ),
             ),
             (
                 "cache_control",
@@ -174,9 +174,9 @@ fn schema() -> PluginSchema {
             (
                 "storage_ttl",
                 Field::integer().describe(
-                    "How long a response is kept in the cache, in seconds. If `cache_control` is true, \
-                     clients that accept stale responses can get the response during this time, even after \
-                     it has expired.",
+                    "How long a response is kept in the cache, in seconds. This can be longer than the \
+                     response is fresh. If `cache_control` is true, a stale response is still served to \
+                     clients that accept stale responses.",
                 ),
             ),
             (
@@ -221,8 +221,8 @@ fn schema() -> PluginSchema {
                     ),
                 ])
                 .describe(
-                    "Response headers that the plugin adds. If the request has the header `Kong-Debug`, \
-                     even the headers that are disabled here are added.",
+                    "Turns each of the plugin's response headers on or off. A request with the header \
+                     `Kong-Debug` gets them even if they are off.",
                 ),
             ),
         ],

@@ -126,8 +126,10 @@ fn schema() -> PluginSchema {
         ),
         (
             "path",
-            typedef::path()
-                .describe("If `limit_by` is `path`, all requests for this path share one counter."),
+            typedef::path().describe(
+                "The request path to limit if `limit_by` is set to `path`. All requests for it share one \
+                 counter. Requests for other paths are counted per client IP address.",
+            ),
         ),
         (
             "policy",

@@ -53,7 +53,9 @@ impl Plugin for RateLimitingAdvanced {
 
     /// Kong Enterprise's fields and defaults.
     fn schema(&self) -> PluginSchema {
-        let lists = window_fields::lists("Maximum number of requests in each window.");
+        let lists = window_fields::lists(
+            "Maximum numbers of requests, one for each entry of `window_size`, in the same order.",
+        );
         let shape = Shape::new(lists.into_iter().chain(fields()).collect());
         window_fields::schema(handler::PLUGIN, shape)
             .config_rule(fits_together)
@@ -116,8 +118,10 @@ fn fields() -> [(&'static str, Field); 7] {
         ),
         (
             "consumer_groups",
-            Field::array(Field::string())
-                .describe("Has no effect. To limit a consumer group, scope a plugin instance to that group."),
+            Field::array(Field::string()).describe(
+                "Has no effect. To set a rate limit for a consumer group, scope a plugin instance to that \
+                 group.",
+            ),
         ),
     ]
 }

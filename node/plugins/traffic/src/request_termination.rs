@@ -63,10 +63,10 @@ fn schema() -> PluginSchema {
             ),
             (
                 "echo",
-                Field::boolean()
-                    .required()
-                    .default(false)
-                    .describe("Whether the response describes the request, its route and its service."),
+                Field::boolean().required().default(false).describe(
+                    "Whether the response body echoes the request, the matched route and its service as \
+                     JSON.",
+                ),
             ),
             (
                 "trigger",

@@ -91,8 +91,9 @@ fn schema() -> PluginSchema {
                 "block_on_first_violation",
                 flag(false).describe(
                     "If true, requests are rejected before they reach the service once any limit is \
-                     exhausted. If false, they are still forwarded, and the client gets a 429 only if the \
-                     service reports usage of an exhausted limit.",
+                     exhausted. If false, they are still forwarded. The client then gets a 429 only if the \
+                     service's response charges an exhausted limit in the header that `header_name` \
+                     specifies.",
                 ),
             ),
             ("hide_client_headers", limits::hide_client_headers()),
@@ -102,8 +103,8 @@ fn schema() -> PluginSchema {
                     .required()
                     .len_min(1)
                     .describe(
-                        "Named limits, such as `sms`. The service reports usage under these names in the \
-                         response header specified by `header_name`.",
+                        "Limits by name, such as `sms`. To charge a request to a limit, the service puts a \
+                         value such as `sms=1` in the response header that `header_name` specifies.",
                     ),
             ),
         ],

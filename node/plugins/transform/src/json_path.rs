@@ -19,8 +19,8 @@ pub(super) enum Naming {
 /// The field `dots_in_keys`.
 pub(super) fn field() -> Field {
     flag(true).describe(
-        "Whether a dot is a literal part of a JSON key. If false, the body field names in this \
-         configuration are read as paths into the JSON body, such as `items[*].price`.",
+        "If true, each body field name in this configuration is a literal JSON key, even if it contains \
+         dots. If false, the names are paths into the JSON body, such as `items[*].price`.",
     )
 }
 

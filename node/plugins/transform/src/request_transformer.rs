@@ -136,7 +136,7 @@ fn replaced(scripts: &Arc<dyn Scripts>, edition: Edition) -> Field {
     let uri = Field::string().custom(move |value| check_template(text(value), &*checker));
     members.push((
         "uri",
-        uri.describe("Path of the request to the service. If null, the path is unchanged."),
+        uri.describe("Replaces the path of the request to the service. If null, the path is unchanged."),
     ));
     Field::record(members).describe("Values to replace if they are present in the request.")
 }
@@ -162,7 +162,8 @@ fn members(scripts: &Arc<dyn Scripts>, edition: Edition) -> Vec<(&'static str, F
         ),
     ];
     if edition == Edition::Advanced {
-        let about = "JSON type of each value in `body`, in the same order. The default type is `string`.";
+        let about = "JSON types of the values in the sibling field `body`, in the same order. The default \
+                     type is `string`.";
         members.push(("json_types", json_types::field().describe(about)));
     }
     members

@@ -108,8 +108,8 @@ fn address_fields() -> Vec<(&'static str, Field)> {
         (
             "enabled",
             Field::boolean().required().default(true).describe(
-                "Whether the listener serves traffic. Traffic for the `hostname` of a disabled listener does \
-                 not fall through to other listeners on the port.",
+                "Whether the listener serves traffic. If it is disabled, other listeners on the same port do \
+                 not take over its `hostname`. Plain HTTP requests for that name get a 404 instead.",
             ),
         ),
         ("tags", typedef::tags()),

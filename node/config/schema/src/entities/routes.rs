@@ -108,7 +108,9 @@ fn fields() -> Vec<(&'static str, Field)> {
                 .required()
                 .default(426)
                 .describe(
-                    "Status for plain HTTP requests to a route that accepts only TLS. All values except 426 redirect the client to HTTPS.",
+                    "Status for plain HTTP requests to a route that accepts only TLS. With 426 (Upgrade \
+                     Required), the request is refused. With any other status, the client is redirected to \
+                     HTTPS.",
                 ),
         ),
         (
@@ -132,8 +134,9 @@ fn fields() -> Vec<(&'static str, Field)> {
             Field::boolean()
                 .required()
                 .default(true)
-                .describe("Whether the gateway buffers request bodies that arrive slowly or have an unknown \
-                           length. Other bodies are streamed, as are bodies for a service that uses HTTP/2."),
+                .describe("Whether the gateway receives the whole request body before forwarding it, if the \
+                           client is [slow](limits.md#buffering) or sends no `Content-Length`. Requests to a \
+                           service that uses HTTP/2 are never buffered."),
         ),
         (
             "response_buffering",
@@ -194,8 +197,8 @@ fn protocols() -> Field {
             vec!["grpc", "grpcs"],
         ])
         .describe(
-            "Protocols that the route accepts. `ws` and `wss` act like `http` and `https`, but match only \
-             WebSocket handshakes.",
+            "Protocols that the route accepts. `ws` and `wss` act like `http` and `https` and can be \
+             combined with them, but match only WebSocket handshakes.",
         )
 }
 
@@ -256,8 +259,9 @@ fn destinations() -> Field {
 }
 
 fn endpoints() -> Field {
-    let ip = typedef::ip_or_cidr().describe("IP address or CIDR range; null means any.");
-    let port = typedef::port().describe("Port; null means any.");
+    let ip =
+        typedef::ip_or_cidr().describe("IP address or CIDR range to match. If null, any address matches.");
+    let port = typedef::port().describe("Port to match. If null, any port matches.");
     let end = Shape::new(vec![("ip", ip), ("port", port)]);
     let end = end.check(Check::AtLeastOneOf(vec!["ip", "port"]));
     Field::set(Field::record_of(end))

@@ -87,9 +87,9 @@ pub(crate) fn table() -> Entity {
             (
                 "client_certificate",
                 Field::foreign("certificates").describe(
-                    "Client certificate that the gateway presents to the service. If null, the upstream's \
-                     client certificate is used. The last fallback is the node's setting `client_ssl_cert`, \
-                     which requires `client_ssl = on`.",
+                    "Client certificate that the gateway presents to the service. If null, the \
+                     `client_certificate` of the upstream entity that `host` names is used. The last \
+                     fallback is the node's setting `client_ssl_cert`, which requires `client_ssl = on`.",
                 ),
             ),
             (
@@ -174,19 +174,20 @@ fn tls_sans() -> Field {
         ),
     ];
     let about = "Subject alternative names that are accepted in the service's certificate, in addition to \
-                 the server name.";
+                 the server name (SNI) that the gateway sends.";
     Field::record(names).nullable().unlisted().describe(about)
 }
 
 fn tls_server_name() -> Field {
-    let about = "Server name (SNI) that is sent to the service and expected in its certificate. The default \
-                 comes from the `Host` header.";
+    let about = "Server name (SNI) that is sent to the service and expected in its certificate. If null, the \
+                 name is taken from the `Host` header that the gateway sends to the service.";
     typedef::sni().unlisted().describe(about)
 }
 
 fn http2() -> Field {
-    let about = "Whether connections to the service use HTTP/2 from the start. If true, the service must \
-                 support HTTP/2, because troop does not fall back to HTTP/1.1.";
+    let about = "Whether the gateway uses HTTP/2 instead of HTTP/1.1 towards the service. Without TLS, it \
+                 uses prior knowledge (h2c). The gateway does not fall back to HTTP/1.1 if the service lacks \
+                 HTTP/2.";
     Field::boolean().default(false).unlisted().describe(about)
 }
 

@@ -143,8 +143,8 @@ pub(crate) fn table() -> Entity {
             (
                 "client_certificate",
                 Field::foreign("certificates").describe(
-                    "Client certificate that the gateway presents to the targets. If null, the setting \
-                     `client_ssl_cert` is used if `client_ssl` is on.",
+                    "Client certificate that the gateway presents to the targets. The fallback is the node's \
+                     setting `client_ssl_cert`, which requires `client_ssl = on`.",
                 ),
             ),
             (
@@ -321,8 +321,8 @@ fn healthchecks() -> Field {
         (
             "threshold",
             Field::number().between(0, 100).default(0).describe(
-                "Requests get a 503 unless the healthy targets account for more than this percentage of \
-                 the total weight.",
+                "If the healthy targets' share of the total weight falls to this percentage or below, \
+                 requests get a 503.",
             ),
         ),
     ])
@@ -340,8 +340,8 @@ fn seconds(default: u32) -> Field {
 
 fn interval() -> Field {
     seconds(0).describe(
-        "Seconds between active checks; 0 disables the checks. `healthy.interval` applies to healthy \
-         targets, and `unhealthy.interval` to unhealthy targets.",
+        "Seconds between active checks of healthy targets (under `healthy`) or of unhealthy targets (under \
+         `unhealthy`). With 0, those targets are not checked.",
     )
 }
 
@@ -411,8 +411,8 @@ fn active() -> Field {
         (
             "https_sni",
             typedef::sni().describe(
-                "Server name (SNI) for HTTPS health checks. The default comes from the check's `Host` \
-                 header.",
+                "Server name (SNI) for HTTPS health checks. If null, the upstream's `host_header` is used, \
+                 or else the target's host name.",
             ),
         ),
         (
@@ -430,13 +430,14 @@ fn active() -> Field {
         (
             "healthy",
             Field::record(healthy).describe(
-                "Checks of healthy targets, and the conditions under which a target becomes healthy.",
+                "Sets how often healthy targets are checked, and when an unhealthy target becomes healthy \
+                 again.",
             ),
         ),
         (
             "unhealthy",
             Field::record(unhealthy).describe(
-                "Checks of unhealthy targets, and the conditions under which a target becomes unhealthy.",
+                "Sets how often unhealthy targets are checked, and when a healthy target becomes unhealthy.",
             ),
         ),
     ])

@@ -12,7 +12,7 @@ pub(super) fn all() -> Fields {
     let scope = Field::string()
         .default("tools")
         .one_of(["tools"])
-        .describe("Kind of MCP object that the access lists apply to.");
+        .describe("Kind of MCP object that `allow` and `deny` apply to.");
     vec![
         (
             "mode",
@@ -26,9 +26,9 @@ pub(super) fn all() -> Fields {
                 ])
                 .describe(
                     "With `conversion-listener`, the plugin is an MCP server for the API operations in \
-                     `tools`. With `conversion-only`, it defines tools but does not serve them. With \
-                     `listener`, it serves the tools that other plugin instances define. With \
-                     `passthrough-listener`, it forwards requests to an existing MCP server.",
+                     `tools`. With `listener`, it is an MCP server for the tools that other instances of the \
+                     plugin define. With `conversion-only`, it only defines tools for a `listener` instance \
+                     to serve. With `passthrough-listener`, it forwards requests to an existing MCP server.",
                 ),
         ),
         (
@@ -55,15 +55,16 @@ pub(super) fn all() -> Fields {
                 .default("username")
                 .one_of(["consumer_id", "custom_id", "username"])
                 .describe(
-                    "Field by which access lists identify consumers. If one instance of the plugin serves \
-                     the tools of other instances, only the value in the serving instance counts.",
+                    "Field by which access lists identify consumers. An instance in the mode `listener` \
+                     applies its own value to all tools that it serves, even though other instances define \
+                     them.",
                 ),
         ),
         (
             "include_consumer_groups",
             flag(false).describe(
-                "Whether access lists may contain consumer groups. If one instance of the plugin serves the \
-                 tools of other instances, only the value in the serving instance counts.",
+                "Whether access lists may contain consumer groups. An instance in the mode `listener` \
+                 applies its own value to all tools that it serves, even though other instances define them.",
             ),
         ),
         (
@@ -119,7 +120,7 @@ fn server() -> Fields {
         (
             "forward_client_headers",
             flag(true).describe(
-                "Whether the headers of the client's MCP request are copied to the tool's API request.",
+                "Whether the headers of a client's tool call are copied to the resulting request to the API.",
             ),
         ),
     ]
@@ -226,9 +227,9 @@ fn request_of_tool() -> Fields {
         (
             "scheme",
             Field::string().one_of(["http", "https"]).describe(
-                "Scheme of the API request that the tool sends through the gateway. The default is the \
-                 scheme of the client's MCP request. If the route on which the tool is defined accepts only \
-                 the other scheme, that scheme is the default.",
+                "Scheme of the API request that the tool sends through the gateway. If null, the scheme \
+                 follows the `protocols` of the route on which the tool is defined. If that route accepts \
+                 both schemes, the scheme of the client's MCP request is used.",
             ),
         ),
         (
@@ -242,9 +243,9 @@ fn request_of_tool() -> Fields {
         (
             "path",
             Field::string().describe(
-                "Path of the API request that the tool sends through the gateway. Write path parameters as \
-                 `{name}`. A path without a leading slash is relative to the path of the route on which the \
-                 tool is defined.",
+                "Path that the plugin requests from the gateway when a client calls the tool. Write path \
+                 parameters as `{name}`. A path without a leading slash is relative to the path of the route \
+                 on which the tool is defined.",
             ),
         ),
         (
@@ -271,15 +272,15 @@ fn request_of_tool() -> Fields {
         (
             "request_body",
             Field::json().describe(
-                "JSON or form body of the API operation that the tool calls, in OpenAPI's format. It \
-                 becomes the tool's argument `body`.",
+                "OpenAPI `requestBody` object that describes the JSON or form body of the API operation. MCP \
+                 clients pass the body itself in the tool's argument `body`.",
             ),
         ),
         (
             "responses",
             Field::json().describe(
-                "Responses of the API operation that the tool calls, in OpenAPI's format. The JSON schema \
-                 of the first successful response becomes the tool's output schema.",
+                "OpenAPI `responses` object of the API operation that the tool calls. The first 2xx entry \
+                 with JSON content provides the tool's output schema.",
             ),
         ),
     ]

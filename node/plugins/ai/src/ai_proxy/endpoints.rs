@@ -47,7 +47,8 @@ pub(crate) fn proxy_shape(more: Vec<(&'static str, Field)>, alias: Option<Field>
         .one_of(route_types.chain(ENDPOINTS.split(' ')))
         .describe(
             "Kind of API that the route serves. Only the chat, completions and responses APIs are translated \
-             between providers' formats. `preserve` forwards requests for any path of the provider's API.",
+             between providers' formats. `preserve` forwards requests without translation, to any path of \
+             the provider's API.",
         );
     let model = shape.fields().find(|(name, _)| *name == "model");
     let Some(Kind::Record(model)) = model.map(|(_, field)| field.kind()) else {

@@ -43,7 +43,7 @@ pub(super) fn field() -> Field {
             "weight",
             Field::integer().default(100).between(1, 65_535).describe(
                 "Relative share of the requests that this target receives. With the algorithm `priority`, \
-                 the weight is the target's priority.",
+                 the available targets with the highest weight get all requests.",
             ),
         ),
         (

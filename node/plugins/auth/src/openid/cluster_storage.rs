@@ -16,7 +16,8 @@ pub(crate) struct ClusterStorage {
 
 /// The entity with the values of a plugin.
 pub(crate) fn entity(name: &'static str) -> Entity {
-    let key = Field::string().describe("Hash under which the value is stored.");
+    let key = Field::string()
+        .describe("Hash that identifies a stored login session or the result of a token refresh.");
     let value = Field::string().len_min(0).describe("The encrypted value.");
     stored_secret::entity(name, ("key", key), ("value", value)).with_ttl()
 }

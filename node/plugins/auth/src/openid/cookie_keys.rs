@@ -68,7 +68,7 @@ impl Default for CookieKeys {
 /// The entity with the keys of a plugin.
 pub(crate) fn entity(name: &'static str) -> Entity {
     let period = Field::string()
-        .describe("A week number, counted from 1970. This key encrypts new login cookies during that week.");
+        .describe("Number of the week, counted from 1970, during which `secret` encrypts new login cookies.");
     let secret = Field::string().describe("The key itself, which is 256 random bits in Base64.");
     stored_secret::entity(name, ("period", period), ("secret", secret)).with_ttl()
 }

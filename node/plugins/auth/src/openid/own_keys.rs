@@ -41,10 +41,10 @@ pub(crate) struct OwnKey {
 /// The entity with the keys of a plugin.
 pub(crate) fn entity(name: &'static str) -> Entity {
     let key = Field::string().describe(
-        "Name of this set of keys. The plugin signs its requests to the \
-        identity provider with the set named `current`.",
+        "Name of a set of signing keys. The `openid-connect` plugin signs its requests to the identity \
+         provider with a key from the set named `current`.",
     );
-    let keys = Field::string().describe("The private and public keys of the set, as JSON.");
+    let keys = Field::string().describe("The signing key pairs, including their private keys, as JSON.");
     stored_secret::entity(name, ("name", key), ("keys", keys))
 }
 

@@ -33,7 +33,8 @@ fn browser() -> Fields {
                 .describe(
                     "Where sessions are stored: in the encrypted cookie, in the cluster's replicated store \
                      (`kong`) or in Redis. With `kong` or `redis`, a logout ends the session on all nodes. \
-                     `memcached` is treated as `kong`.",
+                     troop does not use Memcached, and treats the values `memcache` and `memcached` as \
+                     `kong`.",
                 ),
         ),
         ("redis", redis_field()),

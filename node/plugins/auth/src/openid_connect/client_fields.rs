@@ -39,9 +39,9 @@ fn clients() -> Fields {
             Field::array(Field::string().one_of(algorithms))
                 .or_single()
                 .describe(
-                    "Algorithm that signs client assertions, for each entry of `client_id`. The default is \
-                     `HS256` when signing with a client secret, and the key's own algorithm when signing \
-                     with a private key.",
+                    "Algorithms that sign client assertions, one for each entry of `client_id`, in the same \
+                     order. The default is `HS256` when signing with a client secret, and the key's own \
+                     algorithm when signing with a private key.",
                 ),
         ),
         (
@@ -55,8 +55,9 @@ fn clients() -> Fields {
         (
             "client_arg",
             Field::string().default("client_id").describe(
-                "Query argument with which a request selects an entry of `client_id`. The argument holds \
-                 either a client id or a position in that list, starting at 1.",
+                "If `config.client_id` lists several clients, a request can select one with the query \
+                 argument of this name. The argument holds either a client id or a position in that list, \
+                 starting at 1.",
             ),
         ),
         (
@@ -178,8 +179,8 @@ fn possession() -> Fields {
         (
             "proof_of_possession_auth_methods_validation",
             flag(true).describe(
-                "Has no effect. Proof of possession applies only to tokens, so other authentication methods \
-                 need no proof.",
+                "Has no effect. Proof of possession applies only to tokens, and does not restrict which \
+                 `auth_methods` you can enable.",
             ),
         ),
         (

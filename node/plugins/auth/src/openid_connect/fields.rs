@@ -135,8 +135,8 @@ fn provider() -> Fields {
         (
             "cache_tokens_salt",
             Field::string().describe(
-                "An arbitrary string. Changing this field, or any other field, clears the cached tokens on \
-                 all nodes.",
+                "An arbitrary string that you can change to clear the cached tokens on all nodes. Any other \
+                 change to the plugin's `config` clears them too.",
             ),
         ),
         (
@@ -328,16 +328,16 @@ fn authorization() -> Fields {
         (
             "consumer_groups_optional",
             Field::boolean().default(false).unlisted().describe(
-                "Whether a request is allowed even if the claim named by `consumer_groups_claim` lists no \
-                 existing consumer group.",
+                "Applies only if `consumer_groups_claim` is set. If false, a request is refused unless that \
+                 claim names at least one existing consumer group.",
             ),
         ),
         (
             "credential_claim",
             claim(
                 "sub",
-                "Path to the claim that identifies the client in rate limits and logs if the token is not \
-                 mapped to a consumer.",
+                "If the token is not mapped to a consumer, this claim identifies the client in rate limits \
+                 and logs. For a nested claim, list the keys that lead to it.",
             ),
         ),
         (
@@ -394,7 +394,10 @@ fn headers() -> Fields {
         ),
         (
             "downstream_headers_claims",
-            texts().describe("Claims that the client gets in headers."),
+            texts().describe(
+                "Claims that the client gets in response headers. Each claim is looked up in the access \
+                 token, then in the ID token, and then in the user info.",
+            ),
         ),
         (
             "downstream_headers_names",

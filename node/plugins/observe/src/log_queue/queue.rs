@@ -75,8 +75,8 @@ pub(crate) fn queue_field() -> Field {
             "concurrency_limit",
             Field::integer().default(1).one_of([-1, 1]).describe(
                 "Controls parallel sending. With -1, each entry is sent immediately without batching, in up \
-                 to 64 parallel HTTP requests. With 1, batches are sent one at a time. In the `http-log` \
-                 plugin, batches of a single entry are still sent in parallel when the queue has a \
+                 to 64 parallel HTTP requests. With 1, batches are sent one at a time. The only exception is \
+                 the `http-log` plugin with a `max_batch_size` of 1, which sends in parallel to clear a \
                  backlog.",
             ),
         ),
@@ -99,15 +99,15 @@ pub(crate) fn old_queue_fields(plugin: &str) -> [(&'static str, Field); 3] {
             "retry_count",
             Field::integer()
                 .deprecated(&retry_count, 10)
-                .describe("Has no effect, as in Kong 3.9: `queue.max_retry_time` limits retries."),
+                .describe("Has no effect. Use `queue.max_retry_time` to limit retries."),
         ),
         (
             "queue_size",
             Field::integer()
                 .deprecated(&deprecated("queue_size", "max_batch_size"), 1)
                 .describe(
-                    "Deprecated name of `queue.max_batch_size`. Any value other than 1 overrides that \
-                     field.",
+                    "Deprecated; use `queue.max_batch_size`. The former default, 1, is ignored. Any other \
+                     value overrides `queue.max_batch_size`.",
                 ),
         ),
         (
@@ -115,8 +115,8 @@ pub(crate) fn old_queue_fields(plugin: &str) -> [(&'static str, Field); 3] {
             Field::number()
                 .deprecated(&deprecated("flush_timeout", "max_coalescing_delay"), 2)
                 .describe(
-                    "Deprecated name of `queue.max_coalescing_delay`. It overrides that field, unless it has \
-                     its former default value of 2.",
+                    "Deprecated; use `queue.max_coalescing_delay`. The former default, 2, is ignored. Any \
+                     other value overrides `queue.max_coalescing_delay`.",
                 ),
         ),
     ]

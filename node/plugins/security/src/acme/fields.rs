@@ -115,9 +115,9 @@ fn fields() -> Vec<(&'static str, Field)> {
         (
             "domains",
             Field::array(typedef::route_host()).describe(
-                "Host names for which certificates are ordered. For a wildcard entry, a certificate is \
-                 ordered for each matching name when a client first requests that name. If `dns_01` is set, \
-                 a wildcard entry gets one wildcard certificate instead.",
+                "Host names for which certificates are ordered. With `dns_01`, a wildcard entry gets one \
+                 wildcard certificate. Without `dns_01`, each host name under the wildcard gets its own \
+                 certificate when a client first requests it.",
             ),
         ),
         ("local_domains", local_domains()),
@@ -154,8 +154,8 @@ fn fields() -> Vec<(&'static str, Field)> {
         (
             "enable_ipv4_common_name",
             flag(true).nullable().describe(
-                "Has no effect. A client that connects to an IP address does not send an SNI, so a \
-                 certificate cannot be selected for it.",
+                "Has no effect. troop cannot select a certificate for an IP address, because a client that \
+                 connects to an IP address sends no SNI.",
             ),
         ),
     ]
@@ -167,10 +167,10 @@ fn on_demand_limit() -> Field {
         .default(DEFAULT_ON_DEMAND_LIMIT)
         .unlisted()
         .describe(
-            "Limits the certificates that are ordered on demand, when a client first requests a host name. \
-             The value is the maximum number of host names per week under each registered domain, such as \
-             `example.com`. A second limit, twice this value, applies to the orders for all domains within \
-             three hours. 0 disables both limits.",
+            "Maximum number of on-demand certificates per week for one registered domain, such as \
+             `example.com`. A certificate is on demand if a client's first request for a host name triggers \
+             its order. For all domains together, the plugin orders at most twice this number in any three \
+             hours. 0 disables both limits.",
         )
 }
 

@@ -76,8 +76,9 @@ pub fn window_type() -> Field {
         .default("sliding")
         .one_of(["fixed", "sliding"])
         .describe(
-            "`fixed` resets the count at the start of each window. `sliding` also counts a decreasing share \
-             of the previous window.",
+            "With `fixed`, only the current window's count is compared with the limit. With `sliding`, a \
+             share of the previous window's count is added, and this share shrinks as the current window \
+             passes.",
         )
 }
 
@@ -120,8 +121,10 @@ fn counting() -> [(&'static str, Field); 8] {
         ),
         (
             "path",
-            typedef::path()
-                .describe("If `identifier` is `path`, all requests for this path share one counter."),
+            typedef::path().describe(
+                "The request path to limit if `identifier` is set to `path`. All requests for it share one \
+                 counter. Requests for other paths are counted per client IP address.",
+            ),
         ),
         ("window_type", window_type()),
         (

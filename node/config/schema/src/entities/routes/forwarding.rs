@@ -55,7 +55,7 @@ fn backends() -> Field {
             "service",
             filters::service().describe(
                 "Name or id of the service that gets this backend's share of the traffic. If null, the \
-                 requests in that share get an error response with this backend's `status`.",
+                 requests in that share get an error response with the code in the field `status`.",
             ),
         ),
         (
@@ -65,8 +65,8 @@ fn backends() -> Field {
         (
             "status",
             status.describe(
-                "Status that clients get if this backend is selected but its service is null, missing \
-                 or disabled.",
+                "Status that clients get if this backend is selected but has no usable service. That is the \
+                 case if `service` is null, or names a service that does not exist or is disabled.",
             ),
         ),
         (

@@ -80,8 +80,8 @@ fn rule() -> Field {
         (
             "priority",
             priority.describe(
-                "If the rules of several routes match a request, the rule with the highest priority wins. \
-                 Priorities are compared only between routes whose `hosts` match the request equally well.",
+                "If the rules of several routes match a request, the route with the most specific matching \
+                 host wins. Among routes that tie, the rule with the highest priority wins.",
             ),
         ),
     ])
@@ -97,7 +97,8 @@ fn path() -> Field {
         (
             "prefix",
             text().describe(
-                "Matches if the path starts with these whole segments. A trailing slash is ignored.",
+                "Path prefix that is compared by whole segments: `/a` matches `/a` and `/a/b`, but not \
+                 `/ab`. A trailing slash in the prefix is ignored.",
             ),
         ),
         (
@@ -120,7 +121,8 @@ fn values(name: Field) -> Field {
     let wanted = Shape::new(vec![
         (
             "name",
-            name.required().describe("Name of the header or query parameter."),
+            name.required()
+                .describe("Name of the header (under `headers`) or of the query parameter (under `query`)."),
         ),
         (
             "value",

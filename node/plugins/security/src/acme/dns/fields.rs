@@ -12,7 +12,10 @@ pub(crate) fn field() -> Field {
             Field::string()
                 .one_of(["rfc2136", "httpreq"])
                 .required()
-                .describe("`rfc2136` sends dynamic updates to a name server. `httpreq` calls a webhook."),
+                .describe(
+                    "How the plugin creates the challenge's TXT record. `rfc2136` sends dynamic updates to a \
+                     name server. `httpreq` calls a webhook.",
+                ),
         ),
         (
             "nameserver",
