@@ -7,6 +7,7 @@ mod guards;
 mod help;
 mod history;
 mod packaging;
+mod pending;
 mod reference;
 mod rollouts;
 mod snapshots;
@@ -116,19 +117,28 @@ const STATUS: &str = r#"{"id":1,"name":"blue","role":"leader","leader":1,"quorum
 "applied_index":12,"served_revision":11,"feature_level":2,"verdict":{"summary":"it is well"},"members":[
 {"id":1,"name":"blue","address":"10.0.0.1:7443","role":"voter","served_revision":11,"lag":0}]}"#;
 
+const NONE_PENDING: (u16, &str) = (200, r#"{"data":[]}"#);
+
 #[test]
 fn status_is_a_summary_and_a_table_of_members() {
     let text = "verdict   it is well\nnode      blue (id 1), leader\nterm      3, led by this node\n\
                 revision  serves 11, applied 12, log ends at 12\nfeatures  level 2\n\n\
                 ID  NAME  ADDRESS        ROLE   SERVES  LAG\n \
                 1  blue  10.0.0.1:7443  voter      11    0\n";
-    check(&["status"], (200, STATUS), "GET /troop/status", exit::OK, text);
+    let (address, node) = node(vec![(200, STATUS), NONE_PENDING]);
+    let result = run_command(&["status", "--admin", &address]);
+    let sent = [
+        "GET /troop/status",
+        "GET /troop/guards?state=pending&consistency=local",
+    ];
+    assert_eq!(node.join().unwrap(), sent);
+    assert_eq!((result.code, result.output.as_str()), (exit::OK, text));
 }
 
 #[test]
 fn status_ends_with_warnings() {
     let status = r#"{"members":[{"id":1,"name":"blue"}],"warnings":["nodes differ"]}"#;
-    let (address, node) = node(vec![(200, status)]);
+    let (address, node) = node(vec![(200, status), NONE_PENDING]);
     let result = run_command(&["status", "--admin", &address]);
     node.join().unwrap();
     let end = "\n\nwarning: nodes differ\n";
@@ -137,7 +147,7 @@ fn status_ends_with_warnings() {
 
 #[test]
 fn json_output_is_the_nodes_own_document() {
-    let (address, node) = node(vec![(200, STATUS)]);
+    let (address, node) = node(vec![(200, STATUS), NONE_PENDING]);
     let result = run_command(&["status", "--output", "json", "--admin", &address]);
     node.join().unwrap();
     let printed: serde_json::Value = serde_json::from_str(&result.output).unwrap();

@@ -46,8 +46,9 @@ pub(super) fn run(
 ) -> Result<(), CommandError> {
     let Some(command) = args.command else {
         let mut listed = json!(list(&args)?);
-        let pending = pending::add_to(&mut listed, &pending::list(&args.target, false));
-        let text = |listed: &Listed<Entry>| table(&listed.revisions) + &pending;
+        let pending = pending::Pending::fetch(&args.target, false);
+        pending.add_to(&mut listed);
+        let text = |listed: &Listed<Entry>| table(&listed.revisions) + &pending.lines();
         return args.target.print(&listed, text, output);
     };
     match command {

@@ -94,7 +94,7 @@ fn create(
             replaced.push(json!({"id": key["id"], "ttl": sooner.unwrap_or(overlap_s)}));
         }
         if replaced.is_empty() {
-            let pending = pending::lines(&pending::list(target, false)).replace('\n', " ");
+            let pending = pending::Pending::fetch(target, false).lines().replace('\n', " ");
             let reason = format!(
                 "{} has no key (`troop key create` makes one){}",
                 args.consumer,

@@ -10,34 +10,52 @@ use super::guard::{PATH, sentence};
 use crate::args::Target;
 use crate::error::CommandError;
 
-/// Empty if the node cannot tell: the command that asks has another job, and older releases have no guards.
-pub(super) fn list(target: &Target, is_local: bool) -> Vec<GuardedChange> {
-    let consistency = if is_local { "&consistency=local" } else { "" };
-    let listed = target.get(&format!("{PATH}?state=pending{consistency}"));
-    let listed = listed.and_then(|document| target.parse::<GuardList>(&document));
-    listed.map_or_else(|_| Vec::new(), |list| list.data)
-}
+/// The pending changes, or the reason why they are unknown. That reason does not fail the command, which has another job.
+pub(super) struct Pending(Result<Vec<GuardedChange>, CommandError>);
 
-/// Adds the pending changes to the document of a command. Returns the lines that follow its text.
-pub(super) fn add_to(document: &mut Value, pending: &[GuardedChange]) -> String {
-    if let Some(members) = document.as_object_mut().filter(|_| !pending.is_empty()) {
-        members.insert("pending".to_owned(), json!(pending));
+impl Pending {
+    pub(super) fn fetch(target: &Target, is_local: bool) -> Self {
+        let consistency = if is_local { "&consistency=local" } else { "" };
+        Pending(match target.get(&format!("{PATH}?state=pending{consistency}")) {
+            // Releases without guarded changes lack the endpoint.
+            Err(CommandError::Refused { status: 404, .. }) => Ok(Vec::new()),
+            listed => listed.and_then(|document| Ok(target.parse::<GuardList>(&document)?.data)),
+        })
     }
-    lines(pending)
+
+    /// Adds the member `pending` or `pending_error` to the JSON document of a command.
+    pub(super) fn add_to(&self, document: &mut Value) {
+        let (name, value) = match &self.0 {
+            Ok(pending) if pending.is_empty() => return,
+            Ok(pending) => ("pending", json!(pending)),
+            Err(error) => ("pending_error", json!(error.to_string())),
+        };
+        if let Some(members) = document.as_object_mut() {
+            members.insert(name.to_owned(), value);
+        }
+    }
+
+    /// The lines that follow the text of a command.
+    pub(super) fn lines(&self) -> String {
+        let texts = match &self.0 {
+            Ok(pending) => pending.iter().map(describe).collect(),
+            Err(error) => vec![format!(
+                "warning: cannot tell whether a change is pending: {error}"
+            )],
+        };
+        let lines = texts.iter().map(|text| format!("\n{}\n", escaped(text)));
+        lines.collect()
+    }
 }
 
-pub(super) fn lines(pending: &[GuardedChange]) -> String {
-    let line = |guard: &GuardedChange| {
-        let changes = guard.rollout.iter().flat_map(|rollout| &rollout.changes);
-        let changes: Vec<&str> = changes.map(String::as_str).collect();
-        let what = match changes.is_empty() {
-            true => String::new(),
-            false => format!(" of {}", changes.join(", ")),
-        };
-        let text = format!("pending change{what} by {}: {}", guard.actor, sentence(guard));
-        format!("\n{}\n", escaped(&text))
+fn describe(guard: &GuardedChange) -> String {
+    let changes = guard.rollout.iter().flat_map(|rollout| &rollout.changes);
+    let changes: Vec<&str> = changes.map(String::as_str).collect();
+    let what = match changes.is_empty() {
+        true => String::new(),
+        false => format!(" of {}", changes.join(", ")),
     };
-    pending.iter().map(line).collect()
+    format!("pending change{what} by {}: {}", guard.actor, sentence(guard))
 }
 
 /// Aborts a roll-out that a file contradicts. The file must be compared again afterwards.

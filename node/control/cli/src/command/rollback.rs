@@ -33,7 +33,7 @@ pub(super) fn run(
     let allowed = impact.map_or(Ok(()), |impact| impact::check(&impact, args.impact));
     if preview.counts.total() == 0 {
         // Whoever finds nothing to roll back may be looking for a change that is not committed yet.
-        errors.write_all(pending::lines(&pending::list(target, false)).as_bytes())?;
+        errors.write_all(pending::Pending::fetch(target, false).lines().as_bytes())?;
     }
     if args.dry_run || allowed.is_err() {
         print(target.output, &document, |_| planned, output)?;

@@ -24,8 +24,14 @@ pub(super) fn run(local: bool, target: &Target, output: &mut dyn Write) -> Resul
     let mut document = target.get(&scoped("/troop/status", local))?;
     let status: ClusterStatus = target.parse(&document)?;
     // The status itself has shown how current this node is, and must not wait for a quorum a second time.
-    let pending = pending::add_to(&mut document, &pending::list(target, true));
-    print(target.output, &document, |_| text(&status) + &pending, output)
+    let pending = pending::Pending::fetch(target, true);
+    pending.add_to(&mut document);
+    print(
+        target.output,
+        &document,
+        |_| text(&status) + &pending.lines(),
+        output,
+    )
 }
 
 pub(super) fn scoped(path: &str, local: bool) -> String {

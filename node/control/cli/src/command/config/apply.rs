@@ -129,7 +129,7 @@ pub(crate) fn preview(
         changes, registry, ..
     } = difference;
     if difference.has_rollouts {
-        errors.write_all(pending::lines(&pending::list(target, false)).as_bytes())?;
+        errors.write_all(pending::Pending::fetch(target, false).lines().as_bytes())?;
     }
     for rollout in &difference.overruling {
         writeln!(errors, "troop: applying this would abort roll-out {rollout}")?;
