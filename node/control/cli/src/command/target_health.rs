@@ -61,11 +61,15 @@ fn summary(target: &TargetWithHealth, status: &ClusterStatus) -> (TargetState, O
     let down = describe(named.iter().map(|(name, condition)| (&**name, *condition)));
     let silent = target.cluster.nodes.keys().filter(|id| !by_id.contains_key(*id));
     let silent: Vec<String> = silent.map(|id| name_of(id)).collect();
+    let mut states: Vec<_> = by_id.values().map(|condition| condition.state).collect();
+    // The weight is the same on all nodes, so a drained target needs no report from each of them.
+    if !silent.is_empty() && !states.contains(&TargetState::Drained) {
+        states.push(TargetState::Unknown);
+    }
     let silent = (!silent.is_empty()).then(|| {
         let names = node_list(silent.iter().map(String::as_str).collect());
         format!("in an unknown state on {names}, which did not respond")
     });
-    let states: Vec<_> = by_id.values().map(|condition| condition.state).collect();
     let detail = down
         .into_iter()
         .chain(silent)
@@ -129,5 +133,35 @@ mod tests {
         let detail =
             "down on node 2: it is marked unhealthy; in an unknown state on node 3, which did not respond";
         assert_eq!(found, (TargetState::PartlyDown, Some(detail.to_owned())));
+    }
+
+    #[test]
+    fn a_target_is_healthy_only_if_every_member_says_so() {
+        let replies = ["healthy", "not_ejected", "unchecked", "down", "silent"];
+        for case in 0..replies.len().pow(3) {
+            let members =
+                [1, replies.len(), replies.len().pow(2)].map(|step| replies[case / step % replies.len()]);
+            let mut cluster = json!({"nodes": {}, "conditions": {}});
+            for (id, reply) in ["1", "2", "3"].into_iter().zip(members) {
+                cluster["nodes"][id] = json!((reply != "silent").then_some("HEALTHY"));
+                if reply != "silent" {
+                    cluster["conditions"][id] = json!({"state": reply});
+                }
+            }
+            let target = json!({"id": "a", "target": "a.test:80", "weight": 1, "health": "HEALTHY", "cluster": cluster});
+            let (state, _) = summary(
+                &serde_json::from_value(target).unwrap(),
+                &ClusterStatus::default(),
+            );
+            for good in &replies[..3] {
+                assert_eq!(
+                    json!(state) == *good,
+                    members == [*good; 3],
+                    "{members:?}: {state:?}"
+                );
+            }
+            let is_down = matches!(state, TargetState::Down | TargetState::PartlyDown);
+            assert_eq!(is_down, members.contains(&"down"), "{members:?}: {state:?}");
+        }
     }
 }
