@@ -8,7 +8,7 @@ use troop_tests::{
     node::Node,
     permits::ProcessPermits,
     program,
-    release::{self, data, interface},
+    release::{self, data, interface, plugin_api},
 };
 
 /// The second release renamed these fields. With both names, its own struct literals would not compile.
@@ -36,6 +36,26 @@ fn everything_that_a_release_offered_is_still_there() {
         gone.extend(lines.map(|line| format!("{}: {line}", folder.file_name().expect("a name").display())));
     }
     assert!(gone.is_empty(), "bring these back:\n{}", gone.join("\n"));
+}
+
+#[test]
+fn no_type_of_the_plugin_api_has_a_new_member_that_plugins_would_have_to_name() {
+    let latest = fs::read_to_string(release::latest_file()).expect("the latest release");
+    let recorded = release::folder(latest.trim()).join("interface.txt");
+    let recorded = fs::read_to_string(recorded).expect("a recorded interface");
+    let was_offered = |item: &str| recorded.contains(&format!("plugin-api {item}\n"));
+    let mut required = plugin_api::items(&release::source_root()).required;
+    for member in ["LogRecord::status", "Source::Gateway", "Plugin::configure"] {
+        assert!(required.contains(member), "{member}: {required:?}");
+    }
+    required.retain(|member| {
+        let (owner, _) = member.split_once("::").expect("a member of a type");
+        was_offered(owner) && !was_offered(member)
+    });
+    assert!(
+        required.is_empty(),
+        "these break plugins of the latest release; add a method or a default instead: {required:?}"
+    );
 }
 
 #[test]

@@ -8,6 +8,7 @@ pub mod data;
 pub mod interface;
 pub mod level_4;
 pub mod level_5;
+pub mod plugin_api;
 
 use std::{
     env, fs,

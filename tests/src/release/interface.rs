@@ -3,7 +3,7 @@
 //! The binary is asked wherever it can answer. Lua functions and rare metrics come from the generated reference pages,
 //! and the items of `plugin-api` from its source, by name only.
 
-use super::{files_in, read};
+use super::{plugin_api, read};
 use crate::{
     deadline::{DEADLINE, eventually},
     node::Node,
@@ -34,7 +34,8 @@ pub fn of(binary: &Path, root: &Path) -> Interface {
     add_settings(binary, &mut lines);
     add_documented_metrics(root, &mut lines);
     add_lua(root, &mut lines);
-    add_plugin_api(root, &mut lines);
+    let names = plugin_api::items(root).names;
+    lines.extend(names.iter().map(|name| format!("plugin-api {name}")));
 
     let _permits = ProcessPermits::take(1);
     let mut node = Node::new("interface", &[]);
@@ -140,67 +141,6 @@ fn add_lua(root: &Path, lines: &mut Interface) {
         .lines()
         .filter_map(|line| quoted(line.strip_prefix("* ")?).next());
     lines.extend(modules.map(|module| format!("lua-module {module}")));
-}
-
-/// Relies on rustfmt: items start in the first column, and their members are indented once.
-fn add_plugin_api(root: &Path, lines: &mut Interface) {
-    const KINDS: [&str; 8] = ["fn", "struct", "enum", "trait", "type", "const", "async", "mod"];
-    let name_in = |text: &str| {
-        let mut words = text.split(|c: char| !c.is_alphanumeric() && c != '_');
-        let name = words.find(|word| !word.is_empty() && !KINDS.contains(word));
-        name.unwrap_or_default().to_owned()
-    };
-    let mut aliases = Vec::new();
-    let mut open = vec![root.join("node/proxy/plugin-api/src")];
-    while let Some(path) = open.pop() {
-        if path.is_dir() {
-            open.extend(files_in(&path));
-            continue;
-        }
-        // The type whose members follow, and whether they are public without `pub`.
-        let (mut owner, mut all_public) = (None, false);
-        let source = read(&path);
-        for line in source.lines().take_while(|line| *line != "mod tests {") {
-            if let Some((alias, item)) = line
-                .strip_prefix("pub type ")
-                .and_then(|rest| rest.split_once(" = "))
-            {
-                aliases.push((name_in(alias), name_in(item)));
-            } else if let Some((item, alias)) = line
-                .strip_prefix("pub use crate::")
-                .and_then(|rest| rest.split_once(" as "))
-            {
-                aliases.push((name_in(alias), name_in(item.rsplit("::").next().unwrap_or(item))));
-            } else if let Some(item) = line.strip_prefix("pub ").filter(|item| !item.starts_with("use ")) {
-                lines.insert(format!("plugin-api {}", name_in(item)));
-                all_public = item.starts_with("enum ") || item.starts_with("trait ");
-                owner = Some(name_in(item));
-            } else if let Some(rest) = line.strip_prefix("impl").filter(|rest| !rest.contains(" for ")) {
-                let rest = if rest.starts_with('<') {
-                    rest.split_once("> ").map_or(rest, |(_, rest)| rest)
-                } else {
-                    rest
-                };
-                (owner, all_public) = (Some(name_in(rest)), false);
-            } else if line.starts_with('}') {
-                owner = None;
-            } else if let (Some(owner), Some(member)) = (&owner, line.strip_prefix("    ")) {
-                let unmarked = (all_public && member.starts_with(char::is_alphabetic)).then_some(member);
-                if let Some(member) = member.strip_prefix("pub ").or(unmarked) {
-                    lines.insert(format!("plugin-api {owner}::{}", name_in(member)));
-                }
-            }
-        }
-    }
-    for (alias, item) in aliases {
-        let prefix = format!("plugin-api {item}::");
-        let members = lines.iter().filter_map(|line| line.strip_prefix(&prefix));
-        let members: Vec<_> = members
-            .map(|member| format!("plugin-api {alias}::{member}"))
-            .collect();
-        lines.extend(members);
-        lines.insert(format!("plugin-api {alias}"));
-    }
 }
 
 fn add_schemas(node: &Node, root: &Path, lines: &mut Interface) {

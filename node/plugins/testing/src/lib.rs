@@ -383,7 +383,6 @@ fn record<'a>(
         response_body_bytes: 0,
         source: Source::Upstream,
         attempts: &test.attempts,
-        sent_requests: &[],
         timing: Timing::default(),
         client: test.address.unwrap_or(Ipv4Addr::LOCALHOST.into()).into(),
         started_at_ms: 1_700_000_000_012,

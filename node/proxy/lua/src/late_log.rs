@@ -86,7 +86,6 @@ impl LogCopy {
             response_body_bytes: self.response_body_bytes,
             source: self.source,
             attempts: &self.attempts,
-            sent_requests: &[],
             timing: self.timing,
             client: self.client,
             started_at_ms: self.started_at_ms,

@@ -83,9 +83,6 @@ pub struct LogRecord<'a> {
     pub source: Source,
     /// The attempts, in order.
     pub attempts: &'a [Attempt],
-    /// The request of each attempt, in the same order. It is empty unless a handler
-    /// [exports spans](crate::Handler::exports_spans) or the node itself does.
-    pub sent_requests: &'a [SentRequest],
     /// Latencies.
     pub timing: Timing,
     /// The client's address.
@@ -105,6 +102,13 @@ pub struct LogRecord<'a> {
 }
 
 impl LogRecord<'_> {
+    /// The request of each of the [attempts](Self::attempts), in the same order. The list is empty unless a handler
+    /// [exports spans](crate::Handler::exports_spans) or the node itself does.
+    pub fn sent_requests(&self) -> &[SentRequest] {
+        let sent = self.shared.get::<Vec<SentRequest>>(Shared::SENT_REQUESTS);
+        sent.map_or(&[], Vec::as_slice)
+    }
+
     /// The method as plugins left it.
     pub fn method(&self) -> &str {
         self.shared

@@ -125,6 +125,9 @@ impl Shared {
     /// Name of a `u32` that the gateway then stores for the backend that responded, if the next request could get another.
     pub const USED_BACKEND: &'static str = "used backend";
 
+    /// Name of a `Vec<SentRequest>` that the gateway stores for [`LogRecord::sent_requests`](crate::LogRecord::sent_requests).
+    pub const SENT_REQUESTS: &'static str = "sent requests";
+
     /// Name of what [`hide`](Self::hide) stores, a `Vec<String>`.
     const HIDDEN: &'static str = "hidden";
 

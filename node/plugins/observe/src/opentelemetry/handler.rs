@@ -127,7 +127,7 @@ fn spans_of(record: &LogRecord<'_>, state: &State) -> Vec<Span> {
         failed: record.status >= 500,
     }];
     for (at, attempt) in record.attempts.iter().enumerate() {
-        let (status, sent) = (attempt.status, record.sent_requests.get(at));
+        let (status, sent) = (attempt.status, record.sent_requests().get(at));
         let mut attributes: Vec<(&'static str, AttributeValue)> = vec![
             ("try_count", AttributeValue::Number(at as i64 + 1)),
             ("net.peer.ip", attempt.address.ip().to_string().into()),

@@ -35,7 +35,7 @@ pub(crate) struct ExchangeLog {
     pub identity: Option<Identity>,
     pub attempts: Vec<Attempt>,
     /// The request of each attempt, if these may become spans.
-    pub sent_requests: Vec<SentRequest>,
+    pub sent_requests: Option<Arc<Vec<SentRequest>>>,
     pub request_body_bytes: u64,
     /// Whether the access log gets a line.
     pub is_logged: bool,
@@ -186,7 +186,6 @@ impl ExchangeLog {
             response_body_bytes: sent,
             source: self.source,
             attempts: &self.attempts,
-            sent_requests: &self.sent_requests,
             timing: Timing {
                 request_ms: millis_between(self.started, now),
                 gateway_ms: self.gateway_ms,

@@ -42,6 +42,7 @@ use crate::{
 use http::{Method, StatusCode, Version};
 use std::{
     rc::Rc,
+    sync::Arc,
     time::{Duration, Instant},
 };
 use troop_plugin_api::{Phases, Reply, Response, ResponseEdits, ScriptValue, Shared, Source};
@@ -619,6 +620,10 @@ impl RequestState<'_> {
             .matched
             .take()
             .map_or((None, None), |(route, service)| (Some(route), service));
+        let sent_requests = self.attempt_log.sent.take().map(|sent| Arc::new(sent.for_spans));
+        if let Some(sent) = &sent_requests {
+            self.shared.put_arc(Shared::SENT_REQUESTS, Arc::clone(sent));
+        }
         Some(Box::new(ExchangeLog {
             id: self.id,
             started: self.started,
@@ -634,12 +639,7 @@ impl RequestState<'_> {
             service,
             identity: self.identity.take(),
             attempts: std::mem::take(&mut self.attempt_log.attempts),
-            sent_requests: self
-                .attempt_log
-                .sent
-                .take()
-                .map(|sent| sent.for_spans)
-                .unwrap_or_default(),
+            sent_requests,
             request_body_bytes: self.received,
             is_logged,
             exchange_trace: self.exchange_trace.take(),

@@ -93,7 +93,7 @@ impl ExchangeTrace {
     fn attempt_span(&self, tracing: &Tracing, exchange_log: &ExchangeLog, at: usize) -> Span {
         let attempt = &exchange_log.attempts[at];
         let is_last = at + 1 == exchange_log.attempts.len();
-        let sent = exchange_log.sent_requests.get(at);
+        let sent = exchange_log.sent_requests.as_ref().and_then(|sent| sent.get(at));
         let mut attributes = sent.map_or_else(Vec::new, |sent| {
             sent.attributes(attempt.address, attempt.status, at)
         });
