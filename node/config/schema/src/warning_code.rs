@@ -37,7 +37,7 @@ codes! {
     NeverHealthy "never-healthy" "set `active.unhealthy.interval` and `active.healthy.successes`; for passive checks, `ejection_time` is enough",
     AlwaysFails "always-fails" "correct the value",
     OrderingCircle "ordering-circle" "remove one `before` or `after`",
-    AnyAudience "any-audience" "set `audience_required`",
+    AnyAudience "any-audience" "set `audience_required`; in the plugin oidc, turn on `bearer_jwt_auth_enable`",
     AnyOrigin "any-origin" "list the origins, or turn `credentials` off",
     AnyHost "any-host" "fix the end of the name, as in $(headers.x_region).shop.internal",
     ClearPassword "clear-password" "set `ldaps` or `start_tls`",

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use troop_jose::PUBLIC_KEY_ALGORITHMS;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{Milliseconds, is_header_name, secret};
-use troop_schema::{Category, Descriptor, Effect, Field, InstanceLint, Meaning, PluginSchema, typedef};
+use troop_schema::{Category, Code, Descriptor, Effect, Field, InstanceLint, Meaning, PluginSchema, typedef};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .summary("OpenID Connect, with the settings that Kong's plugin of this name has.")
@@ -205,9 +205,8 @@ fn tokens() -> Fields {
         (
             "bearer_jwt_auth_allowed_auds",
             texts().describe(
-                "A bearer JWT must have one of these audiences. If null, the audience must be `client_id`. \
-                 The audience is checked only if `bearer_jwt_auth_enable` is on, so `use_jwks` alone \
-                 accepts any audience.",
+                "If `bearer_jwt_auth_enable` is on, a bearer JWT must have one of these audiences. If null, \
+                 the audience must be `client_id`.",
             ),
         ),
         (
@@ -222,8 +221,8 @@ fn tokens() -> Fields {
             "use_jwks",
             switch(
                 "no",
-                "Whether the node verifies a token's signature itself, instead of introspecting the token \
-                 at the provider.",
+                "Whether bearer JWTs are verified with the provider's public keys. Unless \
+                 `bearer_jwt_auth_enable` is also on, tokens with any audience are accepted.",
             ),
         ),
         (
@@ -377,7 +376,8 @@ fn headers() -> Fields {
         (
             "header_names",
             texts().describe(
-                "Names of the headers in which the service gets the claims listed in `header_claims`.",
+                "Names of the headers in which the service gets claims. The first header gets the first \
+                 claim of `header_claims`, and so on.",
             ),
         ),
         (
@@ -395,10 +395,14 @@ fn headers() -> Fields {
 
 fn lint(instance: &Value) -> InstanceLint {
     let config = &instance["config"];
-    InstanceLint::of_login(
-        instance,
-        config["unauth_action"] == "auth" && config["bearer_only"] == "no",
-    )
+    let takes_any_audience = config["use_jwks"] == "yes" && config["bearer_jwt_auth_enable"] != "yes";
+    let message = "also accepts tokens that the provider has issued for other applications";
+    let logs_in = config["unauth_action"] == "auth" && config["bearer_only"] == "no";
+    InstanceLint {
+        warning: takes_any_audience.then_some((Code::AnyAudience, "config.use_jwks", message)),
+        takes_any_audience,
+        ..InstanceLint::of_login(instance, logs_in)
+    }
 }
 
 #[cfg(test)]

@@ -99,7 +99,14 @@ async fn the_rules_of_bundled_plugins_name_a_mistake_and_not_its_correction() {
     let browsers = json!({"issuer": "http://a.test/", "client_id": "a", "client_secret": "b", "consumer_name": "a", "redirect_uri": "http://a.test/cb"});
     let ldap = json!({"ldap_host": "a.test", "base_dn": "a", "attribute": "a"});
     let forwarded = json!({"add": {"headers": ["X-Forwarded-Proto:https"]}});
+    let signed = json!({"client_id": "a", "client_secret": "b", "bearer_only": "yes", "use_jwks": "yes"});
     for (plugins, code, wrong, right) in [
+        (
+            json!({"oidc": signed}),
+            "any-audience",
+            "use_jwks",
+            "bearer_jwt_auth_enable",
+        ),
         (
             json!({"openid-connect": login}),
             "any-audience",
