@@ -2,6 +2,10 @@
 //! request and from the service's response to the client's, and it has no secret. `TRACE_SEED=7` tries other cases.
 
 use crate::one_route::{add_consumer, add_plugin, node_with};
+use base64::{
+    Engine,
+    engine::general_purpose::{STANDARD, URL_SAFE},
+};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, env, io, net::SocketAddr, sync::mpsc};
@@ -95,6 +99,76 @@ fn the_command_prints_the_edits_of_bodies_and_masks_a_secret_field() {
     ] {
         assert!(printed.contains(line), "{line}: {printed}");
     }
+}
+
+#[test]
+fn a_secret_that_a_script_encodes_cannot_be_decoded_from_the_trace() {
+    let seed = env::var("TRACE_SEED").map_or(1, |seed| seed.parse().expect("TRACE_SEED is a number"));
+    let random = &mut StdRng::seed_from_u64(seed);
+    let (sender, arrivals) = mpsc::channel();
+    let node = node_with(&[], http1_server(sender));
+    // The client chooses the text around the secret, and so the position of the secret in the groups of Base64.
+    let access = "local get, set = kong.request.get_header, kong.service.request.set_header
+        local text = get('before') .. get('x-api-key') .. get('after')
+        local base64 = ngx.encode_base64(text)
+        set('x-a', base64)
+        set('x-b', (base64:gsub('[+/=]', {['+'] = '-', ['/'] = '_', ['='] = ''})))
+        set('x-c', (text:gsub('.', function(letter) return (get('format')):format(letter:byte()) end)))
+        kong.service.request.set_query({copy = base64})
+        set('x-user', ngx.decode_base64(get('authorization'):sub(7)))";
+    add_plugin(&node, "pre-function", json!({"access": [access]}));
+    for case in 0..CASES {
+        let mut letters = |least| -> String {
+            let length = random.random_range(least..least + 6);
+            (0..length)
+                .map(|_| pick(random, &["a", "?", ">", "~", "7"]))
+                .collect()
+        };
+        let (before, after) = (letters(1), letters(1));
+        let [key, password] = [(); 2].map(|()| format!("{}{PLANTED}{}", letters(2), letters(2)));
+        let headers = [
+            format!("before: {before}"),
+            format!("after: {after}"),
+            format!("x-api-key: {key}"),
+            format!("format: {}", pick(random, &["%02x", "%02X"])),
+            format!(
+                "authorization: Basic {}",
+                STANDARD.encode(format!("anna:{password}"))
+            ),
+        ];
+        let request = json!({"url": "http://a.test/", "headers": headers});
+        let tried = node.admin().post("/troop/try", &request).expecting(200).json();
+        let context = format!("TRACE_SEED={seed}, case {case}: {request}\n{tried}");
+        assert_eq!(tried["response"]["status"], 200, "{context}");
+        let received = arrivals
+            .recv_timeout(DEADLINE)
+            .expect("the service got the request");
+        for part in [
+            "header x-a",
+            "header x-b",
+            "header x-c",
+            "query copy",
+            "header x-user",
+        ] {
+            assert!(reveals_a_secret(&received[part][0]), "{part} of {received:?}");
+        }
+        assert!(!reveals_a_secret(&tried.to_string()), "{context}");
+    }
+}
+
+/// Tries what a reader of the text would try: decoding it from every position as Base64 and as hexadecimal digits.
+fn reveals_a_secret(text: &str) -> bool {
+    let text = text.replace("%2B", "+").replace("%2F", "/");
+    let has_secret = |bytes: &[u8]| String::from_utf8_lossy(bytes).contains(PLANTED);
+    let decodes = |letters: &[u8]| {
+        let decoded = [
+            STANDARD.decode(letters).ok(),
+            URL_SAFE.decode(letters).ok(),
+            hex::decode(letters).ok(),
+        ];
+        decoded.iter().flatten().any(|bytes| has_secret(bytes))
+    };
+    has_secret(text.as_bytes()) || text.as_bytes().windows(8).any(decodes)
 }
 
 #[test]

@@ -1,8 +1,13 @@
 //! Masks the secrets in the trace of a test request. A secret is searched for by its value, because a plugin can
-//! copy it to any header or query argument, and a service can echo it. Escapes of URLs and JSON do not conceal a
-//! secret from the search. A value that is computed from a secret, such as a hash, is masked only by its name.
+//! copy it to any header or query argument, and a service can echo it. The search also finds a secret with the escapes
+//! of URLs and JSON, in Base64 and in hexadecimal digits. Other values that are computed from a secret, such as a hash,
+//! are masked only if the name of their field suggests a secret.
 
 use super::snapshot::arguments;
+use base64::{
+    Engine,
+    engine::general_purpose::{STANDARD, URL_SAFE},
+};
 use percent_encoding::percent_decode_str;
 use std::collections::BTreeSet;
 use troop_api_types::routing::{StepResult, TriedRequest};
@@ -47,6 +52,7 @@ impl TraceSecrets {
     pub fn mask(mut self, tried: &mut TriedRequest) {
         self.add_fields_of(tried);
         self.add_credentials();
+        self.add_encodings();
         let mut texts: Vec<&mut String> = tried.error.iter_mut().collect();
         if let Some(response) = &mut tried.response {
             response.body = self.masked(&response.body, response.is_cut);
@@ -108,6 +114,7 @@ impl TraceSecrets {
             };
             for credential in credentials {
                 self.add_value(credential);
+                self.values.extend(basic_password(credential));
                 for escaped in [credential, &credential.replace('+', " ")] {
                     self.values
                         .insert(percent_decode_str(escaped).decode_utf8_lossy().into_owned());
@@ -117,6 +124,16 @@ impl TraceSecrets {
         // `Access-Control-Allow-Credentials: true` only has the name of a secret.
         self.values
             .retain(|value| !matches!(value.trim(), "" | "true" | "false"));
+    }
+
+    /// A short secret gets no encodings, because they would occur in other text by chance.
+    fn add_encodings(&mut self) {
+        let long = self
+            .values
+            .iter()
+            .filter(|value| value.len() >= EMBEDDED_MIN_BYTES);
+        let encoded: Vec<String> = long.flat_map(|value| encodings(value.as_bytes())).collect();
+        self.values.extend(encoded);
     }
 
     /// If the text `is_cut`, it may end with the beginning of a secret.
@@ -142,6 +159,29 @@ impl TraceSecrets {
         }
         shown
     }
+}
+
+/// The password in a credential of the scheme `Basic`.
+fn basic_password(credential: &str) -> Option<String> {
+    let (scheme, token) = credential.split_once(' ')?;
+    let decoded = scheme
+        .eq_ignore_ascii_case("basic")
+        .then(|| STANDARD.decode(token.trim()))?;
+    let text = String::from_utf8(decoded.ok()?).ok()?;
+    Some(text.split_once(':')?.1.to_owned())
+}
+
+/// What a secret looks like inside a longer text that is encoded in hexadecimal digits or Base64.
+fn encodings(secret: &[u8]) -> Vec<String> {
+    let mut texts = vec![hex::encode(secret), hex::encode_upper(secret)];
+    // Base64 encodes three bytes at a time, and the secret may begin at each of them.
+    for offset in 0..3 {
+        let shifted = [&[0; 2][..offset], secret].concat();
+        // A character holds six bits. Those at both ends may also depend on the surrounding text, and are left out.
+        let own = (offset * 8).div_ceil(6)..shifted.len() * 8 / 6;
+        texts.extend([STANDARD, URL_SAFE].map(|alphabet| alphabet.encode(&shifted)[own.clone()].to_owned()));
+    }
+    texts
 }
 
 fn cookie_value(cookie: &str) -> &str {
