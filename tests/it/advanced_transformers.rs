@@ -226,6 +226,47 @@ fn what_is_not_allowed_never_reaches_the_client() {
 }
 
 #[test]
+fn no_way_of_hiding_a_member_lets_it_pass_in_invalid_json() {
+    let (service, node) = (service(), Node::single(&[]));
+    let whole = "return function(data) data.pin = nil; return data end";
+    for (name, config) in [
+        ("remove", json!({"remove": {"json": ["pin"]}})),
+        ("replace", json!({"replace": {"json": ["pin:0"]}})),
+        ("allow", json!({"allow": {"json": ["a"]}})),
+        ("whole", json!({"transform": {"functions": [whole]}})),
+        (
+            "member",
+            json!({"transform": {"functions": ["return function() return 0 end"], "json": ["pin"]}}),
+        ),
+    ] {
+        add_route_with(&node, name, service.address(), RESPONSES, config);
+        let request = |body: &str| Request::get(&format!("/{name}")).header("X-Body", body);
+        let valid = r#"{"pin":4711,"a":1}"#;
+        assert!(
+            !node.proxy(&request(valid)).expecting(200).text().contains("4711"),
+            "{name}"
+        );
+        for invalid in [
+            valid.replace(":1", ":NaN"),
+            valid.replace('}', ""),
+            valid.replace('"', "'"),
+            valid.repeat(2),
+            format!("callback({valid})"),
+        ] {
+            for encoding in ["identity", "gzip"] {
+                let sent = wire::send(
+                    node.addresses().proxy,
+                    &request(&invalid).header("X-Encoding", encoding),
+                );
+                assert!(sent.is_err(), "{name} forwarded {invalid} ({encoding})");
+            }
+        }
+    }
+    let error_page = Request::get("/whole").header("X-Body", "Bad Gateway");
+    assert_eq!(node.proxy(&error_page).text(), "Bad Gateway");
+}
+
+#[test]
 fn functions_in_lua_change_the_body_or_its_members() {
     let (service, node) = (service(), Node::single(&[]));
     let route = |name, transform: Value| {

@@ -164,7 +164,10 @@ impl Transformer {
         // Clients ignore a byte order mark.
         let unmarked = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
         let Some(mut document) = JsonNode::read(&text.slice_ref(unmarked)) else {
-            if !text.is_empty() && (status == 206 || self.json.may_hide_in(&text)) {
+            // A function may hide any member, so only a text without objects and arrays is safe.
+            let has_members = || text.iter().any(|byte| matches!(byte, b'{' | b'['));
+            let may_hide = self.json.may_hide_in(&text) || (self.calls_functions(status) && has_members());
+            if !text.is_empty() && (status == 206 || may_hide) {
                 self.unedited(status, "it is not valid")?;
             }
             return Ok(text);
