@@ -160,6 +160,55 @@ fn service() -> HttpServer {
 }
 
 #[test]
+fn a_compressed_request_body_reaches_the_service_intact_or_decompressed() {
+    let (service, node) = (service(), Node::single(&[]));
+    let multipart = "--b\r\nContent-Disposition: form-data; name=\"a\"\r\n\r\nkept\r\n--b--\r\n";
+    let bodies = [
+        ("application/x-www-form-urlencoded", "a=kept&b=2"),
+        ("application/json", r#"{"a":"kept","b":2}"#),
+        ("multipart/form-data; boundary=b", &format!("\r\n{multipart}")),
+    ];
+    let changes = [
+        ("add", "c:3"),
+        ("append", "c:3"),
+        ("rename", "b:c"),
+        ("replace", "b:3"),
+        ("remove", "b"),
+    ];
+    for plugin in ["request-transformer", REQUESTS] {
+        for (action, entry) in changes {
+            let name = format!("{plugin}.{action}");
+            add_route_with(
+                &node,
+                &name,
+                service.address(),
+                plugin,
+                json!({action: {"body": [entry]}}),
+            );
+            for (content_type, text) in bodies {
+                for level in [Compression::none(), Compression::best()] {
+                    let mut packed = Vec::new();
+                    GzEncoder::new(text.as_bytes(), level)
+                        .read_to_end(&mut packed)
+                        .expect("gzip");
+                    let request =
+                        post(&format!("/{name}"), content_type, "").header("Content-Encoding", "gzip");
+                    node.proxy(&request.body(packed.clone())).expecting(200);
+                    let seen = service.requests().pop().expect("a request");
+                    match seen.header("content-encoding") {
+                        Some(_) => assert!(seen.body == packed, "{name} damaged {content_type}"),
+                        None => assert!(
+                            String::from_utf8_lossy(&seen.body).contains("kept"),
+                            "{name}: {content_type}"
+                        ),
+                    }
+                }
+            }
+        }
+    }
+}
+
+#[test]
 fn responses_are_changed_by_status() {
     let (service, node) = (service(), Node::single(&[]));
     let config = json!({

@@ -11,7 +11,7 @@ use crate::{
 use bytes::Bytes;
 use troop_plugin_api::Reply;
 use troop_plugins_shared::{
-    body,
+    body::{self, Encoding},
     json_object::JsonNode,
     media_type::{essence, is_json},
     stop::Stop,
@@ -62,12 +62,17 @@ impl BodyEditor {
             }
             return Ok(None);
         };
-        let raw = match self.hides() {
+        let moves_form = moves_form && format == Format::Form;
+        let raw = match self.hides() || moves_form {
             true => body::decoded(values.exchange).await?,
             false => body::whole(values.exchange).await?,
         };
+        let is_compressed =
+            !raw.is_empty() && !matches!(Encoding::of_request(&values.exchange.request), Ok(None));
         let changed = match format {
             _ if self.is_empty() => None,
+            // Compressed bytes can be parsed as a form, and editing them would damage the body.
+            Format::Form | Format::Multipart if is_compressed => None,
             Format::Form => Some(self.changed_form(&raw, values)?),
             Format::Multipart => self.changed_parts(content_type, &raw, values)?,
             // Kong: an empty body counts as an empty object.
@@ -78,7 +83,7 @@ impl BodyEditor {
         if let Some(changed) = &changed {
             values.exchange.request.body().replace(changed.clone());
         }
-        if !moves_form || format != Format::Form {
+        if !moves_form {
             return Ok(None);
         }
         if self.edition == Edition::Advanced {
