@@ -3,6 +3,7 @@
 
 use crate::{
     membership::{
+        leader_calls::{self, CHANGE_TIMEOUT},
         leadership::Leadership,
         members::{MemberChangeError, Members},
         voter_steps::VoterSteps,
@@ -13,22 +14,17 @@ use crate::{
         voter_intent::{Intent, VoterChange},
     },
     state::{
-        cluster::{Cluster, Departure, within},
+        cluster::{Cluster, within},
         probes::{self, REPEAT_FOR},
     },
 };
 use futures_util::future::join_all;
-use std::{collections::BTreeSet, time::Duration};
-use tokio::time::Instant;
+use std::collections::BTreeSet;
 use troop_health::Exclusion;
-use troop_proto::peer::{self as wire, register_reply::Result as Reply};
+use troop_proto::peer as wire;
 use troop_raft_store::MemberInfo;
 use troop_stdx::clock::now_ms;
 use troop_store::{Guard, Op, ProposeError, read};
-
-/// Longest a removal may take: a transfer of leadership, an election, five log entries.
-const REMOVE_TIMEOUT: Duration = Duration::from_secs(20);
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Removes nodes from the cluster.
 #[derive(Clone, Copy)]
@@ -37,60 +33,22 @@ pub struct NodeRemoval<'a>(pub &'a Cluster);
 impl NodeRemoval<'_> {
     /// Removes a node for good, also the leader or this node. Works on any node.
     pub async fn remove(self, id: u64) -> Result<(), MemberChangeError> {
-        if id != self.0.node_id() {
-            return self.keep_removing(id).await;
-        }
-        // The leader's reply may be lost, because nobody answers the calls of a removed node.
-        let mut departure = self.0.departure();
-        tokio::select! {
-            removed = self.keep_removing(id) => removed,
-            _ = departure.wait_for(|why| matches!(why, Some(Departure::Removed))) => Ok(()),
-        }
-    }
-
-    async fn keep_removing(self, id: u64) -> Result<(), MemberChangeError> {
-        let until = Instant::now() + REMOVE_TIMEOUT;
-        let mut perhaps_done = false;
-        loop {
-            let outcome = match self.0.store.status().leader {
-                None => Err(MemberChangeError::Unavailable("there is no leader".into())),
-                Some(leader) if leader == self.0.node_id() => self.remove_as_leader(id).await,
-                Some(leader) => self.remove_through(leader, id).await,
-            };
-            match outcome {
-                // An earlier attempt succeeded, but its reply was lost.
-                Err(MemberChangeError::Unknown(_))
-                    if perhaps_done && Members(self.0).was_removed(id).await =>
-                {
-                    return Ok(());
-                }
-                Err(error) if error.may_be_repeated() && Instant::now() < until => {}
-                Err(MemberChangeError::NotLeader(_)) => {
-                    return Err(MemberChangeError::Unavailable("there is no leader".into()));
-                }
-                other => return other,
+        let attempt = |leader| async move {
+            match leader == self.0.node_id() {
+                true => self.remove_as_leader(id).await,
+                false => self.remove_through(leader, id).await,
             }
-            perhaps_done = true;
-            tokio::time::sleep(RETRY_PAUSE).await;
-        }
+        };
+        leader_calls::repeat(self.0, &BTreeSet::from([id]), attempt).await
     }
 
     async fn remove_through(self, leader: u64, id: u64) -> Result<(), MemberChangeError> {
         let address = self.0.store.address_of(leader);
         let address = address.ok_or(MemberChangeError::NotLeader(None))?;
         let mut client = self.0.client(leader, &address);
-        let reply = within(REMOVE_TIMEOUT, client.remove(wire::RemoveRequest { node_id: id })).await;
+        let reply = within(CHANGE_TIMEOUT, client.remove(wire::RemoveRequest { node_id: id })).await;
         match reply {
-            Ok(reply) => match reply.result {
-                Some(Reply::Done(_)) => Ok(()),
-                Some(Reply::Refused(reason)) => Err(MemberChangeError::Refused(reason)),
-                Some(Reply::NotLeader(hint)) => Err(MemberChangeError::NotLeader(
-                    Some(hint.leader).filter(|id| *id != 0),
-                )),
-                None => Err(MemberChangeError::Unconfirmed(
-                    "the leader's reply is empty".into(),
-                )),
-            },
+            Ok(reply) => leader_calls::outcome(reply.result),
             Err(status) if status.code() == tonic::Code::NotFound => Err(MemberChangeError::Unknown(id)),
             Err(status) => Err(MemberChangeError::Unconfirmed(self.0.check_refusal(&status))),
         }

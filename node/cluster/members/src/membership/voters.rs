@@ -9,6 +9,7 @@ pub use crate::records::voter_intent::VoterChange;
 use crate::{
     credentials::token::Role,
     membership::{
+        leader_calls::{self, CHANGE_TIMEOUT, RETRY_PAUSE},
         members::{MemberChangeError, Members},
         voter_steps::VoterSteps,
     },
@@ -17,7 +18,7 @@ use crate::{
         voter_intent::Intent,
     },
     state::{
-        cluster::{Cluster, Departure, within},
+        cluster::{Cluster, within},
         probes::{self, REPEAT_FOR},
     },
 };
@@ -25,7 +26,7 @@ use futures_util::future::join_all;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{sync::Semaphore, time::Instant};
 use troop_health::Exclusion;
-use troop_proto::peer::{self as wire, register_reply::Result as Reply};
+use troop_proto::peer as wire;
 use troop_raft_store::MemberInfo;
 use troop_store::read;
 
@@ -33,11 +34,8 @@ use troop_store::read;
 pub(crate) const CAUGHT_UP_ENTRIES: u64 = 250;
 /// More voters only make writes slower; further nodes stay learners.
 pub const VOTERS_MAX: usize = 7;
-/// Longest a change may take: a transfer of leadership, an election, five log entries.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Within this time all members have pinged one that is back, and have told the leader.
 const MEASURING_TIME: Duration = Duration::from_secs(3);
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Changes that this node has begun. The leader makes one at a time, so those without a caller must not pile up.
 static CHANGES: Semaphore = Semaphore::const_new(8);
 
@@ -196,51 +194,21 @@ impl Voters<'_> {
         let (cluster, permit) = (Arc::clone(cluster), CHANGES.acquire().await);
         let changing = tokio::spawn(async move {
             let _permit = permit;
-            Voters(&cluster).change_until_removed(change).await
+            Voters(&cluster).keep_changing(&change).await
         });
         let ended = changing.await;
         ended.map_err(|error| MemberChangeError::Unconfirmed(error.to_string()))?
     }
 
-    async fn change_until_removed(self, change: VoterChange) -> Result<(), MemberChangeError> {
-        if !(change.remove && change.demote.contains(&self.0.node_id())) {
-            return self.keep_changing(change).await;
-        }
-        // The leader's reply may be lost, because nobody answers the calls of a removed node.
-        let mut departure = self.0.departure();
-        tokio::select! {
-            changed = self.keep_changing(change) => changed,
-            _ = departure.wait_for(|why| matches!(why, Some(Departure::Removed))) => Ok(()),
-        }
-    }
-
-    async fn keep_changing(self, change: VoterChange) -> Result<(), MemberChangeError> {
-        let until = Instant::now() + CHANGE_TIMEOUT;
-        let mut perhaps_done = false;
-        loop {
-            let outcome = match self.0.store.status().leader {
-                None => Err(MemberChangeError::Unavailable("there is no leader".into())),
-                Some(leader) if leader == self.0.node_id() => {
-                    self.change_voters_as_leader(change.clone()).await
-                }
-                Some(leader) => self.change_voters_through(leader, &change).await,
-            };
-            match outcome {
-                // An earlier attempt succeeded, but its reply was lost.
-                Err(MemberChangeError::Unknown(id))
-                    if perhaps_done && change.remove && Members(self.0).was_removed(id).await =>
-                {
-                    return Ok(());
-                }
-                Err(error) if error.may_be_repeated() && Instant::now() < until => {}
-                Err(MemberChangeError::NotLeader(_)) => {
-                    return Err(MemberChangeError::Unavailable("there is no leader".into()));
-                }
-                other => return other,
+    async fn keep_changing(self, change: &VoterChange) -> Result<(), MemberChangeError> {
+        let leaving = change.demote.iter().copied().filter(|_| change.remove).collect();
+        let attempt = |leader| async move {
+            match leader == self.0.node_id() {
+                true => self.change_voters_as_leader(change.clone()).await,
+                false => self.change_voters_through(leader, change).await,
             }
-            perhaps_done = true;
-            tokio::time::sleep(RETRY_PAUSE).await;
-        }
+        };
+        leader_calls::repeat(self.0, &leaving, attempt).await
     }
 
     async fn change_voters_through(self, leader: u64, change: &VoterChange) -> Result<(), MemberChangeError> {
@@ -253,17 +221,7 @@ impl Voters<'_> {
             remove: change.remove,
         };
         match within(CHANGE_TIMEOUT, client.change_voters(request)).await {
-            Ok(reply) => match reply.result {
-                Some(Reply::Done(_)) => Ok(()),
-                Some(Reply::Refused(reason)) => Err(MemberChangeError::Refused(reason)),
-                Some(Reply::NotLeader(hint)) => {
-                    let leader = Some(hint.leader).filter(|id| *id != 0);
-                    Err(MemberChangeError::NotLeader(leader))
-                }
-                None => Err(MemberChangeError::Unconfirmed(
-                    "the leader's reply is empty".into(),
-                )),
-            },
+            Ok(reply) => leader_calls::outcome(reply.result),
             Err(status) if status.code() == tonic::Code::NotFound => {
                 let members = self.0.store.members();
                 let is_missing = |id: &&u64| !members.iter().any(|member| member.id == **id);
