@@ -82,8 +82,8 @@ metrics! {
     /// 1 while the controller keeps the configuration in sync with the Kubernetes resources. Only the node that
     /// runs the controller reports this metric.
     KUBERNETES_SYNCED: Gauge = "troop_kubernetes_synced";
-    /// Number of Kubernetes objects that the controller watches, by `kind`.
-    KUBERNETES_RESOURCES: Gauge = "troop_kubernetes_resources";
+    /// Number of Kubernetes objects that the controller watches.
+    KUBERNETES_RESOURCES: Gauge = "troop_kubernetes_resources" ["kind": "kind of Kubernetes object"];
     /// Number of Kubernetes resources whose configuration troop has rejected.
     KUBERNETES_REFUSED_RESOURCES: Gauge = "troop_kubernetes_refused_resources";
     /// Configuration changes that the Kubernetes controller has made while it ran on this node.
@@ -282,6 +282,9 @@ These metrics are always reported, except those that need a field of the `promet
 | `kong_bandwidth_bytes` | counter | `service`, `route`, `direction`, `workspace`, `consumer` | Bytes received and sent. TCP and UDP traffic has no label `consumer`. Needs `bandwidth_metrics` in the `prometheus` plugin. |
 | `kong_kong_latency_ms`, `kong_upstream_latency_ms`, `kong_request_latency_ms`, `kong_session_duration_ms` | histogram | `service`, `route`, `workspace` | Latencies and session durations, in milliseconds. Needs `latency_metrics` in the `prometheus` plugin. |
 | `kong_upstream_target_health` | gauge | `upstream`, `target`, `address`, `state`, `subsystem` | Health of each target, as this node sees it. Needs `upstream_health_metrics` in the `prometheus` plugin. |
+| `kong_ai_llm_requests_total`, `kong_ai_llm_cost_total` | counter | `ai_provider`, `ai_model`, `workspace` | Number and cost of the requests to language models. Needs `ai_metrics` in the `prometheus` plugin. |
+| `kong_ai_llm_tokens_total` | counter | `ai_provider`, `ai_model`, `token_type`, `workspace` | Tokens that language models have read and generated. Needs `ai_metrics` in the `prometheus` plugin. |
+| `kong_ai_llm_provider_latency_ms` | histogram | `ai_provider`, `ai_model`, `workspace` | Time until a language model has responded. Needs `ai_metrics` in the `prometheus` plugin. |
 
 The label `consumer` is empty unless the `prometheus` plugin has `per_consumer` on. `kong_upstream_target_health` has a time series for each
 address of a target and each `state`: `healthchecks_off`, `healthy`, `unhealthy` and `dns_error`. A series has the value 1 if it represents the address's

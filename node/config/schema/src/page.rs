@@ -208,7 +208,7 @@ fn constraints(subject: &str, owner: &str, field: &Field) -> Vec<String> {
 fn attributes(field: &Field) -> Vec<String> {
     let flags = [
         (
-            field.required && field.default.is_none() && !is_record(field),
+            field.required && field.default.is_none() && field.auto.is_none() && !is_record(field),
             "Required.",
         ),
         (field.unique, "Must be unique."),

@@ -36,7 +36,7 @@ const WORKSPACE: &str = "default";
 /// Name and help text.
 type Family = (&'static str, &'static str);
 
-const REQUESTS: Family = ("kong_http_requests_total", "Exchanges");
+const REQUESTS: Family = ("kong_http_requests_total", "HTTP requests by status code");
 const SESSIONS: Family = ("kong_stream_sessions_total", "TCP, TLS and UDP sessions");
 const BYTES: Family = (
     "kong_bandwidth_bytes",
