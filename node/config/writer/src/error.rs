@@ -67,6 +67,15 @@ impl ChangeError {
         )
     }
 
+    /// Puts the label of an entity before a refusal that does not name it.
+    pub(crate) fn about(self, label: &str) -> Self {
+        match self {
+            ChangeError::Forbidden(text) => ChangeError::Forbidden(format!("{label}: {text}")),
+            ChangeError::Invalid(text) => ChangeError::Invalid(format!("{label}: {text}")),
+            other => other,
+        }
+    }
+
     /// The revision of plugins that the change needs and that this node does not serve yet.
     pub fn other_plugins(&self) -> Option<Revision> {
         match self {

@@ -3,7 +3,7 @@
 //! another entity depend on one, is refused. The controller's own writes are not checked here.
 
 use crate::error::ChangeError;
-use troop_catalog::{decode, level_marks};
+use troop_catalog::{decode, label, level_marks};
 use troop_schema::{Entity, Record, Registry, managed};
 use troop_store::{Key, Op, ReadView, ViewError};
 use uuid::Uuid;
@@ -62,8 +62,8 @@ pub(crate) fn refuse_changes(
         {
             let owner = managed::owner(record).unwrap_or_else(|| "a resource".to_owned());
             return Err(ChangeError::Conflict(format!(
-                "this one of {name} belongs to {owner} in Kubernetes; change it there. With decK, select your own \
-                 entities by a tag"
+                "{} belongs to {owner} in Kubernetes; change it there. With decK, select your own entities by a tag",
+                label(name, record)
             )));
         }
         if let Some(after) = &after {
@@ -83,8 +83,9 @@ fn refuse_references(entity: &Entity, before: Option<&Record>, after: &Record) -
         if id.is_some_and(managed::is_id) && before.and_then(|old| old.get(foreign.field)) != Some(reference)
         {
             return Err(ChangeError::Conflict(format!(
-                "{}: this one of {} belongs to a resource in Kubernetes, and only resources there may refer to it",
-                foreign.field, foreign.reference
+                "{}: its {} belongs to a resource in Kubernetes, and only resources there may refer to it",
+                label(entity.name(), after),
+                foreign.field
             )));
         }
     }

@@ -19,7 +19,8 @@ use crate::{
     },
 };
 use serde_json::Value;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
+use troop_catalog::label;
 use troop_schema::{
     EXTERNAL_VAULTS, Entity, MASK, Record, Registry, backend_services, mirror_services, route_filters,
 };
@@ -31,8 +32,8 @@ use uuid::Uuid;
 pub struct Approval {
     /// Records that it has written so far.
     written: HashSet<Key>,
-    /// Parents that were not there when their children were written.
-    awaited: HashSet<Key>,
+    /// Parents that were not there when their children were written, each with the label of one child.
+    awaited: BTreeMap<Key, String>,
     ownership: Ownership,
 }
 
@@ -97,10 +98,17 @@ impl Approval {
 
     /// Refuses a change set with a record whose parent it did not write.
     pub(crate) fn finish(&self, role: &Role) -> Result<(), ChangeError> {
-        if self.awaited.is_subset(&self.written) {
-            return Ok(());
+        match self
+            .awaited
+            .iter()
+            .find(|(parent, _)| !self.written.contains(*parent))
+        {
+            Some((_, child)) => Err(refused(
+                role,
+                &format!("write {child}, whose parent does not exist"),
+            )),
+            None => Ok(()),
         }
-        Err(refused(role, "write an entity whose parent does not exist"))
     }
 }
 
@@ -126,16 +134,44 @@ impl Check<'_> {
                 &mut HashSet::new(),
             )?
         {
-            return Err(self.refused(&format!("change this one of {schema}")));
+            // The stored name of an entity that the role does not see is not for the role to learn.
+            let id = before.get("id").and_then(Value::as_str).unwrap_or_default();
+            let own = after.map_or_else(|| format!("{schema}/{id}"), |after| label(schema, after));
+            return Err(self.refused(&format!("change {own}: the role does not include it")));
         }
+        if let Some(after) = after {
+            let mut awaited = HashSet::new();
+            let is_included = self.includes(entity, after, approval, guards, &mut awaited)?;
+            approval
+                .awaited
+                .extend(awaited.into_iter().map(|parent| (parent, label(schema, after))));
+            if !is_included {
+                return Err(self.refused(&self.needed(entity, after)));
+            }
+        }
+        let checked = self.check_included(entity, before.as_ref(), after, approval);
+        checked.map_err(|error| match after.or(before.as_ref()) {
+            Some(record) => error.about(&label(schema, record)),
+            None => error,
+        })
+    }
+
+    /// The rules for an entity that the role includes before and after the write.
+    fn check_included(
+        &self,
+        entity: &Entity,
+        before: Option<&Record>,
+        after: Option<&Record>,
+        approval: &mut Approval,
+    ) -> Result<(), ChangeError> {
         if entity.name() == "vaults" {
-            self.check_vault(before.iter().chain(after))?;
+            self.check_vault(before.into_iter().chain(after))?;
         }
         // A listener can take names on the port of another, and the routes that name it.
         if entity.name() == "listeners" && !self.rights.all {
             return Err(self.refused("change listeners: that needs a role for all entities"));
         }
-        if let Some(before) = &before {
+        if let Some(before) = before {
             if self.protected.is_unchanged(entity, before, after)? {
                 return Ok(());
             }
@@ -143,12 +179,12 @@ impl Check<'_> {
         }
         let Some(after) = after else { return Ok(()) };
         let mut awaited = HashSet::new();
-        if !self.includes(entity, after, approval, guards, &mut awaited)? {
-            return Err(self.refused(&self.needed(entity)));
-        }
-        self.check_uses(entity, before.as_ref(), after, approval, &mut awaited)?;
-        approval.awaited.extend(awaited);
-        self.check_values(entity, before.as_ref(), after)
+        self.check_uses(entity, before, after, approval, &mut awaited)?;
+        let named = awaited
+            .into_iter()
+            .map(|used| (used, label(entity.name(), after)));
+        approval.awaited.extend(named);
+        self.check_values(entity, before, after)
     }
 
     fn refuse_undoing(&self, undoing: Option<String>) -> Result<(), ChangeError> {
@@ -366,7 +402,7 @@ impl Check<'_> {
     }
 
     /// What would put a new entity into the role's part of the configuration.
-    fn needed(&self, entity: &Entity) -> String {
+    fn needed(&self, entity: &Entity, record: &Record) -> String {
         let mut ways = Vec::new();
         if entity.has_tags() && !self.rights.tags.is_empty() && entity.name() != "plugins" {
             ways.push(format!("a tag of the role ({})", self.rights.tags.join(", ")));
@@ -379,7 +415,7 @@ impl Check<'_> {
         } else {
             ways.join(" or ")
         };
-        format!("write this one of {}: it needs {ways}", entity.name())
+        format!("write {}: it needs {ways}", label(entity.name(), record))
     }
 
     fn refused(&self, what: &str) -> ChangeError {

@@ -15,7 +15,7 @@ use crate::{
 };
 use serde_json::Value;
 use std::collections::HashMap;
-use troop_catalog::Catalog;
+use troop_catalog::{Catalog, label};
 use troop_schema::{Entity, Record, Registry};
 use troop_stdx::clock::now_ms;
 use troop_store::{Guard, Key, ReadView, ViewError, feature_level::level_guard};
@@ -126,16 +126,18 @@ impl Ownership {
             };
             if let Some(after) = after
                 && touch.is_none()
-                && !before.is_some_and(|before| is_same(&before, after))
+                && !before.as_ref().is_some_and(|before| is_same(before, after))
             {
                 touch = owners.touched(entity, after, &|owner, is_of_owner| {
                     let acts_for_owner = is_of_owner && !owner.rights.all && rights.covers(&owner.rights);
                     owner.name != role.name && !acts_for_owner
                 })?;
             }
-            if let Some(Touch { owner, claim, hint }) = touch {
-                let (entity, owner) = (entity.name(), &owner.name);
-                let what = format!("write this one of {entity}: {claim} belongs to the role '{owner}'{hint}");
+            if let Some((Touch { owner, claim, hint }, record)) =
+                touch.zip(after.as_ref().or(before.as_ref()))
+            {
+                let (own, owner) = (label(entity.name(), record), &owner.name);
+                let what = format!("write {own}: {claim} belongs to the role '{owner}'{hint}");
                 return Err(refused(role, &what));
             }
         }

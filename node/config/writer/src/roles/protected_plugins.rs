@@ -6,7 +6,7 @@
 use crate::roles::{requester::Requester, role::EntityRights};
 use serde_json::Value;
 use std::{cell::OnceCell, collections::BTreeSet};
-use troop_catalog::{CatalogError, parent_id};
+use troop_catalog::{CatalogError, label, parent_id};
 use troop_model::{Model, Plugin, Route, Scope, Snapshot, Traffic};
 use troop_schema::{Entity, MEMBERSHIPS, Record};
 use troop_stdx::clock::now_ms;
@@ -77,7 +77,7 @@ impl<'a> ProtectedPlugins<'a> {
             }
             (_, None) => None,
         };
-        Ok(lost.map(|plugin| taken_away(entity.name(), plugin)))
+        Ok(lost.map(|plugin| taken_away("it", plugin)))
     }
 
     /// As [`ProtectedPlugins::undone_by`], for all routes and services among the ops. A service matters because
@@ -101,8 +101,16 @@ impl<'a> ProtectedPlugins<'a> {
             .filter(|own| own.0 == "routes" || before.name(*own) != after.name(*own));
         let affected = [before, &after].map(|model| model.routes_affected_by(subjects.clone()).routes);
         let mut routes = affected[0].union(&affected[1]);
-        let lost = routes.find_map(|id| self.lost_by_route(before, &after, *id));
-        Ok(lost.map(|plugin| taken_away("routes", plugin)))
+        let lost = routes.find_map(|id| Some((*id, self.lost_by_route(before, &after, *id)?)));
+        Ok(lost.map(|(id, plugin)| {
+            // A route that only refers to a renamed service may be one that the role does not see.
+            let is_written = written.iter().any(|(_, own, _)| *own == id);
+            let route = after.record(("routes", id));
+            match route.as_object().filter(|_| is_written) {
+                Some(route) => taken_away(&label("routes", route), plugin),
+                None => taken_away(&format!("routes/{id}"), plugin),
+            }
+        }))
     }
 
     /// Each service and kind of traffic that a route gets must have the plugins of all those that the route had. A
@@ -195,8 +203,8 @@ impl<'a> ProtectedPlugins<'a> {
     }
 }
 
-fn taken_away(entity: &str, plugin: &Plugin) -> String {
-    format!("take this one of {entity} away from the plugin '{}'", plugin.name)
+fn taken_away(subject: &str, plugin: &Plugin) -> String {
+    format!("take {subject} away from the plugin '{}'", plugin.name)
 }
 
 fn name(record: &Record) -> &str {

@@ -144,7 +144,10 @@ impl<'a> Scope<'a> {
             && !matches!(self.find(&visible, now_ms), Ok(Some(_)));
         if is_hidden {
             let (role, entity) = (&self.api.role.name, self.entity.name());
-            let text = format!("the role '{role}' may not change this one of {entity}");
+            // The client knows which entity it has named, and that name may be the secret of a credential.
+            let text = format!(
+                "the role '{role}' may not change this entity of {entity}: the role does not include it"
+            );
             return Err(ApiError::other(StatusCode::FORBIDDEN, text));
         }
         Ok(())

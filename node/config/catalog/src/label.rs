@@ -1,0 +1,20 @@
+//! How an error refers to an entity: by its collection and its name, or by its id if it has no name.
+
+use crate::layout::id_of;
+use troop_schema::Record;
+
+/// The fields that name an entity. None of them holds a secret, unlike the key of a credential.
+const NAMES: [&str; 4] = ["name", "username", "custom_id", "target"];
+
+/// The name that people know an entity by.
+pub fn name_of(record: &Record) -> Option<&str> {
+    NAMES.iter().find_map(|field| record.get(*field)?.as_str())
+}
+
+/// Returns a text such as `services/orders`.
+pub fn label(entity: &str, record: &Record) -> String {
+    match name_of(record) {
+        Some(name) => format!("{entity}/{name}"),
+        None => format!("{entity}/{}", id_of(record).unwrap_or_default()),
+    }
+}
