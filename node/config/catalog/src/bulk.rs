@@ -9,6 +9,7 @@ use crate::{
     child_index::ChildIndex,
     error::{CatalogError, one},
     expiry::{self, RequestedTtl},
+    label::label,
     layout::{self, IndexRow},
     prepared_write::PreparedWrite,
     unique::refuse_nulls,
@@ -39,7 +40,7 @@ pub struct BulkWrite {
     moved_children: KeySet,
     /// Unique keys taken by the set that another stored record still holds. Each must be in `freed` at the
     /// end.
-    taken: Vec<(Key, Record)>,
+    taken: Vec<TakenKey>,
     new_parents: Vec<NewParent>,
     /// Whether tokens and sessions are deleted with the records that they belong to.
     deletes_run_time_children: bool,
@@ -53,6 +54,8 @@ pub struct BulkWrite {
     guards_code: bool,
     /// By the entity of the children and their field.
     child_indexes: HashMap<(&'static str, &'static str), ChildIndex>,
+    /// The label of the record that made [`BulkWrite::check`] fail.
+    refused: Option<String>,
 }
 
 /// Conditions under which a change set can be applied although others write.
@@ -62,7 +65,16 @@ pub struct Conditions {
     pub ensures: Vec<Ensure>,
 }
 
+struct TakenKey {
+    key: Key,
+    values: Record,
+    /// The label of the record that takes the key.
+    taker: String,
+}
+
 struct NewParent {
+    /// The label of the record that refers to the parent.
+    child: String,
     key: Key,
     field: &'static str,
     id: Uuid,
@@ -88,6 +100,7 @@ impl BulkWrite {
             conditions: None,
             guards_code: false,
             child_indexes: HashMap::new(),
+            refused: None,
         }
     }
 
@@ -173,6 +186,11 @@ impl BulkWrite {
         Ok(())
     }
 
+    /// What the set has relied on since the last call. It is empty unless the set is [`BulkWrite::guarded`].
+    pub fn take_conditions(&mut self) -> Conditions {
+        self.conditions.as_mut().map(std::mem::take).unwrap_or_default()
+    }
+
     pub fn take_ops(&mut self) -> Vec<Op> {
         std::mem::take(&mut self.ops)
     }
@@ -212,9 +230,16 @@ impl BulkWrite {
         }
     }
 
-    fn check(&mut self, catalog: &Catalog, view: &dyn ReadView) -> Result<(), CatalogError> {
-        for (key, values) in std::mem::take(&mut self.taken) {
+    /// The label of the record that the error of [`BulkWrite::check`] is about.
+    pub fn refused(&self) -> Option<&str> {
+        self.refused.as_deref()
+    }
+
+    /// Checks the set as a whole, as [`BulkWrite::finish`] does. A second call finds nothing left to check.
+    pub fn check(&mut self, catalog: &Catalog, view: &dyn ReadView) -> Result<(), CatalogError> {
+        for TakenKey { key, values, taker } in std::mem::take(&mut self.taken) {
             if !self.freed.contains(&key) {
+                self.refused = Some(taker);
                 return Err(CatalogError::Unique(values));
             }
         }
@@ -225,16 +250,13 @@ impl BulkWrite {
         // Children that are deleted here may have children too.
         while let Some((entity, id)) = self.deletions.get(checked).copied() {
             checked += 1;
-            for prefix in unknown.check(catalog, view, catalog.entity(entity)?, id)? {
-                self.ensure_empty(prefix);
-            }
-            for child in catalog.registry().children(entity) {
-                self.check_children(view, entity, (child, catalog.entity(child.entity)?), id)?;
-            }
-            if self.keeps_listed {
-                self.check_lists(catalog, view, entity, id)?;
+            if let Err(error) = self.check_deletion(catalog, view, &mut unknown, entity, id) {
+                let stored = load_any(view, catalog.entity(entity)?, id)?;
+                self.refused = stored.map(|stored| label(entity, &stored.record));
+                return Err(error);
             }
         }
+        self.deletions.clear();
         for parent in std::mem::take(&mut self.new_parents) {
             if self.written.contains(&parent.key) {
                 continue;
@@ -243,12 +265,33 @@ impl BulkWrite {
                 conditions.guards.push(Guard::Present(parent.key.clone()));
             }
             if self.deleted.contains(&parent.key) || view.get(&parent.key)?.is_none() {
+                self.refused = Some(parent.child);
                 return Err(CatalogError::NoParent {
                     field: parent.field,
                     id: parent.id,
                     reference: parent.reference,
                 });
             }
+        }
+        Ok(())
+    }
+
+    fn check_deletion(
+        &mut self,
+        catalog: &Catalog,
+        view: &dyn ReadView,
+        unknown: &mut UnknownReferences,
+        entity: &'static str,
+        id: Uuid,
+    ) -> Result<(), CatalogError> {
+        for prefix in unknown.check(catalog, view, catalog.entity(entity)?, id)? {
+            self.ensure_empty(prefix);
+        }
+        for child in catalog.registry().children(entity) {
+            self.check_children(view, entity, (child, catalog.entity(child.entity)?), id)?;
+        }
+        if self.keeps_listed {
+            self.check_lists(catalog, view, entity, id)?;
         }
         Ok(())
     }
@@ -341,7 +384,11 @@ impl BulkWrite {
             if let Some(row) = row {
                 let owner = Uuid::from_slice(&row.value).unwrap_or_default();
                 self.remove_expired(view, entity, owner)?;
-                self.taken.push((key.clone(), values.clone()));
+                self.taken.push(TakenKey {
+                    key: key.clone(),
+                    values: values.clone(),
+                    taker: label(entity.name(), new),
+                });
             }
             if !self.claimed.insert(key) {
                 return Err(CatalogError::Unique(values));
@@ -396,6 +443,7 @@ impl BulkWrite {
             // Most sets have the parent before the child.
             if !self.written.contains(&key) {
                 self.new_parents.push(NewParent {
+                    child: label(entity.name(), new),
                     key,
                     field: foreign.field,
                     id,

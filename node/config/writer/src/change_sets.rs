@@ -2,8 +2,13 @@
 //! validated without adding defaults. Abandoned change sets are removed when a new one is opened.
 
 use crate::{
-    author::Author, error::ChangeError, guards::GuardRequest, idempotency::applied_rows, roles::Approval,
-    staging::Staging, writer::Writer,
+    author::Author,
+    error::{ChangeError, check_whole},
+    guards::GuardRequest,
+    idempotency::applied_rows,
+    roles::Approval,
+    staging::Staging,
+    writer::Writer,
 };
 use serde_json::Value;
 use std::{
@@ -142,13 +147,14 @@ impl ChangeSets {
         let open = self.close(id)?;
         let work = open.work.lock().await.take().ok_or(ChangeError::NotOpen)?;
         let Work {
-            bulk_write,
+            mut bulk_write,
             mut staging,
             mut approval,
             count,
         } = work;
         let rest = read(&**store, |view| {
-            let rest = bulk_write.finish(catalog, view)?;
+            check_whole(&mut bulk_write, catalog, view)?;
+            let rest = bulk_write.take_ops();
             approval.check(writer.requester(), view, &rest)?;
             approval.finish(&writer.role)?;
             Ok(rest)
@@ -318,9 +324,8 @@ impl<'a> RecordChange<'a> {
 
 /// The name of a record in error messages.
 fn name_of(change: &Value) -> String {
-    const NAMES: [&str; 4] = ["name", "username", "custom_id", "target"];
     let text = |value: &Value| value.as_str().unwrap_or("?").to_owned();
-    let named = NAMES.iter().find_map(|field| change["after"][field].as_str());
+    let named = change["after"].as_object().and_then(troop_catalog::name_of);
     let entity = text(&change["entity"]);
     match named {
         Some(name) => format!("'{name}' of {entity}"),

@@ -5,7 +5,7 @@
 
 use crate::{
     author::Author,
-    error::{ChangeError, no_change},
+    error::{ChangeError, check_whole, no_change},
     growth::Growth,
     guards::{GuardRequest, PendingChange, StoredGuard},
     managed::has_controller,
@@ -417,7 +417,7 @@ fn ops(
     view: &dyn ReadView,
     changes: impl IntoIterator<Item = Change>,
     now_ms: u64,
-) -> Result<Vec<Op>, CatalogError> {
+) -> Result<Vec<Op>, ChangeError> {
     let mut bulk_write = BulkWrite::new(now_ms);
     for Change { entity, id, step } in changes {
         match step {
@@ -425,7 +425,8 @@ fn ops(
             step => bulk_write.add(catalog, view, entity, id, step.into_after())?,
         }
     }
-    bulk_write.finish(catalog, view)
+    check_whole(&mut bulk_write, catalog, view)?;
+    Ok(bulk_write.take_ops())
 }
 
 /// All records of a view, but those that the Kubernetes controller manages.

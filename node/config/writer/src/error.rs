@@ -1,8 +1,8 @@
 //! Why a change was not made, or why its outcome is unknown.
 
 use thiserror::Error;
-use troop_catalog::CatalogError;
-use troop_store::{ProposeError, ReadError, RequestId, Revision, ViewError, WriteError};
+use troop_catalog::{BulkWrite, Catalog, CatalogError};
+use troop_store::{ProposeError, ReadError, ReadView, RequestId, Revision, ViewError, WriteError};
 
 /// Nothing was changed, unless it is [`ChangeError::Unknown`].
 #[derive(Debug, Error)]
@@ -25,6 +25,14 @@ pub enum ChangeError {
         record: String,
         #[source]
         error: Box<ChangeError>,
+    },
+    /// The records of a change set do not fit together, or do not fit the stored ones.
+    #[error("{record}: {}", .error.message())]
+    Inconsistent {
+        /// The label of the record at which that shows.
+        record: String,
+        #[source]
+        error: CatalogError,
     },
     #[error("this Idempotency-Key was used for another request")]
     KeyReused,
@@ -84,6 +92,22 @@ impl ChangeError {
             _ => None,
         }
     }
+}
+
+/// Checks a change set as a whole. An error names the entity.
+pub(crate) fn check_whole(
+    bulk_write: &mut BulkWrite,
+    catalog: &Catalog,
+    view: &dyn ReadView,
+) -> Result<(), ChangeError> {
+    let checked = bulk_write.check(catalog, view);
+    checked.map_err(|error| match bulk_write.refused() {
+        Some(record) if error.status() < 500 => ChangeError::Inconsistent {
+            record: record.to_owned(),
+            error,
+        },
+        _ => error.into(),
+    })
 }
 
 /// The read before the write failed, so nothing was changed.

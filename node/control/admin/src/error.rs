@@ -207,7 +207,7 @@ fn entity_status(error: &CatalogError) -> StatusCode {
 
 fn change_status(error: &ChangeError) -> StatusCode {
     match error {
-        ChangeError::Entity(error) => entity_status(error),
+        ChangeError::Entity(error) | ChangeError::Inconsistent { error, .. } => entity_status(error),
         ChangeError::Record { error, .. } => change_status(error),
         ChangeError::Invalid(_) => StatusCode::BAD_REQUEST,
         ChangeError::Forbidden(_) => StatusCode::FORBIDDEN,
@@ -226,6 +226,11 @@ fn change_document(error: &ChangeError) -> Value {
     let message = error.to_string();
     match error {
         ChangeError::Entity(error) => error.to_json(),
+        ChangeError::Inconsistent { error, .. } => {
+            let mut document = error.to_json();
+            document["message"] = message.into();
+            document
+        }
         ChangeError::Record { at, error, .. } => {
             json!({ "message": message, "operation": at, "error": change_document(error) })
         }

@@ -203,7 +203,7 @@ impl Rollback {
             self.changed.push(at);
             self.counts.add(versions.operation());
             let added = bulk_write.add(catalog, view, versions.entity, versions.id, versions.after);
-            added.map_err(|error| refused(&error))?;
+            added.map_err(|error| refused(&error, None))?;
             let new_ops = bulk_write.take_ops();
             bytes += new_ops.iter().map(troop_store::codec::packed_len).sum::<usize>();
             ops.extend(new_ops);
@@ -211,10 +211,10 @@ impl Rollback {
         if self.next < self.plan.records.len() {
             self.bulk_write = Some(bulk_write);
         } else {
-            let finished = bulk_write.finish_guarded(catalog, view);
-            let (rest, conditions) = finished.map_err(|error| refused(&error))?;
-            ops.extend(rest);
-            self.conditions = Some(conditions);
+            let checked = bulk_write.check(catalog, view);
+            checked.map_err(|error| refused(&error, bulk_write.refused()))?;
+            ops.extend(bulk_write.take_ops());
+            self.conditions = Some(bulk_write.take_conditions());
         }
         Ok(ops)
     }
@@ -336,7 +336,7 @@ fn contradicted(
 }
 
 /// The values of a unique key may be secrets that the client does not know.
-fn refused(error: &CatalogError) -> ApiError {
+fn refused(error: &CatalogError, record: Option<&str>) -> ApiError {
     if let CatalogError::OtherPlugins(revision) = error {
         return CatalogError::OtherPlugins(*revision).into();
     }
@@ -347,8 +347,12 @@ fn refused(error: &CatalogError) -> ApiError {
         }
         other => other.to_string(),
     };
+    let record = record.map(|label| format!("{label}: ")).unwrap_or_default();
     ApiError::NotRestored {
-        reason: format!("the result would not be valid: {}", text.trim_end_matches('.')),
+        reason: format!(
+            "the result would not be valid: {record}{}",
+            text.trim_end_matches('.')
+        ),
         way_out: Some("include the records that it concerns"),
     }
 }

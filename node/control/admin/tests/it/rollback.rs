@@ -173,7 +173,8 @@ async fn only_the_named_records_are_restored_if_the_result_is_valid() {
     let refused = roll_back(&test_admin, json!({"to": to, "entities": ["routes/r"]})).await;
     assert_eq!(refused.status, 409);
     assert!(
-        message(&refused).contains("does not reference an existing 'services' entity; include the records"),
+        message(&refused).contains("does not reference an existing 'services' entity; include the records")
+            && message(&refused).contains("routes/r: "),
         "{refused:?}"
     );
     let reason = refused.body["reason"].as_str().unwrap();
