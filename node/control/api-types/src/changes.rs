@@ -24,6 +24,19 @@ pub struct RecordsHead {
     pub rollouts: Vec<u64>,
 }
 
+/// The entities that a client has compared with its file, as the member `selection` of `POST /troop/changes`. Writes to
+/// other entities do not refuse the change set. The default is all entities that the client's role includes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Selection {
+    /// Only entities that have all of these tags were compared.
+    pub select_tags: Vec<String>,
+    /// Consumers and what belongs to them were not compared.
+    pub skip_consumers: bool,
+    /// Entities that the file lacks stay as they are, so only the changed ones matter.
+    pub keep_others: bool,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenedChangeSet {
     pub id: String,
