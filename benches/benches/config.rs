@@ -10,7 +10,7 @@ use tokio::runtime::{Builder, Runtime};
 use troop_catalog::Catalog;
 use troop_gateway::{Gateway, GatewayOptions, Plugins};
 use troop_schema::{Record, Registry, WriteContext};
-use troop_store::{MemoryStore, Outcome, RequestId, Store, Txn, read};
+use troop_store::{MemoryStore, Outcome, RequestId, Txn, WritableStore, read};
 use uuid::Uuid;
 
 const ROUTES: u64 = 100_000;
@@ -59,7 +59,7 @@ impl TestGateway {
             let txn = addition(&catalog, &store, number);
             propose(&runtime, &store, txn);
         }
-        let as_store: Arc<dyn Store> = Arc::clone(&store) as Arc<dyn Store>;
+        let as_store = troop_gateway::ConfigStore::alone(store.clone());
         let options = GatewayOptions {
             listeners: Vec::new(),
             ..GatewayOptions::default()

@@ -22,7 +22,7 @@ use troop_plugin_api::{AdminEndpoints, Plugin, PluginFiles};
 use troop_plugins::{AiMcpProxy, ClusterCounters, Ledger};
 use troop_schema::{Descriptors, Flavor, Registry};
 use troop_settings::{PluginNames, Settings, nearest_name};
-use troop_store::Store;
+use troop_writer::ConfigStore;
 
 /// The plugins of a node, but for those whose code is in the store.
 pub struct Allowed {
@@ -134,7 +134,7 @@ pub fn with_stored(registry: Arc<Registry>, allowed: Allowed, lua: &Arc<troop_lu
 }
 
 /// Compiles the plugins in the store that changed since the last time.
-pub async fn refresh(plugins: &Arc<Plugins>, store: &Arc<dyn Store>) -> Result<()> {
+pub async fn refresh(plugins: &Arc<Plugins>, store: &Arc<ConfigStore>) -> Result<()> {
     let (plugins, store) = (Arc::clone(plugins), Arc::clone(store));
     Ok(spawn_blocking(move || plugins.refresh(&*store)).await??)
 }

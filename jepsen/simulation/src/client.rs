@@ -10,7 +10,8 @@ use std::{cell::RefCell, rc::Rc, time::Duration};
 use tokio::time::{Instant, sleep, timeout_at};
 use troop_stdx::clock::now_ms;
 use troop_store::{
-    Guard, Op, Outcome, ProposeError, RequestId, Revision, Store as _, Txn, read, store::wait_applied,
+    Guard, Op, Outcome, ProposeError, RequestId, Revision, Store as _, Txn, WritableStore, read,
+    store::wait_applied,
 };
 
 /// The deadline of the Admin API.

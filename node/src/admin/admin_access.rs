@@ -18,7 +18,7 @@ use troop_console::Console;
 use troop_runtime::{Shutdown, TaskSet};
 use troop_settings::{Listen, Settings};
 use troop_stdx::{ListenAddr, clock::now_ms};
-use troop_store::Store;
+use troop_writer::ConfigStore;
 
 const TOKEN_FILE: &str = "admin-token";
 
@@ -28,7 +28,7 @@ impl AdminAccess {
     pub fn start(
         settings: &Settings,
         admin: &Arc<Admin>,
-        store: Arc<dyn Store>,
+        store: Arc<ConfigStore>,
         (tasks, shutdown): (&TaskSet, &Shutdown),
     ) -> Self {
         let options = Service::options(&**admin);

@@ -17,8 +17,8 @@ use troop_catalog::CurrentCatalog;
 use troop_runtime::{BoundListener, Shutdown, SocketFile, TaskSet};
 use troop_settings::Settings;
 use troop_stdx::ListenAddr;
-use troop_store::Store;
 use troop_telemetry::trace::Spans;
+use troop_writer::ConfigStore;
 
 pub struct ApiServers {
     tasks: TaskSet,
@@ -117,13 +117,13 @@ impl Api {
 /// The Admin API and the status API.
 pub fn apis(
     options: troop_admin::Options,
-    store: Arc<dyn Store>,
+    store: Arc<ConfigStore>,
     catalog: &CurrentCatalog,
     admin_cluster: Arc<AdminCluster>,
     node_info: Arc<AdminNode>,
 ) -> (Arc<Admin>, Arc<StatusApi>) {
     let status = StatusApi::new(StatusParts {
-        store: Arc::clone(&store),
+        store: store.clone(),
         catalog: catalog.load(),
         serving: admin_cluster.clone(),
         cluster: admin_cluster.clone(),

@@ -13,22 +13,22 @@ use troop_encryption::{
 };
 use troop_runtime::{Shutdown, TaskSet};
 use troop_settings::Settings;
-use troop_store::{Guard, Outcome, ProposeError, Revision, Store};
+use troop_store::{Guard, Outcome, ProposeError, Revision, WritableStore};
 
 /// Returns also the store for all who read or write the configuration.
 pub fn start(
     settings: &Settings,
     cluster: &Arc<Cluster>,
-    store: Arc<dyn Store>,
+    store: Arc<dyn WritableStore>,
     (tasks, shutdown): (&TaskSet, &Shutdown),
-) -> (Arc<Rewriter>, Arc<dyn Store>) {
+) -> (Arc<Rewriter>, Arc<dyn WritableStore>) {
     let keys = Keys::of(settings);
     cluster.set_encryption_keys(keys.fingerprints());
     let node = Arc::new(EncryptionNode {
         cluster: Arc::clone(cluster),
         writer: Writer::new(Arc::clone(&store), format!("node {}", cluster.node_id())),
     });
-    let rewriter = Rewriter::new(node, Arc::clone(&store), Arc::clone(&keys));
+    let rewriter = Rewriter::new(node, store.clone(), Arc::clone(&keys));
     if !cluster.is_edge() {
         let leading = Arc::clone(&rewriter).lead();
         tasks.spawn("encryption", shutdown.clone().run_until_stopped(leading));

@@ -21,7 +21,8 @@ use troop_kubernetes::{
 };
 use troop_runtime::{BoundListener, Shutdown, TaskSet};
 use troop_settings::Settings;
-use troop_store::{Revision, Store};
+use troop_store::Revision;
+use troop_writer::ConfigStore;
 
 /// Tools apply a few dozen objects at a time.
 const WEBHOOK_BACKLOG: u32 = 128;
@@ -29,7 +30,7 @@ const WEBHOOK_BACKLOG: u32 = 128;
 /// `None` on an edge, and if the setting is off.
 pub fn start(
     settings: &Settings,
-    (cluster, store): (&Arc<Cluster>, &Arc<dyn Store>),
+    (cluster, store): (&Arc<Cluster>, &Arc<ConfigStore>),
     catalog: &CurrentCatalog,
     (gateway, served): (GatewayStatus, watch::Receiver<Revision>),
     (tasks, shutdown): (&TaskSet, &Shutdown),

@@ -22,10 +22,10 @@ use troop_runtime::{Reloads, Shutdown, TaskSet};
 use troop_schema::Registry;
 use troop_settings::{Database, Settings};
 use troop_stdx::clock::now_ms;
-use troop_store::{Revision, Store, read};
+use troop_store::{Revision, read};
 use troop_telemetry::background;
 use troop_writer::{
-    ChangeError, DocumentResult, DocumentWriter,
+    ChangeError, ConfigStore, DocumentResult, DocumentWriter,
     guards::{StoredGuard, WATCH_TIMES},
 };
 
@@ -113,7 +113,7 @@ impl DeclarativeConfig {
     /// The document cannot be applied, also not later.
     pub async fn apply(
         self,
-        store: &Arc<dyn Store>,
+        store: &Arc<ConfigStore>,
         plugins: &Arc<Plugins>,
         is_new: bool,
     ) -> Result<Option<Reloader>> {

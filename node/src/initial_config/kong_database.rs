@@ -25,6 +25,7 @@ use troop_router::{ExplainRequest, ExplainResult};
 use troop_runtime::Shutdown;
 use troop_settings::{Database, Settings};
 use troop_store::{Store, read};
+use troop_writer::ConfigStore;
 use uuid::Uuid;
 
 /// How long Postgres may be unreachable. One that is started together with the node needs some seconds.
@@ -43,7 +44,7 @@ const FINISHED: &str = "finished";
 pub async fn import_once(
     settings: &Settings,
     cluster: &Arc<Cluster>,
-    store: &Arc<dyn Store>,
+    store: &Arc<ConfigStore>,
     catalog: &Arc<Catalog>,
     shutdown: &Shutdown,
 ) -> Result<()> {
@@ -123,7 +124,7 @@ fn is_configured(store: &dyn Store, catalog: &Catalog) -> Result<bool> {
 /// The Admin API without a listener. The proxy does not run yet, so a change is served when it is applied.
 fn admin(
     cluster: &Arc<Cluster>,
-    store: &Arc<dyn Store>,
+    store: &Arc<ConfigStore>,
     catalog: &Arc<Catalog>,
     shutdown: &Shutdown,
 ) -> Arc<Admin> {

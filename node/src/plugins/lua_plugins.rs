@@ -9,7 +9,8 @@ use troop_lua::Records;
 use troop_plugin_api::AdminEndpoints;
 use troop_runtime::{Shutdown, TaskSet};
 use troop_settings::{Database, Settings};
-use troop_store::{Revision, Store, read};
+use troop_store::{Revision, read};
+use troop_writer::ConfigStore;
 
 pub struct LuaPlugins {
     /// The revision whose changes the caches of scripts know.
@@ -26,7 +27,7 @@ impl LuaPlugins {
     pub async fn connect(
         lua: &Arc<troop_lua::Runtime>,
         settings: &Settings,
-        store: &Arc<dyn Store>,
+        store: &Arc<ConfigStore>,
         catalog: &CurrentCatalog,
         (tasks, shutdown): (&TaskSet, &Shutdown),
     ) -> Result<Self> {

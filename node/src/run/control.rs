@@ -26,6 +26,7 @@ use troop_cluster::freshness::FreshnessWatch;
 use troop_gateway::sharing::{cluster_tail, cluster_traffic, request_samples};
 use troop_kubernetes::supervision::Kubernetes;
 use troop_plugins::{budget_sync, counter_sync};
+use troop_store::Store;
 use troop_telemetry::trace::Spans;
 use troop_topics::{Exchange, Handlers, keep_exchanging};
 

@@ -29,15 +29,14 @@ use troop_encryption::rewriter::Rewriter;
 use troop_gateway::Plugins;
 use troop_raft_store::RaftStore;
 use troop_schema::Descriptors;
-use troop_store::Store;
-use troop_writer::feature_level::LevelledStore;
+use troop_writer::ConfigStore;
 
 pub struct Member {
     pub cluster: Arc<Cluster>,
     /// With the values as they are stored.
     pub store: Arc<RaftStore>,
     /// For all who read or write the configuration.
-    pub records: Arc<dyn Store>,
+    pub records: Arc<ConfigStore>,
     pub encryption: Arc<Rewriter>,
     pub background: Background,
     is_joining: bool,
@@ -86,7 +85,7 @@ impl Member {
         let budget =
             crate::cluster::config_budget::start(settings, &cluster, plugins.clone(), process.background());
         let versions = Arc::new(ClusterVersions(Arc::clone(&cluster)));
-        let records = LevelledStore::new(records, versions, Some(budget), plugins.clone());
+        let records = ConfigStore::new(records, versions, Some(budget), plugins.clone());
         diverged_edge::start(process, &cluster, &store);
         let registering = bootstrap_or_register(Arc::clone(&cluster), new_authority, seeds);
         process.spawn_on_raft("registration", registering);

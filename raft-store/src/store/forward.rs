@@ -29,7 +29,7 @@ use troop_proto::peer::{
 };
 use troop_store::{
     EventPage, EventsError, Outcome, ProposeError, ReadError, ReadView, Revision, Store, Txn, ViewError,
-    codec,
+    WritableStore, codec,
     memory::{RevisionView, check_size, events_of},
     state_machine::{self, StateSummary},
 };
@@ -49,6 +49,12 @@ const NO_LEADER: &str = "no leader is known";
 pub struct NotConnected {
     pub address: String,
     pub reason: String,
+}
+
+impl WritableStore for RaftStore {
+    fn propose(&self, txn: Txn, deadline: Duration) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+        Box::pin(propose(self, txn, deadline))
+    }
 }
 
 impl Store for RaftStore {
@@ -72,10 +78,6 @@ impl Store for RaftStore {
 
     fn applied_at(&self, revision: Revision) -> Option<std::time::Instant> {
         self.progress.apply_times.of(revision)
-    }
-
-    fn propose(&self, txn: Txn, deadline: Duration) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
-        Box::pin(propose(self, txn, deadline))
     }
 
     fn linearize(&self, deadline: Duration) -> BoxFuture<'_, Result<Revision, ReadError>> {

@@ -27,7 +27,8 @@ use troop_raft_store::{
     AuthenticatedPeer, ClusterCheck, OpenError, Options, PeerService, RaftStore, network::CallMetadata,
 };
 use troop_store::{
-    Guard, Key, Op, Outcome, RequestId, Revision, Store, Txn, read, state_machine::StateSummary,
+    Guard, Key, Op, Outcome, RequestId, Revision, Store, Txn, WritableStore, read,
+    state_machine::StateSummary,
 };
 
 pub const CLUSTER: &str = "c1";
@@ -312,8 +313,8 @@ impl Cluster {
         &self.nodes[&id].store
     }
 
-    pub fn dyn_store(&self, id: u64) -> Arc<dyn Store> {
-        Arc::clone(self.store(id)) as Arc<dyn Store>
+    pub fn dyn_store(&self, id: u64) -> Arc<dyn WritableStore> {
+        Arc::clone(self.store(id)) as Arc<dyn WritableStore>
     }
 
     /// The leader, once all running nodes agree on it.

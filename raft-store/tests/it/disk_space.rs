@@ -6,7 +6,7 @@ use crate::{
 };
 use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt as _, path::Path};
 use troop_raft_store::RaftStore;
-use troop_store::{Op, Revision, Store};
+use troop_store::{Op, Revision, WritableStore};
 
 const ENTRY_BYTES: usize = 900_000;
 const MIB: u64 = 1 << 20;

@@ -14,7 +14,7 @@ use troop_raft_store::{
     FeedError, Options, RaftStore,
     failpoints::{Failpoint, Timing},
 };
-use troop_store::Store;
+use troop_store::{Store, WritableStore};
 
 /// Takes snapshots often and keeps a very short log.
 fn with_short_log(options: &mut Options) {

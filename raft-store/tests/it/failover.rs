@@ -6,7 +6,7 @@ use crate::{
 };
 use std::time::{Duration, Instant};
 use troop_proto::peer::{Vote, VoteRequest};
-use troop_store::{ProposeError, ReadError, Store};
+use troop_store::{ProposeError, ReadError, Store, WritableStore};
 
 /// Shorter than any election.
 const MOMENT: Duration = Duration::from_millis(50);

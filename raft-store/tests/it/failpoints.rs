@@ -26,7 +26,7 @@ use troop_raft_store::{
     failpoints::{Failpoint, Timing},
     options::INSTALL_WAIT,
 };
-use troop_store::{Outcome, Store};
+use troop_store::{Outcome, WritableStore};
 
 /// Longer than a lease and shorter than two: the others may elect a new leader or not.
 const STALL: Duration = Duration::from_millis(900);

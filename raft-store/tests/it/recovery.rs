@@ -16,7 +16,7 @@ use troop_raft_store::{
     failpoints::{Failpoint, Timing},
     recover::force_new_cluster,
 };
-use troop_store::{Guard, Outcome, Store};
+use troop_store::{Guard, Outcome, Store, WritableStore};
 
 fn recover(options: &Options, address: &str) -> Option<()> {
     force_new_cluster::<DiskError>(options, address, |_, _| Ok(Vec::new())).ok()

@@ -18,7 +18,7 @@ use troop_raft_store::{
     disk::stream::FORMAT,
     failpoints::{Failpoint, Timing},
 };
-use troop_store::{EventBody, EventsError, Op, Revision, Store, Subscription};
+use troop_store::{EventBody, EventsError, Op, Revision, Store, Subscription, WritableStore};
 
 /// Takes snapshots often and keeps a very short log.
 fn with_short_log(options: &mut Options) {

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, put, txn, value_of};
 use std::time::Duration;
-use troop_store::{Guard, Op, Outcome, Revision, StageId, Store, stage};
+use troop_store::{Guard, Op, Outcome, Revision, StageId, Store, WritableStore, stage};
 
 const STAGE: StageId = StageId::from_bits(7);
 const CHUNKS: u32 = 4;

@@ -11,7 +11,7 @@ use troop_proto::peer::{
     AppendRequest, Entry, LogId, SnapshotEnd, SnapshotPart, Vote, entry::Payload, snapshot_part::Part,
 };
 use troop_store::{
-    ProposeError, ReadError, Store, codec,
+    ProposeError, ReadError, Store, WritableStore, codec,
     feature_level::{FeatureLevel, KNOWN_LEVEL, read_level},
     read,
 };

@@ -7,7 +7,9 @@ use crate::{
 use bytes::Bytes;
 use tokio::task::JoinSet;
 use troop_proto::peer::{Empty, ProposeRequest, Vote, propose_reply::Result as Proposed};
-use troop_store::{Guard, Op, Outcome, ProposeError, Revision, Store, codec, entry::ENTRY_MAX_BYTES, read};
+use troop_store::{
+    Guard, Op, Outcome, ProposeError, Revision, Store, WritableStore, codec, entry::ENTRY_MAX_BYTES, read,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_through_a_follower_is_applied_on_every_node() {

@@ -33,7 +33,6 @@ pub mod state;
 pub mod state_machine;
 pub mod store;
 pub mod subscription;
-pub mod write;
 
 pub use archive::Archive;
 pub use budget::{ConfigBudget, Estimate};
@@ -50,7 +49,7 @@ pub use skip_ranges::SkipRanges;
 pub use stage::StageId;
 pub use state::{Overlay, StateError, StateView, Table};
 pub use store::{
-    EventPage, EventsError, ProposeError, ReadError, ReadView, Store, ViewError, read, scan_all,
+    EventPage, EventsError, ProposeError, ReadError, ReadView, Store, ViewError, WritableStore, read,
+    scan_all,
 };
 pub use subscription::Subscription;
-pub use write::{Prepared, WriteError, write};

@@ -11,7 +11,7 @@ use crate::{
     row::Row,
     state::{MemoryState, Overlay, StateError, StateSummary, StateView, Table},
     state_machine,
-    store::{EventPage, EventsError, ProposeError, ReadError, ReadView, Store, ViewError},
+    store::{EventPage, EventsError, ProposeError, ReadError, ReadView, Store, ViewError, WritableStore},
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -180,6 +180,13 @@ pub fn check_size(txn: &Txn) -> Result<Vec<u8>, ProposeError> {
     codec::pack(txn).map_err(|_| too_large(bytes))
 }
 
+impl WritableStore for MemoryStore {
+    fn propose(&self, txn: Txn, _deadline: Duration) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+        let outcome = self.apply(&txn);
+        Box::pin(async move { outcome })
+    }
+}
+
 impl Store for MemoryStore {
     fn read_dyn(&self, f: &mut dyn FnMut(&dyn ReadView)) {
         let state = self.state();
@@ -192,11 +199,6 @@ impl Store for MemoryStore {
 
     fn applied(&self) -> watch::Receiver<Revision> {
         self.applied.subscribe()
-    }
-
-    fn propose(&self, txn: Txn, _deadline: Duration) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
-        let outcome = self.apply(&txn);
-        Box::pin(async move { outcome })
     }
 
     fn linearize(&self, _deadline: Duration) -> BoxFuture<'_, Result<Revision, ReadError>> {

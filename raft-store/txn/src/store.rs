@@ -2,7 +2,7 @@
 //! nothing of Raft or RocksDB.
 //!
 //! Reads run inside a closure on a consistent view, so that no reader can keep an old view alive by accident.
-//! Writes are transactions. Changes are read from the history through a
+//! Writes are transactions, and need a [`WritableStore`]. Changes are read from the history through a
 //! [`Subscription`](crate::Subscription).
 
 #![warn(missing_docs)]
@@ -132,7 +132,7 @@ pub struct EventPage {
     pub upto: Revision,
 }
 
-/// The replicated state as one node sees it.
+/// The replicated state as one node reads it.
 pub trait Store: Send + Sync + 'static {
     /// Runs `f` on a consistent view of the local state. For short reads only: the view is kept alive
     /// meanwhile.
@@ -164,10 +164,6 @@ pub trait Store: Send + Sync + 'static {
         None
     }
 
-    /// Replicates and applies a transaction. When it returns `Applied`, the change is durable on a majority.
-    /// It may not yet be applied on *this* node: wait for the outcome's revision where that matters.
-    fn propose(&self, txn: Txn, deadline: Duration) -> BoxFuture<'_, Result<Outcome, ProposeError>>;
-
     /// Waits until local reads see everything that was acknowledged on any node before this call. Returns the
     /// local revision.
     fn linearize(&self, deadline: Duration) -> BoxFuture<'_, Result<Revision, ReadError>>;
@@ -196,6 +192,14 @@ pub trait Store: Send + Sync + 'static {
             Err(EventsError::View(error)) => Err(error),
         }
     }
+}
+
+/// A store that takes transactions. Only the cluster's own upkeep and `troop-writer` hold one, so no other code can
+/// change an entity without the writer's checks.
+pub trait WritableStore: Store {
+    /// Replicates and applies a transaction. When it returns `Applied`, the change is durable on a majority.
+    /// It may not yet be applied on *this* node: wait for the outcome's revision where that matters.
+    fn propose(&self, txn: Txn, deadline: Duration) -> BoxFuture<'_, Result<Outcome, ProposeError>>;
 }
 
 /// Like [`Store::read_dyn`], but returns the result of `f`.

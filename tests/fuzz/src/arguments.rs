@@ -25,7 +25,7 @@ use troop_plugin_api::Plugin as _;
 use troop_plugins_ai::ai_proxy::AiProxy;
 use troop_plugins_auth::key_auth::KeyAuth;
 use troop_schema::{Field, PluginSchema, Registry};
-use troop_store::{MemoryStore, Store};
+use troop_store::MemoryStore;
 
 const COLLECTIONS: [&str; 5] = ["services", "routes", "upstreams", "plugins", "consumers"];
 
@@ -82,8 +82,8 @@ pub fn check(bytes: &[u8]) {
 }
 
 fn empty_admin() -> Arc<Admin> {
-    let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
-    let node = SingleNode::new(Arc::clone(&store), Vec::new());
+    let store = troop_admin::ConfigStore::alone(Arc::new(MemoryStore::new()));
+    let node = SingleNode::new(store.clone(), Vec::new());
     crate::runtime::run(async {
         Admin::new(AdminParts {
             store,

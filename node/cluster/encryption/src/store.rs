@@ -14,16 +14,16 @@ use std::{
 use tokio::sync::watch;
 use troop_store::{
     EventDecoder, EventPage, EventsError, Outcome, ProposeError, ReadError, ReadView, Revision, Store, Txn,
-    ViewError, read, state::StateSummary,
+    ViewError, WritableStore, read, state::StateSummary,
 };
 
 pub struct EncryptedStore {
-    store: Arc<dyn Store>,
+    store: Arc<dyn WritableStore>,
     keys: Arc<Keys>,
 }
 
 impl EncryptedStore {
-    pub fn new(store: Arc<dyn Store>, keys: Arc<Keys>) -> Arc<Self> {
+    pub fn new(store: Arc<dyn WritableStore>, keys: Arc<Keys>) -> Arc<Self> {
         Arc::new(EncryptedStore { store, keys })
     }
 
@@ -55,6 +55,18 @@ impl EncryptedStore {
     }
 }
 
+impl WritableStore for EncryptedStore {
+    fn propose(&self, txn: Txn, deadline: Duration) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+        if txn.guards.is_empty() && txn.ensures.is_empty() {
+            return Box::pin(self.propose_always(txn, deadline));
+        }
+        match self.encrypted(txn) {
+            Ok(txn) => self.store.propose(txn, deadline),
+            Err(error) => Box::pin(async move { Err(error) }),
+        }
+    }
+}
+
 impl Store for EncryptedStore {
     fn read_dyn(&self, f: &mut dyn FnMut(&dyn ReadView)) {
         self.store
@@ -75,16 +87,6 @@ impl Store for EncryptedStore {
 
     fn applied_at(&self, revision: Revision) -> Option<Instant> {
         self.store.applied_at(revision)
-    }
-
-    fn propose(&self, txn: Txn, deadline: Duration) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
-        if txn.guards.is_empty() && txn.ensures.is_empty() {
-            return Box::pin(self.propose_always(txn, deadline));
-        }
-        match self.encrypted(txn) {
-            Ok(txn) => self.store.propose(txn, deadline),
-            Err(error) => Box::pin(async move { Err(error) }),
-        }
     }
 
     fn linearize(&self, deadline: Duration) -> BoxFuture<'_, Result<Revision, ReadError>> {

@@ -43,17 +43,6 @@ impl PreparedWrite {
     }
 
     pub fn into_txn(self, request: RequestId, stamped_at_ms: u64, actor: impl Into<String>) -> Txn {
-        self.into_commented_txn(request, stamped_at_ms, actor, None)
-    }
-
-    /// The comment is kept with the actor in the history.
-    pub fn into_commented_txn(
-        self,
-        request: RequestId,
-        stamped_at_ms: u64,
-        actor: impl Into<String>,
-        comment: Option<&str>,
-    ) -> Txn {
         let txn = Txn {
             request,
             guards: self.guards,
@@ -62,7 +51,7 @@ impl PreparedWrite {
             stamped_at_ms,
             actor: actor.into(),
         };
-        txn.with_note(comment)
+        txn.with_note(None)
     }
 
     pub(crate) fn guard_revision(&mut self, key: Key, revision: Revision) {

@@ -9,13 +9,16 @@ use serde_json::Value;
 use std::{cell::RefCell, collections::BTreeMap};
 use troop_catalog::{Catalog, CatalogError, decode};
 use troop_model::{Model, Subject};
-use troop_store::{Event, EventBody, Revision, Store, ViewError, read};
+use troop_store::{Event, EventBody, Op, ReadView, Revision, Store, ViewError, read};
 use uuid::Uuid;
 
 /// The most entities that are checked for one change, because its response waits for the warnings.
 const CHECKED_MAX: usize = 100;
 /// A change with more events is not checked: it is a whole document, which was checked when it was loaded.
 const EVENTS_MAX: usize = 2_000;
+
+/// The entity and the id of a record, and its JSON before and after a write.
+type Change<'c> = (&'c str, &'c [u8], Option<&'c [u8]>, Option<&'c [u8]>);
 
 /// What a revision has written, as far as it is checked.
 #[derive(Default)]
@@ -60,13 +63,47 @@ impl Written {
                 else {
                     return None;
                 };
-                let name = CHECKED.into_iter().chain(NAMED).find(|name| name == schema)?;
-                Some((
-                    (name, Uuid::from_slice(id).ok()?),
-                    old_entity.as_deref(),
-                    entity.as_deref(),
-                ))
+                Some((schema.as_str(), &id[..], old_entity.as_deref(), entity.as_deref()))
             });
+        Written::of_changes(changes)
+    }
+
+    /// The same for ops that are not applied yet. `view` is the state without them.
+    ///
+    /// # Errors
+    /// If the store cannot be read, or a record cannot be decoded.
+    pub fn of_ops(view: &dyn ReadView, ops: &[Op]) -> Result<Option<Self>, CatalogError> {
+        let (mut latest, mut changes) = (BTreeMap::new(), Vec::new());
+        for op in ops {
+            let (key, after) = match op {
+                Op::Put { key, value } => (key, Some(value.clone())),
+                Op::Delete { key } => (key, None),
+                _ => continue,
+            };
+            let Some((entity, id)) = key.as_record() else {
+                continue;
+            };
+            // The note of the change is an event too.
+            if changes.len() + 1 == EVENTS_MAX {
+                return Ok(None);
+            }
+            let before = match latest.insert(key, after.clone()) {
+                Some(earlier) => earlier,
+                None => view.get(key)?.map(|row| row.value),
+            };
+            changes.push((entity, id, before, after));
+        }
+        let changes = changes.iter();
+        Written::of_changes(
+            changes.map(|(entity, id, before, after)| (*entity, *id, before.as_deref(), after.as_deref())),
+        )
+    }
+
+    fn of_changes<'c>(changes: impl Iterator<Item = Change<'c>>) -> Result<Option<Self>, CatalogError> {
+        let changes = changes.filter_map(|(schema, id, before, after)| {
+            let name = CHECKED.into_iter().chain(NAMED).find(|name| *name == schema)?;
+            Some(((name, Uuid::from_slice(id).ok()?), before, after))
+        });
         let mut written = Written::default();
         for (subject @ (entity, _), before, after) in changes.take(CHECKED_MAX) {
             if CHECKED.contains(&entity) && after.is_some() {
@@ -86,13 +123,19 @@ impl Written {
         self.gone.is_empty() && matches!(self.entities[..], [("services" | "targets" | "listeners", _)])
     }
 
-    /// Returns the warnings about the written entities and about what they do to others. `model` must include the
-    /// write.
-    pub fn warnings(&self, model: &Model, store: &dyn Store, catalog: &Catalog, now_ms: u64) -> Vec<Warning> {
+    /// Returns the warnings about the written entities and about what they do to others. `model` and `view` must
+    /// include the write.
+    pub fn warnings(
+        &self,
+        model: &Model,
+        view: &dyn ReadView,
+        catalog: &Catalog,
+        now_ms: u64,
+    ) -> Vec<Warning> {
         checked(
             model,
             catalog,
-            &|name| has_consumer(store, catalog, name, now_ms),
+            &|name| has_consumer(view, catalog, name, now_ms),
             |check| {
                 let mut found: Vec<Warning> = self
                     .entities
@@ -127,7 +170,7 @@ impl FullPass {
     /// Returns all warnings, the gravest first. The check is repeated only if the model or one of its consumers has
     /// changed.
     pub fn run(&mut self, model: &Model, store: &dyn Store, catalog: &Catalog, now_ms: u64) -> Vec<Warning> {
-        let exists = |name: &str| has_consumer(store, catalog, name, now_ms);
+        let exists = |name: &str| read(store, |view| has_consumer(view, catalog, name, now_ms));
         if !self.model.is_same(model) || self.consumers.iter().any(|(name, was)| exists(name) != *was) {
             let consumers = RefCell::new(BTreeMap::new());
             let noting = |name: &str| {
@@ -164,10 +207,9 @@ fn checked(
 }
 
 /// Returns true if the store cannot be read, because the consumer is then not known to be missing.
-fn has_consumer(store: &dyn Store, catalog: &Catalog, name: &str, now_ms: u64) -> bool {
+fn has_consumer(view: &dyn ReadView, catalog: &Catalog, name: &str, now_ms: u64) -> bool {
     let selector = catalog.selector("consumers", name);
-    let found =
-        selector.and_then(|selector| read(store, |view| catalog.find(view, "consumers", &selector, now_ms)));
+    let found = selector.and_then(|selector| catalog.find(view, "consumers", &selector, now_ms));
     !matches!(found, Ok(None))
 }
 

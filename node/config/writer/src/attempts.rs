@@ -1,50 +1,26 @@
-//! Writes that depend on what is stored. A write is prepared on the state of this node and proposed. If
-//! others changed what it relied on, it is refused and prepared again on newer state. An error such as "no
-//! such record" proposes nothing, so no guard protects it: it counts only if the state is current.
-
-#![warn(missing_docs)]
+//! Repeats a write that depends on what is stored. It is planned on the state of this node, which may be stale. If
+//! others have changed what it relied on, it is planned again on newer state. An error such as "no such entity"
+//! proposes nothing, so no guard protects it: it counts only if the state is current.
 
 use crate::{
-    entry::{Outcome, Txn},
-    revision::Revision,
-    store::{ProposeError, ReadError, Store},
+    error::{ChangeError, no_change},
+    plan::Plan,
 };
 use std::time::{Duration, Instant};
-use thiserror::Error;
+use troop_store::{Revision, Store};
 
-/// What came of preparing a write on the local state.
-#[derive(Debug)]
+/// The result of planning a write on the local state.
 pub enum Prepared<T, E> {
-    /// To be proposed. If it is applied, the write has this result.
-    Write(Txn, T),
+    /// If the plan is committed, the write has this result.
+    Write(Plan, T),
     /// There is nothing to write, or an error. It counts if the state is current.
     Nothing(Result<T, E>),
     /// A result that does not depend on the state.
     Done(Result<T, E>),
 }
 
-/// Why a write has no result. It was not applied, but for [`ProposeError::Unknown`].
-#[derive(Clone, Debug, Error, PartialEq, Eq)]
-pub enum WriteError {
-    /// The state of this node could not be confirmed.
-    #[error(transparent)]
-    NotCurrent(ReadError),
-    /// The transaction has no outcome.
-    #[error(transparent)]
-    Proposed(ProposeError),
-    /// It was refused each time, or until the time was over.
-    #[error("others changed the same records {attempts} times in a row")]
-    Contended {
-        /// How often it was prepared.
-        attempts: u32,
-    },
-}
-
-/// Prepares a write with `prepare` until it is applied, or there is nothing to write on current state.
-/// Returns its result, and its revision if something was written.
-///
-/// # Errors
-/// Those of `prepare`, and [`WriteError`].
+/// Plans a write with `prepare` until it is committed, or until there is nothing to write on current state. Returns
+/// its result, and its revision if there was a plan.
 pub async fn write<T, E, F>(
     store: &dyn Store,
     within: Duration,
@@ -52,7 +28,7 @@ pub async fn write<T, E, F>(
     mut prepare: impl FnMut() -> F,
 ) -> Result<(T, Option<Revision>), E>
 where
-    E: From<WriteError>,
+    E: From<ChangeError>,
     F: Future<Output = Prepared<T, E>>,
 {
     let deadline = Instant::now() + within;
@@ -61,24 +37,23 @@ where
         let is_current = attempt > 0;
         if is_current {
             if remaining().is_zero() {
-                return Err(WriteError::Contended { attempts: attempt }.into());
+                return Err(ChangeError::Contended { attempts: attempt }.into());
             }
-            let current = store.linearize(remaining()).await;
-            current.map_err(WriteError::NotCurrent)?;
+            store.linearize(remaining()).await.map_err(no_change)?;
         }
         match prepare().await {
-            Prepared::Write(txn, result) => {
-                let outcome = store.propose(txn, remaining()).await;
-                if let Outcome::Applied(revision) = outcome.map_err(WriteError::Proposed)? {
-                    return Ok((result, Some(revision)));
-                }
-            }
+            Prepared::Write(plan, result) => match plan.within(remaining()).commit().await {
+                Ok(Some(revision)) => return Ok((result, Some(revision))),
+                Ok(None) => {}
+                Err(error) if !is_current && error.is_refusal() => {}
+                Err(error) => return Err(error.into()),
+            },
             Prepared::Nothing(result) if is_current => return Ok((result?, None)),
             Prepared::Nothing(_) => {}
             Prepared::Done(result) => return Ok((result?, None)),
         }
     }
-    Err(WriteError::Contended {
+    Err(ChangeError::Contended {
         attempts: attempts_max,
     }
     .into())
@@ -87,65 +62,39 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Guard, Key, MemoryStore, Op, RequestId, read};
-    use std::future::ready;
+    use crate::{Author, ConfigStore, Reads, Writer};
+    use std::{future::ready, sync::Arc};
+    use troop_catalog::Catalog;
+    use troop_schema::Registry;
+    use troop_store::{Guard, Key, MemoryStore};
 
     const WITHIN: Duration = Duration::from_secs(20);
 
-    fn txn(sequence: u64, guards: Vec<Guard>) -> Txn {
-        Txn {
-            request: RequestId { client: 1, sequence },
-            guards,
-            ops: vec![Op::Put {
-                key: Key::record("a", b"1"),
-                value: b"x".to_vec().into(),
-            }],
-            ensures: Vec::new(),
-            stamped_at_ms: 0,
-            actor: String::new(),
-        }
-    }
-
-    #[tokio::test]
-    async fn a_refused_write_is_prepared_again() {
-        let store = MemoryStore::new();
-        let absent = || vec![Guard::Absent(Key::record("a", b"1"))];
-        let mut attempts = 0;
-        let written: Result<_, WriteError> = write(&store, WITHIN, 5, || {
-            attempts += 1;
-            if attempts == 1 {
-                // Somebody else is faster.
-                store.apply(&txn(1, absent())).expect("applied");
-                return ready(Prepared::Write(txn(2, absent()), "new"));
-            }
-            let exists = read(&store, |view| {
-                view.get(&Key::record("a", b"1")).expect("a row").is_some()
-            });
-            ready(Prepared::Nothing(Ok(if exists { "exists" } else { "gone" })))
-        })
-        .await;
-        assert_eq!(written, Ok(("exists", None)));
-        assert_eq!(attempts, 2);
-    }
-
     #[tokio::test]
     async fn a_result_without_a_write_counts_on_current_state_only() {
-        let store = MemoryStore::new();
         let mut attempts = 0;
-        let written: Result<((), _), WriteError> = write(&store, WITHIN, 5, || {
+        let written: Result<((), _), ChangeError> = write(&MemoryStore::new(), WITHIN, 5, || {
             attempts += 1;
-            ready(Prepared::Nothing(Err(WriteError::Contended { attempts: 99 })))
+            ready(Prepared::Nothing(Err(ChangeError::KeyReused)))
         })
         .await;
-        assert_eq!(written, Err(WriteError::Contended { attempts: 99 }));
+        assert!(matches!(written, Err(ChangeError::KeyReused)));
         assert_eq!(attempts, 2);
-        let never = Guard::Present(Key::record("b", b"1"));
-        let mut sequence = 10;
-        let written: Result<_, WriteError> = write(&store, WITHIN, 3, || {
-            sequence += 1;
-            ready(Prepared::Write(txn(sequence, vec![never.clone()]), ()))
+    }
+
+    #[tokio::test]
+    async fn a_write_whose_guard_fails_is_planned_again_up_to_the_limit() {
+        let catalog = Catalog::new(Arc::new(Registry::new(Vec::new()).unwrap()));
+        let store = ConfigStore::alone(Arc::new(MemoryStore::new()));
+        let (writer, mut attempts) = (Writer::with_all_rights(&store, Arc::new(catalog)), 0);
+        let written: Result<_, ChangeError> = write(&*store, WITHIN, 3, || {
+            attempts += 1;
+            let mut plan = writer.plan(Author::troop("test"), Revision::ZERO, Reads::Guarded);
+            plan.require([Guard::Present(Key::record("services", b"1"))]);
+            ready(Prepared::Write(plan, ()))
         })
         .await;
-        assert_eq!(written, Err(WriteError::Contended { attempts: 3 }));
+        assert!(matches!(written, Err(ChangeError::Contended { attempts: 3 })));
+        assert_eq!(attempts, 3);
     }
 }

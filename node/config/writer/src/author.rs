@@ -1,9 +1,6 @@
 //! Who makes a change, and why. The history keeps both with the change. A comment is one line of text.
 
-use crate::{error::ChangeError, guards::GuardRequest};
-use std::collections::BTreeSet;
-use troop_schema::Registry;
-use troop_store::{Guard, Op, ReadView};
+use crate::guards::GuardRequest;
 
 /// Each change has one, and it must fit into a log entry beside the change.
 const COMMENT_MAX_BYTES: usize = 1_000;
@@ -14,29 +11,33 @@ pub struct Author {
     pub comment: Option<String>,
     /// When the cluster is to undo the change.
     pub guard: Option<GuardRequest>,
+    /// The change passes every check, and nothing is written.
+    pub is_dry_run: bool,
+    /// troop makes the change for itself, and not on behalf of a role.
+    pub is_internal: bool,
 }
 
 impl Author {
-    /// [`GuardRequest::begin`], if the author asks for that.
-    pub(crate) fn begin_guard(
-        &self,
-        view: &dyn ReadView,
-        registry: &Registry,
-        entities: &BTreeSet<String>,
-        ops: &mut Vec<Op>,
-    ) -> Result<Option<Guard>, ChangeError> {
-        let Some(guard) = &self.guard else {
-            return Ok(None);
-        };
-        guard.begin(
-            (view, registry),
-            entities,
-            (&self.actor, self.comment.as_deref()),
-            ops,
-        )
+    /// Somebody whose change is checked against the role of the [`Writer`](crate::Writer).
+    pub fn new(actor: impl Into<String>, comment: Option<String>) -> Self {
+        Author {
+            actor: actor.into(),
+            comment,
+            guard: None,
+            is_dry_run: false,
+            is_internal: false,
+        }
     }
 
-    pub(crate) fn rolls_out(&self) -> bool {
+    /// A part of troop: the Kubernetes controller, a plugin, or the removal of expired entities.
+    pub fn troop(actor: impl Into<String>) -> Self {
+        Author {
+            is_internal: true,
+            ..Author::new(actor, None)
+        }
+    }
+
+    pub fn rolls_out(&self) -> bool {
         self.guard.as_ref().is_some_and(|guard| guard.rollout.is_some())
     }
 

@@ -3,44 +3,91 @@
 //! the batch changed would fail, and is not needed: the guards of the earlier write cover it. So only the
 //! first guard about each row is kept, and a prefix need not be empty if a later write adds to it.
 
+use crate::{error::ChangeError, plan::Plan};
 use std::{
     collections::BTreeMap,
+    mem::take,
     sync::{Mutex, PoisonError},
 };
-use troop_catalog::PreparedWrite;
+use troop_catalog::{Conditions, PreparedWrite};
 use troop_store::{
     Ensure, Guard, History, Key, Op, ReadView, Revision, Row, ViewError, state::merge_changes,
 };
+use uuid::Uuid;
 
-#[derive(Debug, Default)]
-pub struct Batch(Mutex<PendingWrites>);
+pub struct Batch(Mutex<Option<Collected>>);
 
-/// What the writes so far would change.
-#[derive(Debug, Default)]
-pub struct PendingWrites {
-    rows: BTreeMap<Key, Option<Row>>,
-    guards: Vec<Guard>,
-    ops: Vec<Op>,
+struct Collected {
+    plan: Plan,
+    writes: PendingWrites,
     ensures: Vec<Ensure>,
 }
 
+/// What some ops would change.
+#[derive(Debug, Default)]
+pub struct PendingWrites {
+    rows: BTreeMap<Key, Option<Row>>,
+    ops: Vec<Op>,
+}
+
 impl Batch {
-    /// Prepares one more write on `view` with the pending writes applied, and adds it.
-    pub fn add<E>(
+    /// Collects writes in this plan.
+    pub fn new(plan: Plan) -> Self {
+        Batch(Mutex::new(Some(Collected {
+            plan,
+            writes: PendingWrites::default(),
+            ensures: Vec::new(),
+        })))
+    }
+
+    /// Prepares one more write on `view` with the earlier writes applied, and adds it to the plan. The result has no
+    /// ops and conditions.
+    pub fn add<E: From<ChangeError>>(
         &self,
         view: &dyn ReadView,
         prepare: impl FnOnce(&dyn ReadView) -> Result<Option<PreparedWrite>, E>,
     ) -> Result<Option<PreparedWrite>, E> {
-        let mut pending = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let prepared = prepare(&pending.over(view))?;
-        if let Some(prepared) = &prepared {
-            pending.add(prepared, view.revision());
+        let mut collected = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let collected = collected
+            .as_mut()
+            .expect("invariant: a batch is finished after its last write");
+        let mut prepared = prepare(&collected.writes.over(view))?;
+        if let Some(prepared) = &mut prepared {
+            collected.add(view, prepared)?;
         }
         Ok(prepared)
     }
 
-    pub fn finish(&self) -> PendingWrites {
-        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    /// The plan with all writes, and their ops.
+    pub fn finish(&self) -> (Plan, Vec<Op>) {
+        let collected = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let Collected {
+            mut plan,
+            writes,
+            ensures,
+        } = collected.expect("invariant: a batch is finished once");
+        let guards = Vec::new();
+        plan.rely_on(Conditions { guards, ensures });
+        (plan, writes.ops)
+    }
+}
+
+impl Collected {
+    fn add(&mut self, view: &dyn ReadView, prepared: &mut PreparedWrite) -> Result<(), ChangeError> {
+        self.plan.add(&self.writes.over(view), prepared.ops.clone())?;
+        let guards = take(&mut prepared.guards).into_iter();
+        self.plan
+            .require(guards.filter(|guard| !self.writes.covers(guard)));
+        for op in take(&mut prepared.ops) {
+            if let Op::Put { key, .. } = &op {
+                self.ensures
+                    .retain(|Ensure::PrefixEmpty(prefix)| key.strip_prefix(prefix).is_none());
+            }
+            self.writes.apply(&op, view.revision());
+            self.writes.ops.push(op);
+        }
+        self.ensures.append(&mut prepared.ensures);
+        Ok(())
     }
 }
 
@@ -54,30 +101,28 @@ impl PendingWrites {
         PendingWrites { ops, ..pending }
     }
 
-    pub(crate) fn ops(&self) -> &[Op] {
+    pub fn ops(&self) -> &[Op] {
         &self.ops
+    }
+
+    /// Each changed record once: its entity, its id, and its JSON unless it is deleted.
+    pub fn records(&self) -> impl Iterator<Item = (&str, Uuid, Option<&[u8]>)> {
+        self.rows.iter().filter_map(|(key, row)| {
+            let (entity, id) = key.as_record()?;
+            Some((
+                entity,
+                Uuid::from_slice(id).ok()?,
+                row.as_ref().map(|row| &row.value[..]),
+            ))
+        })
     }
 
     pub(crate) fn rows(&self) -> &BTreeMap<Key, Option<Row>> {
         &self.rows
     }
 
-    pub(crate) fn over<'a>(&'a self, view: &'a dyn ReadView) -> impl ReadView + 'a {
+    pub fn over<'a>(&'a self, view: &'a dyn ReadView) -> impl ReadView + 'a {
         OverlayView { view, pending: self }
-    }
-
-    pub fn into_parts(self) -> (Vec<Guard>, Vec<Op>, Vec<Ensure>) {
-        (self.guards, self.ops, self.ensures)
-    }
-
-    fn add(&mut self, prepared: &PreparedWrite, revision: Revision) {
-        let uncovered = prepared.guards.iter().filter(|guard| !self.covers(guard));
-        self.guards.extend(uncovered.cloned().collect::<Vec<_>>());
-        for op in &prepared.ops {
-            self.apply(op, revision);
-        }
-        self.ops.extend(prepared.ops.iter().cloned());
-        self.ensures.extend(prepared.ensures.iter().cloned());
     }
 
     /// Whether an earlier write determines the outcome of the guard.
@@ -93,8 +138,6 @@ impl PendingWrites {
     fn apply(&mut self, op: &Op, revision: Revision) {
         match op {
             Op::Put { key, value } => {
-                let filled = |Ensure::PrefixEmpty(prefix): &Ensure| key.strip_prefix(prefix).is_some();
-                self.ensures.retain(|ensure| !filled(ensure));
                 let row = Row {
                     created: revision,
                     modified: revision,
@@ -145,8 +188,27 @@ impl ReadView for OverlayView<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use troop_store::{MemoryStore, RequestId, Txn, read};
-    use uuid::Uuid;
+    use crate::{Author, ConfigStore, Reads, Writer};
+    use std::sync::Arc;
+    use troop_catalog::Catalog;
+    use troop_schema::Registry;
+    use troop_store::{MemoryStore, read};
+
+    /// An empty batch on a store that has these records.
+    fn batch_on(records: &[u8]) -> (Arc<MemoryStore>, Batch) {
+        let memory = Arc::new(MemoryStore::new());
+        let store = ConfigStore::alone(memory.clone());
+        let ops = records.iter().copied().map(put).collect();
+        memory.apply(&store.txn("test", Vec::new(), ops)).unwrap();
+        let catalog = Catalog::new(Arc::new(Registry::new(Vec::new()).unwrap()));
+        let writer = Writer::with_all_rights(&store, Arc::new(catalog));
+        let plan = writer.plan(Author::troop("test"), Revision::ZERO, Reads::Guarded);
+        (memory, Batch::new(plan))
+    }
+
+    async fn is_applied(batch: Batch) -> bool {
+        batch.finish().0.commit().await.unwrap().is_some()
+    }
 
     fn key(n: u8) -> Key {
         Key::record("services", &[n])
@@ -170,24 +232,12 @@ mod tests {
     }
 
     fn add(store: &MemoryStore, batch: &Batch, one: PreparedWrite) {
-        read(store, |view| batch.add::<ViewError>(view, |_| Ok(Some(one)))).unwrap();
+        read(store, |view| batch.add::<ChangeError>(view, |_| Ok(Some(one)))).unwrap();
     }
 
     #[test]
     fn later_writes_see_earlier_ones() {
-        let (store, batch) = (MemoryStore::new(), Batch::default());
-        let txn = Txn {
-            request: RequestId {
-                client: 1,
-                sequence: 1,
-            },
-            guards: Vec::new(),
-            ops: vec![put(1), put(2), put(4)],
-            ensures: Vec::new(),
-            stamped_at_ms: 0,
-            actor: String::new(),
-        };
-        store.apply(&txn).unwrap();
+        let (store, batch) = batch_on(&[1, 2, 4]);
         add(
             &store,
             &batch,
@@ -195,8 +245,8 @@ mod tests {
         );
         let seen = |after: Option<u8>, limit| {
             let mut seen = Vec::new();
-            read(&store, |view| {
-                batch.add::<ViewError>(view, |view| {
+            read(&*store, |view| {
+                batch.add::<ChangeError>(view, |view| {
                     let rows = view.scan(&Key::record("services", &[]), after.map(key).as_ref(), limit)?;
                     seen = rows.iter().map(|(_, row)| row.value[0]).collect();
                     assert_eq!(view.get(&key(1))?, None);
@@ -211,28 +261,29 @@ mod tests {
         assert_eq!(seen(Some(2), 10), [3, 4]);
     }
 
-    #[test]
-    fn only_the_first_guard_about_a_row_is_kept() {
-        let (store, batch) = (MemoryStore::new(), Batch::default());
-        let absent = || vec![Guard::Absent(key(1))];
-        add(&store, &batch, prepared(absent(), vec![put(1)], Vec::new()));
-        let present = vec![Guard::Present(key(1)), Guard::Present(key(2))];
-        add(&store, &batch, prepared(present, vec![put(3)], Vec::new()));
-        let (guards, ops, _) = batch.finish().into_parts();
-        assert_eq!(guards, [Guard::Absent(key(1)), Guard::Present(key(2))]);
-        assert_eq!(ops.len(), 2);
+    #[tokio::test]
+    async fn only_the_first_guard_about_a_row_is_kept() {
+        for (stored, expected) in [(&[2][..], true), (&[], false), (&[1, 2], false)] {
+            let (store, batch) = batch_on(stored);
+            add(
+                &store,
+                &batch,
+                prepared(vec![Guard::Absent(key(1))], vec![put(1)], Vec::new()),
+            );
+            let present = vec![Guard::Present(key(1)), Guard::Present(key(2))];
+            add(&store, &batch, prepared(present, vec![put(3)], Vec::new()));
+            assert_eq!(is_applied(batch).await, expected, "{stored:?}");
+        }
     }
 
-    #[test]
-    fn a_prefix_need_not_be_empty_if_a_later_write_adds_to_it() {
-        let (store, batch) = (MemoryStore::new(), Batch::default());
-        let ensures = vec![
-            Ensure::PrefixEmpty(Key::record("services", &[])),
-            Ensure::PrefixEmpty(Key::record("routes", &[])),
-        ];
-        add(&store, &batch, prepared(Vec::new(), Vec::new(), ensures));
-        add(&store, &batch, prepared(Vec::new(), vec![put(1)], Vec::new()));
-        let (_, _, ensures) = batch.finish().into_parts();
-        assert_eq!(ensures, [Ensure::PrefixEmpty(Key::record("routes", &[]))]);
+    #[tokio::test]
+    async fn a_prefix_need_not_be_empty_if_a_later_write_adds_to_it() {
+        for (later, expected) in [(vec![put(1)], true), (Vec::new(), false)] {
+            let (store, batch) = batch_on(&[2]);
+            let ensures = vec![Ensure::PrefixEmpty(Key::record("services", &[]))];
+            add(&store, &batch, prepared(Vec::new(), Vec::new(), ensures));
+            add(&store, &batch, prepared(Vec::new(), later, Vec::new()));
+            assert_eq!(is_applied(batch).await, expected);
+        }
     }
 }

@@ -4,10 +4,8 @@
 use crate::{
     author::Author,
     error::{ChangeError, check_whole},
-    guards::GuardRequest,
     idempotency::applied_rows,
-    roles::Approval,
-    staging::Staging,
+    plan::{Plan, Reads},
     writer::Writer,
 };
 use serde_json::Value;
@@ -16,7 +14,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
 };
-use troop_api_types::changes::ChangeSetState;
+use troop_api_types::changes::{ChangeSetState, Selection};
 use troop_catalog::{BulkWrite, Catalog, CatalogError};
 use troop_schema::{
     Entity, Record,
@@ -26,7 +24,8 @@ use troop_stdx::clock::now_ms;
 use troop_store::{ReadView, Revision, read};
 use uuid::Uuid;
 
-/// Change sets open at one node: each may hold the keys of some hundred thousand records.
+/// Change sets open at one node: each may hold the keys of some hundred thousand records. Dry runs have as many places
+/// of their own, so that they do not keep a real change from being made.
 const OPEN_MAX: usize = 4;
 /// A change set without additions for this long is abandoned.
 const IDLE_MAX: Duration = Duration::from_secs(120);
@@ -38,7 +37,7 @@ pub struct ChangeSets {
 }
 
 /// Marks a change set as being committed until it is dropped.
-struct Committing<'a> {
+pub struct Committing<'a> {
     sets: &'a ChangeSets,
     /// `None` if another request is committing it: that one's mark stays.
     id: Option<String>,
@@ -59,6 +58,9 @@ impl Drop for Committing<'_> {
 pub struct OpenChangeSet {
     id: String,
     since: Revision,
+    /// The role that has opened it. No other may use it.
+    role: String,
+    pub is_dry_run: bool,
     touched: Mutex<Instant>,
     /// `None` once it was committed or deleted.
     work: tokio::sync::Mutex<Option<Work>>,
@@ -66,9 +68,18 @@ pub struct OpenChangeSet {
 
 struct Work {
     bulk_write: BulkWrite,
-    staging: Staging,
-    approval: Approval,
+    plan: Plan,
     count: usize,
+}
+
+/// A change set to which nothing more is added.
+pub struct CompleteChangeSet<'a> {
+    pub plan: Plan,
+    /// The number of its changes.
+    pub count: usize,
+    /// The error for a commit that others have overtaken.
+    pub conflict: ChangeError,
+    pub committing: Committing<'a>,
 }
 
 /// A change that was read and validated.
@@ -82,11 +93,22 @@ struct RecordChange<'a> {
 impl ChangeSets {
     /// Opens a change set for the state of `since`, and returns its id. Fails if too many are open. Abandoned ones are
     /// removed first.
-    pub fn open(&self, writer: &Writer, author: Author, since: Revision) -> Result<String, ChangeError> {
-        let open = OpenChangeSet::new(since, writer.staging(author).beside_controller());
+    pub fn open(
+        &self,
+        writer: &Writer,
+        author: Author,
+        since: Revision,
+        selection: Selection,
+    ) -> Result<String, ChangeError> {
+        let open = OpenChangeSet::new(writer, author, since, Reads::of_file(&writer.role, selection));
         let mut all = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|_, open| open.idle() < IDLE_MAX);
-        if all.len() >= OPEN_MAX {
+        if all
+            .values()
+            .filter(|other| other.is_dry_run == open.is_dry_run)
+            .count()
+            >= OPEN_MAX
+        {
             return Err(ChangeError::TooManyChangeSets { limit: OPEN_MAX });
         }
         let id = open.id.clone();
@@ -111,81 +133,70 @@ impl ChangeSets {
             Ok(work.add(catalog, view, changes))
         });
         // If they cannot be read, nothing was added, and the client may go on without them.
-        let added = open.check_unchanged(writer, added)?;
+        let added = open.check_unchanged(&work.plan, added)?;
         // They stay in the set if the client leaves while a chunk is written.
         work.count += changes.len();
-        let ops = work.bulk_write.take_ops();
-        let approved = added.and_then(|()| {
-            read(&**store, |view| {
-                work.approval.check(writer.requester(), view, &ops)
-            })
-        });
-        let staged = match open.check_unchanged(writer, approved) {
-            Ok(_) => work.staging.add(ops).await,
+        let staged = match open.check_unchanged(&work.plan, added) {
+            Ok(()) => work.plan.flush().await,
             Err(refused) => Err(refused),
         };
         if let Err(error) = staged {
             // Without these changes, the others may not fit together. Closing the set makes room for another one.
             drop(self.close(&open.id));
             if let Some(work) = unfinished.take() {
-                work.staging.discard().await;
+                work.plan.discard().await;
             }
             return Err(error);
         }
         Ok(work.count)
     }
 
-    /// Applies a change set if the configuration is as it was read. Returns the revision, the number of changes, and
-    /// the guard that has begun.
-    pub async fn commit(
+    /// Closes a change set, and checks it as a whole. The caller commits its plan.
+    pub async fn complete(
         &self,
         writer: &Writer,
-        id: &str,
-    ) -> Result<(Revision, usize, Option<GuardRequest>), ChangeError> {
-        let Writer { store, catalog, .. } = writer;
-        let _committing = self.committing(id);
-        let open = self.close(id)?;
-        let work = open.work.lock().await.take().ok_or(ChangeError::NotOpen)?;
-        let Work {
-            mut bulk_write,
-            mut staging,
-            mut approval,
-            count,
-        } = work;
-        let rest = read(&**store, |view| {
-            check_whole(&mut bulk_write, catalog, view)?;
-            let rest = bulk_write.take_ops();
-            approval.check(writer.requester(), view, &rest)?;
-            approval.finish(&writer.role)?;
-            Ok(rest)
+        open: &OpenChangeSet,
+    ) -> Result<CompleteChangeSet<'_>, ChangeError> {
+        let committing = self.committing(&open.id);
+        self.close(&open.id)?;
+        let mut work = open.work.lock().await.take().ok_or(ChangeError::NotOpen)?;
+        let checked = read(&*writer.store, |view| {
+            let checked = check_whole(&mut work.bulk_write, &writer.catalog, view);
+            // The conditions tell whether an error is due to a write of others.
+            work.hand_over(view).and(checked)?;
+            work.plan.add(view, applied_rows(&open.id, now_ms()))
         });
-        let staged = match open.check_unchanged(writer, rest) {
-            Ok(mut rest) => {
-                rest.extend(applied_rows(id, now_ms()));
-                staging.add(rest).await
-            }
-            Err(error) => Err(error),
-        };
-        if let Err(error) = staged {
-            staging.discard().await;
+        if let Err(error) = open.check_unchanged(&work.plan, checked) {
+            work.plan.discard().await;
             return Err(error);
         }
-        let guard = staging.guard();
-        let revision = staging.commit(open.since).await?;
-        Ok((revision.ok_or_else(|| open.changed_meanwhile())?, count, guard))
+        Ok(CompleteChangeSet {
+            plan: work.plan,
+            count: work.count,
+            conflict: open.changed_meanwhile(),
+            committing,
+        })
     }
 
-    pub async fn discard(&self, id: &str) -> Result<(), ChangeError> {
-        let open = self.close(id)?;
+    pub async fn discard(&self, open: &OpenChangeSet) -> Result<(), ChangeError> {
+        self.close(&open.id)?;
         if let Some(work) = open.work.lock().await.take() {
-            work.staging.discard().await;
+            work.plan.discard().await;
         }
         Ok(())
     }
 
-    pub fn find(&self, id: &str) -> Result<Arc<OpenChangeSet>, ChangeError> {
+    /// A change set that the role of the writer has opened.
+    pub fn find(&self, writer: &Writer, id: &str) -> Result<Arc<OpenChangeSet>, ChangeError> {
         let all = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         let open = all.get(id).cloned().ok_or(ChangeError::NotOpen)?;
+        if open.role != writer.role.name {
+            let text = format!(
+                "only the role '{}', which has opened this change set, may use it",
+                open.role
+            );
+            return Err(ChangeError::Forbidden(text));
+        }
         *open.touched.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
         Ok(open)
     }
@@ -220,25 +231,32 @@ impl ChangeSets {
 }
 
 impl OpenChangeSet {
-    fn new(since: Revision, staging: Staging) -> Self {
+    fn new(writer: &Writer, author: Author, since: Revision, reads: Reads) -> Self {
+        let bulk_write = match reads.has_guards() {
+            true => BulkWrite::new(now_ms()).guarded(),
+            false => BulkWrite::new(now_ms()),
+        };
+        let is_dry_run = author.is_dry_run;
+        let plan = writer.plan(author, since, reads);
         OpenChangeSet {
-            id: staging.id().to_string(),
+            id: plan.id(),
             since,
+            role: writer.role.name.clone(),
+            is_dry_run,
             touched: Mutex::new(Instant::now()),
             work: tokio::sync::Mutex::new(Some(Work {
-                bulk_write: BulkWrite::new(now_ms()),
-                staging,
-                approval: Approval::default(),
+                bulk_write,
+                plan,
                 count: 0,
             })),
         }
     }
 
-    /// An error may result from reading a state that is newer than the one the change set was made for. Then that
-    /// is reported instead.
-    fn check_unchanged<T>(&self, writer: &Writer, result: Result<T, ChangeError>) -> Result<T, ChangeError> {
+    /// An error may result from reading a state that is newer than the one the change set was made for. If others have
+    /// changed what it depends on, that is reported instead.
+    fn check_unchanged<T>(&self, plan: &Plan, result: Result<T, ChangeError>) -> Result<T, ChangeError> {
         match result {
-            Err(_) if !writer.store.unchanged_since(self.since)? => Err(self.changed_meanwhile()),
+            Err(_) if plan.is_outdated()? => Err(self.changed_meanwhile()),
             result => result,
         }
     }
@@ -282,9 +300,18 @@ impl Work {
             let added = self
                 .bulk_write
                 .add(catalog, view, change.entity, change.id, change.after);
-            added.map_err(|error| refused(at, change.sent, error.into()))?;
+            added.map_err(|error| {
+                self.plan.rely_on(self.bulk_write.take_conditions());
+                refused(at, change.sent, error.into())
+            })?;
         }
-        Ok(())
+        self.hand_over(view)
+    }
+
+    /// Moves the ops and the conditions so far into the plan.
+    fn hand_over(&mut self, view: &dyn ReadView) -> Result<(), ChangeError> {
+        self.plan.rely_on(self.bulk_write.take_conditions());
+        self.plan.add(view, self.bulk_write.take_ops())
     }
 }
 

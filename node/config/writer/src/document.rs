@@ -5,21 +5,21 @@
 
 use crate::{
     author::Author,
+    config_store::ConfigStore,
     error::{ChangeError, check_whole, no_change},
-    growth::Growth,
     guards::{GuardRequest, PendingChange, StoredGuard},
     managed::has_controller,
-    request_ids::RequestIds,
-    roles::{ADMIN, Approval, Role, VisibleView, is_sent_back_unchanged},
+    plan::{Plan, Reads},
+    roles::{ADMIN, Role, VisibleView, is_sent_back_unchanged},
     write_order::sort_index_rows,
     writer::Writer,
 };
 use std::{sync::Arc, time::Duration};
 use tokio::task::spawn_blocking;
+use troop_api_types::changes::Selection;
 use troop_catalog::{BulkWrite, Catalog, CatalogError, CurrentCatalog};
 use troop_declarative::{
-    Change, ChangeSet, ChangeStep, Dialect, Document, Format, LoadError, Loader, PackedDocument, Records,
-    diff, each_change,
+    Change, ChangeStep, Dialect, Document, Format, LoadError, Loader, PackedDocument, Records, each_change,
 };
 use troop_schema::{Registry, WriteContext, managed::is_managed};
 use troop_stdx::{LargeChange, clock::now_ms};
@@ -73,7 +73,7 @@ impl Source {
 
 /// Applies documents with all rights, and with the schemas of the moment: the file in the settings of a node.
 pub struct DocumentWriter {
-    pub store: Arc<dyn Store>,
+    pub store: Arc<ConfigStore>,
     pub catalog: CurrentCatalog,
     /// How long to wait for the leader to confirm that this node's state is current.
     pub read_timeout: Duration,
@@ -114,7 +114,7 @@ impl DocumentWriter {
             let not_first = read(&*self.store, |view| {
                 not_first(&self.catalog.load(), view, &fingerprint)
             })?;
-            return Ok(not_first.map(|NotFirst { same_text }| DocumentResult::NotFirst { same_text }));
+            return Ok(not_first.map(|same_text| DocumentResult::NotFirst { same_text }));
         }
         let is_loaded = loaded_fingerprint(&*self.store)? == Some(fingerprint);
         Ok(is_loaded.then_some(DocumentResult::Unchanged))
@@ -132,32 +132,32 @@ impl DocumentWriter {
     /// # Errors
     /// Nothing was changed, unless the error is [`ChangeError::Unknown`].
     pub async fn apply(&self, text: String) -> Result<DocumentResult, ChangeError> {
-        let writer = Writer {
-            store: Arc::clone(&self.store),
-            catalog: self.catalog.load(),
-            role: Role::admin(),
-            request_ids: Arc::new(RequestIds::random()),
-            read_timeout: self.read_timeout,
-            snapshot: None,
-        };
+        let writer = Writer::with_all_rights(&self.store, self.catalog.load());
         let author = Author {
-            actor: self.actor.to_owned(),
-            comment: self.rollout.map(|_| rollout_comment(&text)),
             guard: self.rollout.map(|stage| GuardRequest {
                 role: ADMIN.to_owned(),
                 ..GuardRequest::of_rollout(stage, None)
             }),
+            ..Author::new(self.actor, self.rollout.map(|_| rollout_comment(&text)))
         };
-        let written = writer.write_document(Source::Settings(text), &author, self.only_first);
-        Ok(match written.await? {
-            Err(NotFirst { same_text }) => DocumentResult::NotFirst { same_text },
-            Ok(Loaded::Refused(error)) => DocumentResult::Invalid(error),
-            Ok(Loaded::Applied { changed: false, .. }) => DocumentResult::Unchanged,
-            Ok(Loaded::Applied { revision, .. }) if self.rollout.is_some() => {
-                DocumentResult::RollsOut(revision)
+        let mut attempts = DocumentAttempts::new(writer, Source::Settings(text), author, self.read_timeout);
+        attempts.only_first = self.only_first;
+        loop {
+            let planned = match attempts.next().await? {
+                Comparison::Refused(error) => return Ok(DocumentResult::Invalid(error)),
+                Comparison::NotFirst { same_text } => return Ok(DocumentResult::NotFirst { same_text }),
+                Comparison::Planned(planned) if planned.plan.is_empty() => {
+                    return Ok(DocumentResult::Unchanged);
+                }
+                Comparison::Planned(planned) => planned,
+            };
+            match planned.plan.commit().await? {
+                None => {}
+                Some(_) if !planned.is_change => return Ok(DocumentResult::Unchanged),
+                Some(revision) if self.rollout.is_some() => return Ok(DocumentResult::RollsOut(revision)),
+                Some(revision) => return Ok(DocumentResult::Changed(revision)),
             }
-            Ok(Loaded::Applied { revision, .. }) => DocumentResult::Changed(revision),
-        })
+        }
     }
 
     /// The newest roll-out of any node's file, if that file had this text.
@@ -179,171 +179,134 @@ fn rollout_comment(text: &str) -> String {
     format!("file {}", DocumentWriter::fingerprint(text))
 }
 
-pub enum Loaded {
+pub enum Comparison {
     Refused(LoadError),
-    Applied {
-        document: Document,
-        revision: Revision,
-        changed: bool,
+    /// There is a configuration already. `same_text`: it came from this document, and may have changed since.
+    NotFirst {
+        same_text: bool,
     },
+    Planned(PlannedDocument),
 }
 
-/// There is a configuration already.
-struct NotFirst {
-    same_text: bool,
+pub struct PlannedDocument {
+    pub document: Document,
+    /// It is empty if the state has the document and its fingerprint.
+    pub plan: Plan,
+    /// Whether an entity changes.
+    pub is_change: bool,
+    /// The changes. Only a dry run lists them.
+    pub changes: Vec<Change>,
+    /// The revision that the document was compared with.
+    pub since: Revision,
+    /// The pending roll-outs that would later overrule the document.
+    replaced: Vec<StoredGuard>,
 }
 
-enum Comparison {
-    Refused(LoadError),
-    NotFirst(NotFirst),
-    Changes {
-        document: Document,
-        ops: Vec<Op>,
-        changed: bool,
-        since: Revision,
-    },
+/// Plans a document, which replaces the entities that the role includes, as often as its commit is overtaken.
+pub struct DocumentAttempts {
+    writer: Writer,
+    source: Arc<Source>,
+    author: Author,
+    read_timeout: Duration,
+    only_first: bool,
+    made: u32,
+    _large: Option<LargeChange>,
 }
 
-impl Writer {
-    /// The document replaces the entities that the role includes.
-    pub async fn apply_document(&self, source: Source, author: &Author) -> Result<Loaded, ChangeError> {
-        let written = self.write_document(source, author, false).await?;
-        Ok(written.unwrap_or_else(|_| unreachable!("invariant: the document may replace others")))
+impl DocumentAttempts {
+    pub fn new(writer: Writer, source: Source, author: Author, read_timeout: Duration) -> Self {
+        DocumentAttempts {
+            _large: (source.text().len() >= LARGE_BYTES).then(LargeChange::begin),
+            writer,
+            source: Arc::new(source),
+            author,
+            read_timeout,
+            only_first: false,
+            made: 0,
+        }
     }
 
-    /// What the document would change in this node's state, and the revision that it was compared with.
-    pub async fn compare_document(
-        &self,
-        source: Source,
-    ) -> Result<Result<(ChangeSet, Revision), LoadError>, ChangeError> {
-        let writer = self.clone();
-        let comparing = spawn_blocking(move || {
-            let (store, catalog, role) = (&*writer.store, &*writer.catalog, &*writer.role);
-            let mut random = rand::random::<[u8; 16]>;
-            let mut context = WriteContext::new(now_ms(), &mut random);
-            read(store, |view| catalog.check_code(view))?;
-            let document = match source.load(catalog.registry(), &mut context) {
-                Ok(document) => document,
-                Err(error) => return Ok(Err(error)),
-            };
-            let (changes, ops, revision) = read(store, |view| {
-                let (document, current) = matched(catalog, view, role, document, &mut context)?;
-                let changes = diff(catalog.registry(), &current, document.records());
-                let changes = changes.retain(|change| counts(catalog, role, change));
-                let copies = changes.changes().iter().cloned();
-                let ops = ops(catalog, view, copies, now_ms())?;
-                Approval::of_write(writer.requester(), view, &ops)?;
-                Ok::<_, ChangeError>((changes, ops, view.revision()))
-            })?;
-            Growth::of(store, &ops)?.check(store)?;
-            Ok(Ok((changes, revision)))
-        });
-        joined(comparing.await)
-    }
-
-    async fn write_document(
-        &self,
-        source: Source,
-        author: &Author,
-        only_first: bool,
-    ) -> Result<Result<Loaded, NotFirst>, ChangeError> {
-        let _large = (source.text().len() >= LARGE_BYTES).then(LargeChange::begin);
-        let source = Arc::new(source);
-        for _ in 0..ATTEMPTS_MAX {
-            self.store.linearize(self.read_timeout).await.map_err(no_change)?;
-            match self.compare(&source, only_first).await? {
-                Comparison::Refused(error) => return Ok(Ok(Loaded::Refused(error))),
-                Comparison::NotFirst(not_first) => return Ok(Err(not_first)),
-                Comparison::Changes {
-                    document,
-                    ops,
-                    changed,
-                    since,
-                } => {
-                    if self.withdraw_replaced(&source, author).await? {
-                        continue;
-                    }
-                    if ops.is_empty() {
-                        return Ok(Ok(Loaded::done(document, since, changed)));
-                    }
-                    let staging = self.staging(author.clone()).beside_controller();
-                    if let Some(revision) = staging.commit_ops(ops, since).await? {
-                        return Ok(Ok(Loaded::done(document, revision, changed)));
-                    }
+    /// Compares the document with the current state. Roll-outs that it replaces are aborted first, but only if the
+    /// document passes as a dry run.
+    pub async fn next(&mut self) -> Result<Comparison, ChangeError> {
+        while self.made < ATTEMPTS_MAX {
+            self.made += 1;
+            let writer = self.writer.clone();
+            writer
+                .store
+                .linearize(self.read_timeout)
+                .await
+                .map_err(no_change)?;
+            let (source, author, only_first) =
+                (Arc::clone(&self.source), self.author.clone(), self.only_first);
+            let comparing = spawn_blocking(move || load_and_compare(&writer, &source, author, only_first));
+            let planned = match joined(comparing.await)? {
+                Comparison::Planned(planned) if !planned.replaced.is_empty() && !self.author.is_dry_run => {
+                    planned
                 }
+                comparison => return Ok(comparison),
+            };
+            planned.plan.commit().await?;
+            // One of them may have been committed just before, so the document is compared again.
+            for guard in &planned.replaced {
+                let deed = "applied a document that replaces it";
+                self.writer.withdraw(guard, &self.author.actor, deed).await?;
             }
         }
         Err(ChangeError::Contended {
             attempts: ATTEMPTS_MAX,
         })
     }
-
-    /// Aborts the roll-outs that would later overrule the document. Returns whether there were any: one of them may have
-    /// been committed just before, so the document must be compared again.
-    async fn withdraw_replaced(&self, source: &Source, author: &Author) -> Result<bool, ChangeError> {
-        let replaced = read(&*self.store, |view| {
-            let mut replaced = Vec::new();
-            for guard in StoredGuard::rollouts(view)? {
-                let change = PendingChange::read(view, &guard)?;
-                let is_own_mark = |op: &Op| matches!(op, Op::Put { key, value } if *key == fingerprint_key() && *value == source.fingerprint());
-                // A repeated request does not start its roll-out again.
-                let is_repeated =
-                    author.rolls_out() && !guard.waits() && change.ops().iter().any(is_own_mark);
-                if !is_repeated && self.replaces(view, &change)? {
-                    replaced.push(guard);
-                }
-            }
-            Ok::<_, ViewError>(replaced)
-        })?;
-        for guard in &replaced {
-            self.withdraw(guard, &author.actor, "applied a document that replaces it")
-                .await?;
-        }
-        Ok(!replaced.is_empty())
-    }
-
-    async fn compare(&self, source: &Arc<Source>, only_first: bool) -> Result<Comparison, ChangeError> {
-        let (writer, source) = (self.clone(), Arc::clone(source));
-        let comparing = spawn_blocking(move || {
-            let (store, catalog) = (&*writer.store, &*writer.catalog);
-            let mut random = rand::random::<[u8; 16]>;
-            let mut context = WriteContext::new(now_ms(), &mut random);
-            read(store, |view| catalog.check_code(view))?;
-            match source.load(catalog.registry(), &mut context) {
-                Ok(document) => read(store, |view| {
-                    let fingerprint = source.fingerprint();
-                    if only_first && let Some(not_first) = not_first(catalog, view, &fingerprint)? {
-                        return Ok(Comparison::NotFirst(not_first));
-                    }
-                    compare(&writer, view, document, &fingerprint, &mut context)
-                }),
-                Err(error) => Ok(Comparison::Refused(error)),
-            }
-        });
-        joined(comparing.await)
-    }
 }
 
-/// `None` if there is no configuration yet.
-fn not_first(
-    catalog: &Catalog,
+fn load_and_compare(
+    writer: &Writer,
+    source: &Source,
+    author: Author,
+    only_first: bool,
+) -> Result<Comparison, ChangeError> {
+    let (store, catalog) = (&*writer.store, &*writer.catalog);
+    let mut random = rand::random::<[u8; 16]>;
+    let mut context = WriteContext::new(now_ms(), &mut random);
+    read(store, |view| catalog.check_code(view))?;
+    let document = match source.load(catalog.registry(), &mut context) {
+        Ok(document) => document,
+        Err(error) => return Ok(Comparison::Refused(error)),
+    };
+    read(store, |view| {
+        let fingerprint = source.fingerprint();
+        if only_first && let Some(same_text) = not_first(catalog, view, &fingerprint)? {
+            return Ok(Comparison::NotFirst { same_text });
+        }
+        compare(writer, view, (document, &fingerprint), author, &mut context).map(Comparison::Planned)
+    })
+}
+
+/// The roll-outs that would later overrule the document.
+fn replaced_rollouts(
+    writer: &Writer,
     view: &dyn ReadView,
     fingerprint: &str,
-) -> Result<Option<NotFirst>, ChangeError> {
-    let stored = stored_fingerprint(view)?;
-    let is_first = stored.is_none() && catalog.configured_at(view)?.is_none();
-    let same_text = stored.as_deref() == Some(fingerprint);
-    Ok((!is_first).then_some(NotFirst { same_text }))
-}
-
-impl Loaded {
-    fn done(document: Document, revision: Revision, changed: bool) -> Self {
-        Loaded::Applied {
-            document,
-            revision,
-            changed,
+    author: &Author,
+) -> Result<Vec<StoredGuard>, ViewError> {
+    let mut replaced = Vec::new();
+    for guard in StoredGuard::rollouts(view)? {
+        let change = PendingChange::read(view, &guard)?;
+        let is_own_mark = |op: &Op| matches!(op, Op::Put { key, value } if *key == fingerprint_key() && *value == fingerprint);
+        // A repeated request does not start its roll-out again.
+        let is_repeated = author.rolls_out() && !guard.waits() && change.ops().iter().any(is_own_mark);
+        if !is_repeated && writer.replaces(view, &change)? {
+            replaced.push(guard);
         }
     }
+    Ok(replaced)
+}
+
+/// `None` if there is no configuration yet. Otherwise whether it came from the document with this fingerprint.
+fn not_first(catalog: &Catalog, view: &dyn ReadView, fingerprint: &str) -> Result<Option<bool>, ChangeError> {
+    let stored = stored_fingerprint(view)?;
+    let is_first = stored.is_none() && catalog.configured_at(view)?.is_none();
+    Ok((!is_first).then(|| stored.as_deref() == Some(fingerprint)))
 }
 
 /// Propagates a panic of the task.
@@ -357,32 +320,49 @@ pub fn joined<T>(joined: Result<T, tokio::task::JoinError>) -> T {
 fn compare(
     writer: &Writer,
     view: &dyn ReadView,
-    document: Document,
-    fingerprint: &str,
+    (document, fingerprint): (Document, &str),
+    mut author: Author,
     context: &mut WriteContext<'_>,
-) -> Result<Comparison, ChangeError> {
+) -> Result<PlannedDocument, ChangeError> {
     let Writer { catalog, role, .. } = writer;
     let (document, current) = matched(catalog, view, role, document, context)?;
-    let mut changed = false;
-    let changes = each_change(catalog.registry(), &current, document.records())
-        .filter(|change| counts(catalog, role, change))
-        .inspect(|_| changed = true);
-    let mut ops = ops(catalog, view, changes, now_ms())?;
-    Approval::of_write(writer.requester(), view, &ops)?;
+    let reads = Reads::of_file(role, Selection::default());
+    let mut bulk_write = BulkWrite::new(now_ms());
+    if reads.has_guards() {
+        bulk_write = bulk_write.guarded();
+    }
+    let (mut is_change, mut changes) = (false, Vec::new());
+    for change in each_change(catalog.registry(), &current, document.records()) {
+        if counts(catalog, role, &change) {
+            is_change = true;
+            changes.extend(author.is_dry_run.then(|| change.clone()));
+            add(&mut bulk_write, catalog, view, change)?;
+        }
+    }
+    check_whole(&mut bulk_write, catalog, view)?;
+    let mut ops = bulk_write.take_ops();
     sort_index_rows(&mut ops);
     // The fingerprint is that of a whole configuration.
-    let is_whole = role.limits().is_none_or(|rights| rights.all);
-    if is_whole && (changed || stored_fingerprint(view)?.as_deref() != Some(fingerprint)) {
+    if reads == Reads::Everything && (is_change || stored_fingerprint(view)?.as_deref() != Some(fingerprint))
+    {
         ops.push(Op::Put {
             key: fingerprint_key(),
             value: fingerprint.to_owned().into(),
         });
     }
-    Ok(Comparison::Changes {
+    let replaced = replaced_rollouts(writer, view, fingerprint, &author)?;
+    author.is_dry_run |= !replaced.is_empty();
+    let mut plan = writer.plan(author, view.revision(), reads);
+    plan.replace_rollouts(replaced.iter().map(|guard| guard.revision).collect());
+    plan.rely_on(bulk_write.take_conditions());
+    plan.add(view, ops)?;
+    Ok(PlannedDocument {
         document,
-        ops,
-        changed,
+        plan,
+        is_change,
+        changes,
         since: view.revision(),
+        replaced,
     })
 }
 
@@ -412,21 +392,16 @@ fn counts(catalog: &Catalog, role: &Role, change: &Change) -> bool {
     role.limits().is_none_or(|rights| rights.secrets) || !is_sent_back_unchanged(catalog, change)
 }
 
-fn ops(
+fn add(
+    bulk_write: &mut BulkWrite,
     catalog: &Catalog,
     view: &dyn ReadView,
-    changes: impl IntoIterator<Item = Change>,
-    now_ms: u64,
-) -> Result<Vec<Op>, ChangeError> {
-    let mut bulk_write = BulkWrite::new(now_ms);
-    for Change { entity, id, step } in changes {
-        match step {
-            ChangeStep::Delete { before } => bulk_write.delete_listed(catalog, view, entity, id, &before)?,
-            step => bulk_write.add(catalog, view, entity, id, step.into_after())?,
-        }
+    Change { entity, id, step }: Change,
+) -> Result<(), CatalogError> {
+    match step {
+        ChangeStep::Delete { before } => bulk_write.delete_listed(catalog, view, entity, id, &before),
+        step => bulk_write.add(catalog, view, entity, id, step.into_after()),
     }
-    check_whole(&mut bulk_write, catalog, view)?;
-    Ok(bulk_write.take_ops())
 }
 
 /// All records of a view, but those that the Kubernetes controller manages.

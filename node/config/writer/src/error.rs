@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 use troop_catalog::{BulkWrite, Catalog, CatalogError};
-use troop_store::{ProposeError, ReadError, ReadView, RequestId, Revision, ViewError, WriteError};
+use troop_store::{ProposeError, ReadError, ReadView, RequestId, Revision, ViewError};
 
 /// Nothing was changed, unless it is [`ChangeError::Unknown`].
 #[derive(Debug, Error)]
@@ -75,6 +75,14 @@ impl ChangeError {
         )
     }
 
+    /// Whether a rule refuses the change in the state that it was planned on.
+    pub(crate) fn is_refusal(&self) -> bool {
+        matches!(
+            self,
+            ChangeError::Invalid(_) | ChangeError::Forbidden(_) | ChangeError::Conflict(_)
+        )
+    }
+
     /// Puts the label of an entity before a refusal that does not name it.
     pub(crate) fn about(self, label: &str) -> Self {
         match self {
@@ -125,16 +133,6 @@ impl From<ProposeError> for ChangeError {
             ProposeError::Unavailable(_) | ProposeError::Refused(_) | ProposeError::Stopped(_) => {
                 ChangeError::Unavailable(error.to_string())
             }
-        }
-    }
-}
-
-impl From<WriteError> for ChangeError {
-    fn from(error: WriteError) -> Self {
-        match error {
-            WriteError::NotCurrent(error) => ChangeError::Unavailable(error.to_string()),
-            WriteError::Proposed(error) => error.into(),
-            WriteError::Contended { attempts } => ChangeError::Contended { attempts },
         }
     }
 }

@@ -4,12 +4,12 @@
 //! Only the leader does it, so that nodes do not compete, and only for what has expired by the clocks of a majority.
 //! A failed attempt is repeated.
 
-use crate::{idempotency::stale_rows, request_ids::RequestIds};
+use crate::{Author, ChangeError, ConfigStore, Plan, Writer, idempotency::stale_rows};
 use std::{sync::Arc, time::Duration};
 use troop_catalog::{Catalog, CatalogError, CurrentCatalog, PreparedWrite};
 use troop_schema::Record;
 use troop_stdx::clock;
-use troop_store::{Op, Outcome, ReadView, Store, read, stage};
+use troop_store::{Op, ReadView, read, stage};
 
 /// Rows of one kind deleted by one entry. A full batch of 256 expired records has at least as many: each record has
 /// a row for its expiry too.
@@ -26,12 +26,12 @@ const ACTOR: &str = "troop";
 /// Runs until `leads` returns `None`, which means that Raft has stopped. `leads` says whether this node is the leader
 /// of a quorum, and `agreed_time_ms` is the time that the clocks of a majority have reached.
 pub async fn remove_expired<T: Future<Output = u64>>(
-    store: Arc<dyn Store>,
+    store: Arc<ConfigStore>,
     catalog: CurrentCatalog,
     (leads, agreed_time_ms): (impl Fn() -> Option<bool>, impl Fn() -> T),
     within: Duration,
 ) {
-    let (request_ids, mut deleted) = (RequestIds::random(), 0);
+    let mut deleted = 0;
     loop {
         tokio::time::sleep(pause_after(std::mem::take(&mut deleted))).await;
         match leads() {
@@ -40,14 +40,14 @@ pub async fn remove_expired<T: Future<Output = u64>>(
             Some(true) => {}
         }
         // Uploaded plugins may have entities that expire.
-        let (catalog, mut now_ms) = (catalog.load(), clock::now_ms());
-        let mut removal = read(&*store, |view| next_removal(&catalog, view, now_ms));
+        let writer = Writer::with_all_rights(&store, catalog.load());
+        let mut removal = read(&*store, |view| plan_removal(&writer, view, clock::now_ms()));
         if matches!(removal, Ok(Some(_))) {
-            now_ms = agreed_time_ms().await;
-            removal = read(&*store, |view| next_removal(&catalog, view, now_ms));
+            let now_ms = agreed_time_ms().await;
+            removal = read(&*store, |view| plan_removal(&writer, view, now_ms));
         }
-        let write = match removal {
-            Ok(Some(write)) => write,
+        let (plan, rows) = match removal {
+            Ok(Some(removal)) => removal,
             Ok(None) => continue,
             Err(error) => {
                 troop_telemetry::background::retrying("expired entities cannot be read", &error);
@@ -55,15 +55,29 @@ pub async fn remove_expired<T: Future<Output = u64>>(
                 continue;
             }
         };
-        let rows = write.ops.len();
-        let txn = write.into_txn(request_ids.next(), now_ms, ACTOR);
-        match store.propose(txn, within).await {
-            Ok(Outcome::Applied(_)) => deleted = rows,
-            // Prepared again on newer state.
-            Ok(Outcome::Refused { .. }) => {}
+        match plan.within(within).commit().await {
+            Ok(Some(_)) => deleted = rows,
+            // It is planned again on newer state.
+            Ok(None) => {}
             Err(error) => tracing::debug!(%error, "cannot delete expired records; retrying"),
         }
     }
+}
+
+/// The plan of the next removal, and the number of its rows.
+fn plan_removal(
+    writer: &Writer,
+    view: &dyn ReadView,
+    now_ms: u64,
+) -> Result<Option<(Plan, usize)>, ChangeError> {
+    let Some(mut write) = next_removal(&writer.catalog, view, now_ms)? else {
+        return Ok(None);
+    };
+    let rows = write.ops.len();
+    Ok(Some((
+        writer.plan_write(view, Author::troop(ACTOR), &mut write)?,
+        rows,
+    )))
 }
 
 /// The next write that deletes expired rows, some hundred at a time.

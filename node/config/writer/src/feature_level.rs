@@ -2,31 +2,20 @@
 //!
 //! The entry that writes the first such record raises the level, so an older node stops before it. Later ones are
 //! guarded by the level, and the entry that lowers it ensures that no such record is left.
-//! Since all writes pass here, this is also where one is refused that does not fit ([`Growth`](crate::Growth)).
 
-use crate::{
-    error::{ChangeError, no_change},
-    growth::reserve_for,
-    request_ids::RequestIds,
-    roles::roles,
-};
+use crate::{request_ids::RequestIds, roles::roles};
 use futures_util::future::BoxFuture;
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
-use tokio::{sync::watch, time::timeout};
+use std::time::Duration;
+use tokio::time::timeout;
 use troop_catalog::{CatalogError, PluginCode, decode, level_marks};
 use troop_schema::{Descriptors, feature_level::needed_by};
 use troop_stdx::clock::now_ms;
 use troop_store::{
-    ConfigBudget, EventPage, EventsError, Guard, Key, Op, Outcome, ProposeError, ReadError, ReadView,
-    Revision, Store, Txn, ViewError,
+    Key, Op, ProposeError, ReadView, Revision, Txn, ViewError, WritableStore,
     feature_level::{
         self, AUTOMATIC_LEVEL, CLAIMS_LEVEL, FeatureLevel, PROTECTION_LEVEL, level_guard, read_level,
     },
     read, stage,
-    state::StateSummary,
     store::wait_applied,
 };
 use uuid::Uuid;
@@ -47,28 +36,36 @@ pub trait NodeVersions: Send + Sync + 'static {
     fn lacking(&self, level: u32) -> BoxFuture<'_, Result<LackingNodes, String>>;
 }
 
-pub struct LevelledStore {
-    store: Arc<dyn Store>,
-    nodes: Arc<dyn NodeVersions>,
-    request_ids: RequestIds,
-    budget: Option<Arc<ConfigBudget>>,
-    plugins: Descriptors,
+pub(crate) struct NoOtherNodes;
+
+impl NodeVersions for NoOtherNodes {
+    fn lacking(&self, _: u32) -> BoxFuture<'_, Result<LackingNodes, String>> {
+        Box::pin(std::future::ready(Ok(LackingNodes::default())))
+    }
 }
 
-impl LevelledStore {
-    pub fn new(
-        store: Arc<dyn Store>,
-        nodes: Arc<dyn NodeVersions>,
-        budget: Option<Arc<ConfigBudget>>,
-        plugins: Descriptors,
-    ) -> Arc<Self> {
-        Arc::new(LevelledStore {
-            budget,
-            plugins,
-            store,
-            nodes,
-            request_ids: RequestIds::random(),
-        })
+pub(crate) struct Levels<'a> {
+    pub store: &'a dyn WritableStore,
+    pub nodes: &'a dyn NodeVersions,
+    pub request_ids: &'a RequestIds,
+    pub plugins: &'a Descriptors,
+}
+
+impl Levels<'_> {
+    /// Gives the transaction the level that it needs. Returns whether the cluster may need less after it.
+    pub async fn require(&self, txn: &mut Txn, within: Duration) -> Result<bool, ProposeError> {
+        if let Some((level, what)) = needed_for(txn, self.plugins) {
+            self.require_level(txn, level, &what, within).await?;
+        }
+        Ok(txn.ops.iter().any(may_remove_mark))
+    }
+
+    /// A level that stays too high only prevents a downgrade, until the next such record is deleted.
+    pub async fn lower_after(&self, revision: Revision) {
+        let lowered = timeout(LOWER_TIMEOUT, self.try_to_lower(revision)).await;
+        if let Err(error) = lowered.unwrap_or_else(|elapsed| Err(elapsed.to_string())) {
+            tracing::warn!(error, "feature level not lowered, although nothing may need it");
+        }
     }
 
     /// Makes the transaction depend on the level, or raise it.
@@ -80,7 +77,7 @@ impl LevelledStore {
         within: Duration,
     ) -> Result<(), ProposeError> {
         let current = || {
-            let found = read(&*self.store, |view| {
+            let found = read(self.store, |view| {
                 Ok::<_, ViewError>((read_level(view)?, level_guard(view)?))
             });
             found.map_err(|error| ProposeError::Refused(error.to_string()))
@@ -123,11 +120,10 @@ impl LevelledStore {
         Ok(())
     }
 
-    /// A level that stays too high only prevents a downgrade, until the next such record is deleted.
-    async fn lower_after(&self, revision: Revision) -> Result<(), String> {
-        let applied = wait_applied(&*self.store, revision).await;
+    async fn try_to_lower(&self, revision: Revision) -> Result<(), String> {
+        let applied = wait_applied(self.store, revision).await;
         applied.map_err(|error| error.to_string())?;
-        let lowering = read(&*self.store, |view| self.lowering(view));
+        let lowering = read(self.store, |view| self.lowering(view));
         if let Some(txn) = lowering.map_err(|error| error.to_string())? {
             let outcome = self.store.propose(txn, LOWER_TIMEOUT).await;
             outcome.map_err(|error| error.to_string())?;
@@ -148,7 +144,7 @@ impl LevelledStore {
         if is_needed {
             return Ok(None);
         }
-        let (for_plugins, same_plugins) = PluginCode::any_needs_level(view, &self.plugins)?;
+        let (for_plugins, same_plugins) = PluginCode::any_needs_level(view, self.plugins)?;
         let mut rights = roles(view)?.into_iter().filter_map(|(_, rights)| rights);
         let (level, unmarked) = if level_marks::any_of_level_5(view)? {
             (PROTECTION_LEVEL, level_marks::none_of_level_6())
@@ -169,92 +165,6 @@ impl LevelledStore {
             actor: "feature level".to_owned(),
         }))
     }
-}
-
-impl Store for LevelledStore {
-    fn propose(&self, mut txn: Txn, deadline: Duration) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
-        let needed = needed_for(&txn, &self.plugins);
-        let may_end_need = txn.ops.iter().any(may_remove_mark);
-        Box::pin(async move {
-            let reservation = reserve_for(self, &txn.ops, deadline).await?;
-            if let Some((level, what)) = &needed {
-                self.require_level(&mut txn, *level, what, deadline).await?;
-            }
-            let outcome = self.store.propose(txn, deadline).await?;
-            drop(reservation);
-            if let (Outcome::Applied(revision), true) = (&outcome, may_end_need) {
-                let lowered = timeout(LOWER_TIMEOUT, self.lower_after(*revision)).await;
-                if let Err(error) = lowered.unwrap_or_else(|elapsed| Err(elapsed.to_string())) {
-                    tracing::warn!(error, "feature level not lowered, although nothing may need it");
-                }
-            }
-            Ok(outcome)
-        })
-    }
-
-    fn budget(&self) -> Option<&Arc<ConfigBudget>> {
-        self.budget.as_ref()
-    }
-
-    fn read_dyn(&self, f: &mut dyn FnMut(&dyn ReadView)) {
-        self.store.read_dyn(f);
-    }
-
-    fn summary(&self) -> Result<StateSummary, ViewError> {
-        self.store.summary()
-    }
-
-    fn generation(&self) -> u64 {
-        self.store.generation()
-    }
-
-    fn applied(&self) -> watch::Receiver<Revision> {
-        self.store.applied()
-    }
-
-    fn applied_at(&self, revision: Revision) -> Option<Instant> {
-        self.store.applied_at(revision)
-    }
-
-    fn linearize(&self, deadline: Duration) -> BoxFuture<'_, Result<Revision, ReadError>> {
-        self.store.linearize(deadline)
-    }
-
-    fn log_len(&self, bytes: usize, parts: usize) -> usize {
-        self.store.log_len(bytes, parts)
-    }
-
-    fn events(&self, after: Revision, limit: usize) -> Result<EventPage, EventsError> {
-        self.store.events(after, limit)
-    }
-
-    fn unchanged_since(&self, revision: Revision) -> Result<bool, ViewError> {
-        self.store.unchanged_since(revision)
-    }
-}
-
-/// For a change set in chunks, which older nodes do not look into: raises the level by an entry of its own, and returns
-/// the guard for the final one. `None` if others changed the level meanwhile. `empty` has no guards and no ops.
-pub(crate) async fn raise_before_chunks(
-    store: &dyn Store,
-    level: u32,
-    mut empty: Txn,
-    within: Duration,
-) -> Result<Option<Guard>, ChangeError> {
-    let current = || {
-        read(store, |view| {
-            Ok::<_, ViewError>((read_level(view)?, level_guard(view)?))
-        })
-    };
-    let (now, guard) = current()?;
-    if now.level >= level {
-        return Ok(Some(guard));
-    }
-    (empty.guards, empty.ops) = (vec![guard], vec![FeatureLevel { level, ..now }.put()]);
-    store.propose(empty, within).await?;
-    store.linearize(within).await.map_err(no_change)?;
-    let (now, guard) = current()?;
-    Ok((now.level >= level).then_some(guard))
 }
 
 /// The mark of the highest level that the ops write.
@@ -302,8 +212,9 @@ fn raised_level(op: &Op) -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::future::ready;
-    use troop_store::MemoryStore;
+    use crate::ConfigStore;
+    use std::{future::ready, sync::Arc};
+    use troop_store::{MemoryStore, Outcome};
 
     impl NodeVersions for LackingNodes {
         fn lacking(&self, _: u32) -> BoxFuture<'_, Result<LackingNodes, String>> {
@@ -312,24 +223,17 @@ mod tests {
     }
 
     /// Returns the level afterwards.
-    async fn write(store: &LevelledStore, op: Op) -> Result<u32, ProposeError> {
-        let txn = Txn {
-            request: store.request_ids.next(),
-            guards: Vec::new(),
-            ops: vec![op],
-            ensures: Vec::new(),
-            stamped_at_ms: 0,
-            actor: "test".to_owned(),
-        };
+    async fn write(store: &ConfigStore, op: Op) -> Result<u32, ProposeError> {
+        let txn = store.txn("test", Vec::new(), vec![op]);
         let outcome = store.propose(txn, Duration::from_secs(60)).await?;
         assert!(matches!(outcome, Outcome::Applied(_)));
         Ok(read(store, read_level).expect("a level").level)
     }
 
-    fn store(older: &[&str], silent: &[&str]) -> Arc<LevelledStore> {
+    fn store(older: &[&str], silent: &[&str]) -> Arc<ConfigStore> {
         let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
         let (older, silent) = (names(older), names(silent));
-        LevelledStore::new(
+        ConfigStore::new(
             Arc::new(MemoryStore::new()),
             Arc::new(LackingNodes { older, silent }),
             None,

@@ -6,9 +6,8 @@ use std::{
     cmp::Reverse,
     collections::BTreeMap,
     sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
 };
-use troop_store::{ConfigBudget, Key, Op, ProposeError, Store, ViewError, read};
+use troop_store::{ConfigBudget, Key, Op, ProposeError, ReadView, Store, ViewError, read};
 
 /// A node holds two configurations while one replaces the other, and needs the rest for its store and for requests.
 const SHARE_PERCENT: u64 = 40;
@@ -38,7 +37,7 @@ pub(crate) struct Reservation(Arc<ConfigBudget>, u64);
 impl Growth {
     pub fn of(store: &dyn Store, ops: &[Op]) -> Result<Self, ProposeError> {
         let mut growth = Growth::default();
-        growth.add(store, ops)?;
+        read(store, |view| growth.add(store, view, ops))?;
         Ok(growth)
     }
 
@@ -53,7 +52,12 @@ impl Growth {
         move || SHARE.sync_scope(share, work)
     }
 
-    pub(crate) fn add(&mut self, store: &dyn Store, ops: &[Op]) -> Result<(), ProposeError> {
+    pub(crate) fn add(
+        &mut self,
+        store: &dyn Store,
+        view: &dyn ReadView,
+        ops: &[Op],
+    ) -> Result<(), ProposeError> {
         let Some(budget) = store.budget() else {
             return Ok(());
         };
@@ -71,7 +75,7 @@ impl Growth {
             self.removed_bytes += match self.written.insert(key.clone(), bytes) {
                 Some(earlier) => earlier,
                 None => {
-                    let stored = read(store, |view| view.get(key)).map_err(unreadable)?;
+                    let stored = view.get(key).map_err(unreadable)?;
                     budget.bytes_of(entity, stored.as_ref().map(|row| &row.value[..]))
                 }
             };
@@ -82,7 +86,7 @@ impl Growth {
         Ok(())
     }
 
-    /// For a dry run.
+    /// For the preview of a change.
     pub fn check(&self, store: &dyn Store) -> Result<(), ProposeError> {
         self.reserve(store).map(drop)
     }
@@ -124,20 +128,6 @@ impl Drop for Reservation {
     fn drop(&mut self) {
         self.0.reserved_bytes.fetch_sub(self.1, Relaxed);
     }
-}
-
-/// Refuses only on a state that is current: a delete through another node may have made room.
-pub(crate) async fn reserve_for(
-    store: &dyn Store,
-    ops: &[Op],
-    within: Duration,
-) -> Result<Option<Reservation>, ProposeError> {
-    if let Ok(reservation) = Growth::of(store, ops)?.reserve(store) {
-        return Ok(reservation);
-    }
-    let linearized = store.linearize(within).await;
-    linearized.map_err(|error| ProposeError::Refused(error.to_string()))?;
-    Growth::of(store, ops)?.reserve(store)
 }
 
 fn share_percent() -> u64 {

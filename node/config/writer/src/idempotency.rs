@@ -4,9 +4,8 @@
 //! key is refused. Responses are removed after [`KEPT_MS`] ([`stale_rows`]). Errors are not stored: a refused
 //! request changed nothing.
 
-use crate::error::ChangeError;
+use crate::{error::ChangeError, plan::Plan};
 use serde_json::{Value, json};
-use troop_catalog::PreparedWrite;
 use troop_schema::Record;
 use troop_store::{Guard, Key, Op, ReadView, Revision, ViewError, key::RESPONSES_TABLE};
 use uuid::Uuid;
@@ -30,6 +29,8 @@ pub struct IdempotencyKey {
 #[derive(Clone, Debug, PartialEq)]
 pub struct StoredResponse {
     pub record: Record,
+    /// The warnings, as the Admin API has stored them. Null if an earlier release has stored the response.
+    pub warnings: Value,
     pub revision: Revision,
 }
 
@@ -53,22 +54,30 @@ impl IdempotencyKey {
         }
         Ok(Some(StoredResponse {
             record: stored["record"].as_object().cloned().unwrap_or_default(),
+            warnings: stored["warnings"].clone(),
             revision: row.modified,
         }))
     }
 
-    /// Adds the key and the response to a write, unless the write stores them already.
-    pub fn store_with(&self, prepared: &mut PreparedWrite, now_ms: u64) {
-        prepared.guards.push(Guard::Absent(self.row()));
-        let stored_response = json!({ "request": self.request.to_string(), "record": prepared.record });
-        prepared.ops.push(Op::Put {
-            key: self.row(),
-            value: stored_response.to_string().into(),
+    /// Adds the key and the response to the plan of a write.
+    pub fn store_with(
+        &self,
+        plan: &mut Plan,
+        view: &dyn ReadView,
+        (record, warnings): (&Record, Value),
+        now_ms: u64,
+    ) -> Result<(), ChangeError> {
+        plan.require([Guard::Absent(self.row())]);
+        let response = json!({ "request": self.request.to_string(), "record": record, "warnings": warnings });
+        let rows = [
+            (self.row(), response.to_string()),
+            (age_row(now_ms, self.key), String::new()),
+        ];
+        let ops = rows.map(|(key, value)| Op::Put {
+            key,
+            value: value.into(),
         });
-        prepared.ops.push(Op::Put {
-            key: age_row(now_ms, self.key),
-            value: Vec::new().into(),
-        });
+        plan.add(view, ops.into())
     }
 
     fn row(&self) -> Key {

@@ -1,9 +1,10 @@
 //! Which entities a [`Role`] sees and may change. Roles that are limited to some entities read through
-//! [`VisibleStore`], which hides all others, and their writes are checked record by record ([`Approval`]), also
+//! [`VisibleStore`], which hides all others, and their writes are checked record by record (`Approval`), also
 //! against the hosts, paths and upstreams that other roles own ([`ownership`]).
 
 mod approval;
 mod claims;
+mod consulted;
 mod masks;
 mod ownership;
 pub mod privileges;
@@ -14,9 +15,10 @@ mod shared_counters;
 mod visible;
 mod writes;
 
-pub use approval::Approval;
-pub(crate) use masks::is_sent_back_unchanged;
+pub(crate) use approval::Approval;
+pub(crate) use consulted::{Consulted, sees};
 pub use masks::refuse_mask;
+pub(crate) use masks::{is_sent_back_unchanged, refuse_masks};
 pub use ownership::{conflicts, refuse_overlap};
 pub use requester::Requester;
 pub use role::{ADMIN, BUILT_IN_ROLES, EntityRights, Rights, Role, StoredRole, is_role_name, roles};

@@ -9,9 +9,8 @@ use crate::{
 };
 use std::time::Duration;
 use troop_api_types::guards::GuardState;
-use troop_catalog::PLUGIN_CODE;
-use troop_stdx::clock::now_ms;
-use troop_store::{Key, Outcome, ReadView, Txn, ViewError, read};
+use troop_catalog::{Conditions, PLUGIN_CODE};
+use troop_store::{Key, Outcome, ReadView, ViewError, read};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -25,15 +24,12 @@ impl Writer {
         let (pending, ops) = read(&*self.store, |view| {
             guard.end(view, GuardState::Undone, reason.clone())
         })?;
-        let txn = Txn {
-            request: self.request_ids.next(),
+        let conditions = Conditions {
             guards: vec![pending],
-            ops,
             ensures: Vec::new(),
-            stamped_at_ms: now_ms(),
-            actor: actor.to_owned(),
         };
-        let is_applied = matches!(self.store.propose(txn, TIMEOUT).await?, Outcome::Applied(_));
+        let outcome = self.store.write_rows(actor, conditions, ops, TIMEOUT).await?;
+        let is_applied = matches!(outcome, Outcome::Applied(_));
         if is_applied {
             tracing::warn!(rollout = guard.revision.get(), reason, "a roll-out was aborted");
         }

@@ -14,7 +14,7 @@ use troop_catalog::Catalog;
 use troop_plugin_api::Plugin;
 use troop_runtime::Shutdown;
 use troop_schema::Registry;
-use troop_store::{MemoryStore, Store};
+use troop_store::MemoryStore;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -25,15 +25,15 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let plugins = troop_plugins::bundled();
     let registry = Registry::new(plugins.iter().map(|plugin| plugin.schema()).collect())?;
     let catalog = Arc::new(Catalog::new(Arc::new(registry)));
-    let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
+    let store = troop_admin::ConfigStore::alone(Arc::new(MemoryStore::new()));
     let node = single_node::SingleNode::new(
-        Arc::clone(&store),
+        store.clone(),
         plugins.iter().map(|plugin| node_info(&**plugin)).collect(),
     );
     let options = Options::default();
 
     let status = StatusApi::new(StatusParts {
-        store: Arc::clone(&store),
+        store: store.clone(),
         catalog: Arc::clone(&catalog),
         serving: node.clone(),
         cluster: node.clone(),

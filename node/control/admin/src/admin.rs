@@ -81,7 +81,7 @@ impl Admin {
     }
 
     pub(crate) fn store(&self) -> Arc<dyn Store> {
-        Arc::clone(&self.schemas().api.whole_store)
+        self.schemas().api.whole_store.clone()
     }
 
     /// Runs on every node, so that a new leader goes on with a guarded change where the last one stopped. `leads` says
@@ -216,8 +216,8 @@ impl Schemas {
             None => handler(api, &api_request).await?,
             Some(guard) => custom::guards::guarded(api, &api_request, guard, handler).await?,
         };
-        if api_request.method != Method::GET && !api_request.options.dry_run {
-            crate::write_warnings::add_warnings(&mut response, api, before).await;
+        if api_request.method != Method::GET {
+            crate::write_warnings::add_warnings(&mut response, api, &api_request, before).await;
         }
         Ok(response)
     }

@@ -18,13 +18,13 @@ use troop_model::{Model, Snapshot};
 use troop_schema::Registry;
 use troop_store::{ReadView, Revision, Store, ViewError, read};
 use troop_writer::{
-    ChangeSets, RequestIds, WriteQueues, Writer,
+    ChangeSets, ConfigStore, WriteQueues, Writer,
     guards::GuardTimers,
     roles::{Role, VisibleStore, VisibleView},
 };
 
 pub struct AdminParts {
-    pub store: Arc<dyn Store>,
+    pub store: Arc<ConfigStore>,
     pub catalog: CurrentCatalog,
     pub serving: Arc<dyn Serving>,
     pub cluster: Arc<dyn MemberControl>,
@@ -38,7 +38,7 @@ pub(crate) struct ApiContext {
     /// The state as the role sees it.
     pub(crate) store: Arc<dyn Store>,
     /// The whole state. Only for preparing writes, which are checked against the role, and for making them.
-    pub(crate) whole_store: Arc<dyn Store>,
+    pub(crate) whole_store: Arc<ConfigStore>,
     /// Of the sender of the request.
     pub(crate) role: Arc<Role>,
     pub(crate) catalog: Arc<Catalog>,
@@ -46,7 +46,6 @@ pub(crate) struct ApiContext {
     pub(crate) cluster: Arc<dyn MemberControl>,
     pub(crate) node_info: Arc<dyn NodeInfo>,
     pub(crate) options: Options,
-    pub(crate) request_ids: Arc<RequestIds>,
     pub(crate) write_queues: Arc<WriteQueues>,
     pub(crate) event_streams: Arc<Semaphore>,
     pub(crate) change_sets: Arc<ChangeSets>,
@@ -71,14 +70,13 @@ impl ApiContext {
     pub(crate) fn new(parts: AdminParts, openapi: fn(&Registry) -> Bytes) -> Self {
         let catalog = parts.catalog.load();
         ApiContext {
-            store: Arc::clone(&parts.store),
+            store: parts.store.clone(),
             whole_store: parts.store,
             role: Role::admin(),
             catalog: Arc::clone(&catalog),
             serving: parts.serving,
             cluster: parts.cluster,
             node_info: parts.node_info,
-            request_ids: Arc::new(RequestIds::random()),
             event_streams: Arc::new(Semaphore::new(parts.options.event_streams_max)),
             options: parts.options,
             write_queues: Arc::default(),
@@ -106,7 +104,7 @@ impl ApiContext {
     /// The same for requests of a role.
     pub(crate) fn of_role(&self, role: &Arc<Role>) -> Self {
         ApiContext {
-            store: VisibleStore::of(&self.whole_store, &self.catalog, role),
+            store: VisibleStore::of(&(self.whole_store.clone() as _), &self.catalog, role),
             role: Arc::clone(role),
             ..self.clone()
         }
@@ -159,14 +157,22 @@ impl ApiContext {
         self.catalog.registry()
     }
 
+    /// Writes with the role of the request.
     pub(crate) fn writer(&self) -> Writer {
+        self.writer_with(Arc::clone(&self.role))
+    }
+
+    /// Writes on behalf of a role, for a change that was asked for earlier.
+    pub(crate) fn writer_for(&self, role: &str) -> Writer {
+        self.writer_with(Role::named(role))
+    }
+
+    fn writer_with(&self, role: Arc<Role>) -> Writer {
         Writer {
             store: Arc::clone(&self.whole_store),
             catalog: Arc::clone(&self.catalog),
-            role: Arc::clone(&self.role),
-            request_ids: Arc::clone(&self.request_ids),
-            read_timeout: self.options.read_timeout,
-            snapshot: self.role.limits().and_then(|_| self.latest_snapshot()),
+            snapshot: role.limits().and_then(|_| self.latest_snapshot()),
+            role,
         }
     }
 }

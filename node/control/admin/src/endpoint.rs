@@ -44,9 +44,9 @@ impl ApiRequest {
     /// Who makes the changes of this request, for the history.
     pub(crate) fn author(&self) -> Author {
         Author {
-            actor: self.actor.clone(),
-            comment: self.options.comment.clone(),
             guard: self.options.guard.clone(),
+            is_dry_run: self.options.dry_run,
+            ..Author::new(&self.actor, self.options.comment.clone())
         }
     }
 

@@ -10,7 +10,7 @@ use http::{Method, StatusCode};
 use serde_json::{Value, json};
 use thiserror::Error;
 use troop_catalog::CatalogError;
-use troop_store::{EventsError, ProposeError, ReadError, Revision, ViewError, WriteError};
+use troop_store::{EventsError, ProposeError, ReadError, Revision, ViewError};
 use troop_writer::ChangeError;
 
 pub type ApiResult = Result<Response, ApiError>;
@@ -273,12 +273,6 @@ pub(crate) fn builtin_page(status: StatusCode) -> Response {
 
 impl From<ProposeError> for ApiError {
     fn from(error: ProposeError) -> Self {
-        ApiError::Change(error.into())
-    }
-}
-
-impl From<WriteError> for ApiError {
-    fn from(error: WriteError) -> Self {
         ApiError::Change(error.into())
     }
 }

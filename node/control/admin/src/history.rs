@@ -19,4 +19,4 @@ pub(crate) use entries::{EntryQuery, entry};
 pub(crate) use later_writes::later_writes;
 pub(crate) use moment::Moment;
 pub(crate) use purge::remove_before;
-pub(crate) use rollback::{Goal, Rollback, RollbackPlan, RollbackRequest};
+pub(crate) use rollback::{Goal, Rollback, RollbackPlan, RollbackRequest, named};

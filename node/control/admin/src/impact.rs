@@ -96,7 +96,8 @@ impl ApiContext {
             (key, Some(value)) => Op::Put { key, value },
             (key, None) => Op::Delete { key },
         };
-        let growth = self.check_fits(&changes.iter().map(op).collect::<Vec<_>>())?;
+        let growth = Growth::of(&*self.whole_store, &changes.iter().map(op).collect::<Vec<_>>())?;
+        growth.check(&*self.whole_store)?;
         if !growth.fits_beside(&*self.whole_store, EVALUATIONS_MAX as u64)? {
             let text = "memory_limit leaves no room to evaluate a change of this size";
             return Err(ApiError::other(StatusCode::SERVICE_UNAVAILABLE, text));

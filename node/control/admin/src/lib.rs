@@ -8,6 +8,7 @@ mod access;
 mod admin;
 mod audit_log;
 mod authenticated;
+mod commit;
 mod configuration_hash;
 mod context;
 mod custom;
@@ -66,4 +67,7 @@ pub use response_headers::ResponseInfo;
 pub use server::{ListenerProtocol, Service, serve};
 pub use status_api::{StatusApi, StatusParts};
 pub use traced::Traced;
-pub use troop_writer::roles::{BUILT_IN_ROLES, Rights, Role};
+pub use troop_writer::{
+    ConfigStore,
+    roles::{BUILT_IN_ROLES, Rights, Role},
+};

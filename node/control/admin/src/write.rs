@@ -1,8 +1,6 @@
-//! Writes: prepares a change on this node's state, proposes it, and waits until it is served. The state may
-//! be stale; the guards of the change make that safe, and a refused change is prepared again. An error such
-//! as "no such service" proposes nothing, so no guard protects it. It is returned only after `linearize`
-//! confirmed that the state is current. Every attempt has its own request id. A request with an unknown
-//! outcome is never retried; the client gets its id.
+//! Writes of single requests: plans a change on this node's state, commits it, and waits until it is served. The state
+//! may be stale, which [`troop_writer::write`] makes safe. Every attempt has its own request id. A request with an
+//! unknown outcome is never retried; the client gets its id.
 
 use crate::{
     context::ApiContext,
@@ -11,29 +9,26 @@ use crate::{
     node::traits::Served,
     parsing::request_options::Match,
     response_headers::ResponseInfo,
-    write_warnings::{self, DroppedFields},
+    write_warnings::Warnings,
 };
 use http::Method;
-use std::{
-    future::ready,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 use tokio::time::timeout;
 use troop_catalog::{PreparedWrite, Unnamed};
 use troop_impact::Change;
 use troop_schema::{Record, WriteContext};
 use troop_stdx::clock::now_ms;
-use troop_store::{Op, Prepared, ReadView, Revision, read};
+use troop_store::{ReadView, Revision, Store, read};
 use troop_writer::{
-    ChangeError, Growth, StoredResponse,
+    ChangeError, Plan, Prepared, StoredResponse,
     guards::{PendingChange, StoredGuard},
     no_change,
-    roles::{Approval, masked_write},
+    roles::masked_write,
 };
 
 #[derive(Debug)]
 pub(crate) struct WriteResult {
-    /// `None` when there was nothing to do.
+    /// `None` when there was nothing to do. Its ops and conditions have gone into the plan.
     pub(crate) prepared: Option<PreparedWrite>,
     /// The revision of the change, or of the state that needed none.
     pub(crate) revision: Revision,
@@ -42,14 +37,6 @@ pub(crate) struct WriteResult {
 }
 
 impl WriteResult {
-    fn prepared(prepared: Option<PreparedWrite>, revision: Revision) -> Self {
-        WriteResult {
-            prepared,
-            revision,
-            served: None,
-        }
-    }
-
     pub(crate) fn info(&self) -> ResponseInfo {
         ResponseInfo {
             revision: self.revision,
@@ -70,55 +57,76 @@ impl<F: Fn(&dyn ReadView, &mut WriteContext<'_>) -> Result<Option<PreparedWrite>
 {
 }
 
+/// What an attempt has found out for the response.
+#[derive(Default)]
+struct Attempt {
+    prepared: Option<PreparedWrite>,
+    /// The revision that it has read, or that of the earlier request with the same `Idempotency-Key`.
+    revision: Revision,
+    warnings: Warnings,
+    /// Only for a dry run that asks for the impact.
+    changes: Vec<Change>,
+}
+
 impl ApiContext {
-    /// Prepares a write, proposes it, waits until it is served, and responds.
-    ///
-    /// In a batch it is only prepared, on what the earlier operations leave; with `?dry_run=1` it is prepared
-    /// and discarded.
+    /// Plans a write, commits it, waits until it is served, and responds. In a batch it is only added to the plan of
+    /// the batch, on what the earlier operations leave.
     pub(crate) async fn write(
         &self,
         request: &ApiRequest,
         prepare: impl PrepareWrite,
         respond: impl FnOnce(WriteResult) -> ApiResult + Send,
     ) -> ApiResult {
-        let prepare = |view: &dyn ReadView, context: &mut WriteContext<'_>| {
-            let prepared = prepare(view, context)?;
-            prepared
-                .map(|prepared| self.approved(request, view, prepared))
-                .transpose()
-        };
-        let respond = |result: WriteResult| self.with_warnings(request, result, respond);
+        let mut attempt = Attempt::default();
+        let mut served = None;
         if let Some(batch) = &request.batch {
-            let (revision, prepared) =
-                self.prepare(|view, context| batch.add(view, |view| prepare(view, context)));
-            return respond(WriteResult::prepared(prepared?, revision));
-        }
-        if request.options.dry_run {
-            let within = self.options.read_timeout;
-            self.store.linearize(within).await.map_err(no_change)?;
-            let (revision, prepared) = self.prepare(prepare);
-            let prepared = prepared?;
-            if let Some(prepared) = &prepared {
-                self.check_fits(&prepared.ops)?;
+            (attempt.revision, attempt.prepared) = self.prepare(|view, context| {
+                let prepared = batch.add(view, |view| {
+                    let mut prepared = prepare(view, context)?;
+                    if let Some(prepared) = &mut prepared {
+                        attempt.warnings = self.shown(request, prepared);
+                    }
+                    Ok::<_, ApiError>(prepared)
+                })?;
+                Ok((view.revision(), prepared))
+            })?;
+        } else {
+            attempt = self.write_alone(request, &prepare).await?;
+            if attempt.prepared.is_some() && !request.options.dry_run {
+                served = self.served(request, attempt.revision).await?;
             }
-            let changes = prepared.iter().flat_map(|one| Change::of_ops(&one.ops)).collect();
-            let response = respond(WriteResult::prepared(prepared, revision))?;
-            return match request.wants_impact() {
-                true => self.with_impact(response, changes).await,
-                false => Ok(response),
-            };
         }
+        let mut response = respond(WriteResult {
+            prepared: attempt.prepared,
+            revision: attempt.revision,
+            served,
+        })?;
+        if request.wants_impact() {
+            response = self.with_impact(response, attempt.changes).await?;
+        }
+        attempt.warnings.attach_to(&mut response);
+        Ok(response)
+    }
+
+    async fn write_alone(
+        &self,
+        request: &ApiRequest,
+        prepare: &impl PrepareWrite,
+    ) -> Result<Attempt, ApiError> {
         let (within, attempts) = (self.options.write_timeout, self.options.write_attempts_max);
-        if request.idempotency_key.is_some() && request.method == Method::DELETE {
-            // That there was nothing to delete is stored with the key, so it must be true.
+        let (is_dry_run, is_delete) = (request.options.dry_run, request.method == Method::DELETE);
+        // No guard protects a dry run, or the stored response that there was nothing to delete.
+        if is_dry_run || (is_delete && request.idempotency_key.is_some()) {
             self.store.linearize(within).await.map_err(no_change)?;
         }
-        let prepare_now = || self.prepare(|view, context| prepare_once(request, view, context, &prepare));
-        let first = prepare_now();
-        let turn = match &first {
-            (_, Ok(Some(KeyedWrite::New(prepared)))) if !prepared.id.is_nil() => {
-                Some(self.write_queues.enter(prepared.id, within).await)
-            }
+        let plan_now = || self.prepare(|view, context| self.plan(request, view, context, prepare));
+        let first = plan_now();
+        let id = first
+            .as_ref()
+            .ok()
+            .and_then(|(plan, attempt)| plan.as_ref().and(attempt.prepared.as_ref()));
+        let turn = match id.map(|prepared| prepared.id) {
+            Some(id) if !id.is_nil() && !is_dry_run => Some(self.write_queues.enter(id, within).await),
             _ => None,
         };
         let mut first = Some(first);
@@ -126,45 +134,93 @@ impl ApiContext {
             first = None;
             self.store.linearize(within).await.map_err(no_change)?;
         }
-        let (writer, author) = (self.writer(), request.author());
-        let attempt = || {
-            let (revision, prepared) = first.take().unwrap_or_else(prepare_now);
-            ready(match prepared {
-                Ok(Some(KeyedWrite::New(mut prepared))) => {
-                    // The transaction needs no copy of the record.
-                    let record = std::mem::take(&mut prepared.record);
-                    let txn = writer.txn(prepared.clone(), &author);
-                    Prepared::Write(txn, (Some(PreparedWrite { record, ..prepared }), revision))
-                }
-                Ok(Some(KeyedWrite::Replayed(stored))) => {
-                    let prepared = PreparedWrite::of_record(stored.record);
-                    Prepared::Done(Ok((Some(prepared), stored.revision)))
-                }
-                Ok(None) => Prepared::Nothing(Ok((None, revision))),
-                Err(error) => Prepared::Nothing(Err(error)),
-            })
-        };
+        let next = || self.completed(request, first.take().unwrap_or_else(plan_now));
         let written: Result<_, ApiError> =
-            troop_store::write(&*self.whole_store, within, attempts, attempt).await;
-        let has_nothing = matches!(written, Ok(((None, _), _)) | Err(ApiError::NotFound));
-        if has_nothing && request.method == Method::DELETE && self.withdraw_deleted(request, &prepare).await?
-        {
-            let revision = read(&*self.whole_store, |view| view.revision());
-            return respond(WriteResult::prepared(None, revision));
+            troop_writer::write(&*self.whole_store, within, attempts, next).await;
+        let has_nothing = matches!(
+            written,
+            Ok((Attempt { prepared: None, .. }, _)) | Err(ApiError::NotFound)
+        );
+        if has_nothing && is_delete && self.withdraw_deleted(request, prepare).await? {
+            return Ok(Attempt {
+                revision: read(&*self.whole_store, |view| view.revision()),
+                ..Attempt::default()
+            });
         }
-        let ((prepared, seen), applied) = written?;
+        let (mut attempt, applied) = written?;
         if let Some(turn) = turn {
             turn.finish();
         }
-        let revision = applied.unwrap_or(seen);
-        let served = match prepared {
-            Some(_) => self.served(request, revision).await?,
-            None => None,
+        attempt.revision = applied.unwrap_or(attempt.revision);
+        Ok(attempt)
+    }
+
+    /// There is no plan if there is nothing to do, or if the `Idempotency-Key` says that the write was made before.
+    fn plan(
+        &self,
+        request: &ApiRequest,
+        view: &dyn ReadView,
+        context: &mut WriteContext<'_>,
+        prepare: &impl PrepareWrite,
+    ) -> Result<(Option<Plan>, Attempt), ApiError> {
+        if let Some(stored) = self.stored_response(request, view)? {
+            return Ok((None, Attempt::repeated(stored)));
+        }
+        let mut attempt = Attempt {
+            prepared: prepare(view, context)?,
+            revision: view.revision(),
+            ..Attempt::default()
         };
-        respond(WriteResult {
-            served,
-            ..WriteResult::prepared(prepared, revision)
-        })
+        if request.idempotency_key.is_some() && request.method == Method::DELETE {
+            // That there was nothing to delete is stored as well: a repetition must not delete what is created later.
+            attempt
+                .prepared
+                .get_or_insert_with(|| PreparedWrite::of_record(Record::new()));
+        }
+        let Some(prepared) = &mut attempt.prepared else {
+            return Ok((None, attempt));
+        };
+        attempt.warnings = self.shown(request, prepared);
+        if request.wants_impact() {
+            attempt.changes = Change::of_ops(&prepared.ops).collect();
+        }
+        let plan = self.writer().plan_write(view, request.author(), prepared)?;
+        Ok((Some(plan), attempt))
+    }
+
+    async fn completed(
+        &self,
+        request: &ApiRequest,
+        planned: Result<(Option<Plan>, Attempt), ApiError>,
+    ) -> Prepared<Attempt, ApiError> {
+        let (plan, mut attempt) = match planned {
+            Ok(planned) => planned,
+            Err(error) => return Prepared::Nothing(Err(error)),
+        };
+        match (plan, &attempt.prepared) {
+            (Some(mut plan), Some(prepared)) => {
+                match self
+                    .complete(request, &mut plan, &prepared.record, &mut attempt.warnings)
+                    .await
+                {
+                    Ok(()) => Prepared::Write(plan, attempt),
+                    Err(error) => Prepared::Nothing(Err(error)),
+                }
+            }
+            (None, Some(_)) => Prepared::Done(Ok(attempt)),
+            (_, None) => Prepared::Nothing(Ok(attempt)),
+        }
+    }
+
+    /// Leaves in the record for the response only what the role may see, or what the client sent. Returns the warnings
+    /// about that record.
+    fn shown(&self, request: &ApiRequest, prepared: &mut PreparedWrite) -> Warnings {
+        let is_sent =
+            matches!(request.method, Method::POST | Method::PUT) && prepared.unnamed != Unnamed::Kept;
+        if !is_sent && self.role.limits().is_some_and(|rights| !rights.secrets) {
+            masked_write(self.registry(), prepared);
+        }
+        Warnings::of_write(self, prepared)
     }
 
     /// Aborts the roll-outs that would create what the client wants deleted. Returns whether there were any.
@@ -173,18 +229,23 @@ impl ApiContext {
         request: &ApiRequest,
         prepare: &impl PrepareWrite,
     ) -> Result<bool, ApiError> {
-        let (_, creating) = self.prepare(|view, context| {
+        let writer = self.writer();
+        let creating = self.prepare(|view, context| {
             let mut creating = Vec::new();
             for guard in StoredGuard::rollouts(view)? {
                 let change = PendingChange::read(view, &guard)?;
-                if matches!(prepare(&change.over(view), context), Ok(Some(_))) {
+                let changed = change.over(view);
+                if let Ok(Some(mut deletion)) = prepare(&changed, context)
+                    && writer
+                        .plan_write(&changed, request.author(), &mut deletion)
+                        .is_ok()
+                {
                     creating.push(guard);
                 }
             }
             Ok(creating)
-        });
-        let (creating, writer) = (creating?, self.writer());
-        for guard in &creating {
+        })?;
+        for guard in creating.iter().filter(|_| !request.options.dry_run) {
             if !writer
                 .withdraw(guard, &request.actor, "deleted an entity that it creates")
                 .await?
@@ -196,60 +257,13 @@ impl ApiContext {
         Ok(!creating.is_empty())
     }
 
-    fn with_warnings(
-        &self,
-        request: &ApiRequest,
-        mut result: WriteResult,
-        respond: impl FnOnce(WriteResult) -> ApiResult,
-    ) -> ApiResult {
-        let warnings = match &mut result.prepared {
-            Some(prepared) if request.method != Method::DELETE => write_warnings::of_values(self, prepared),
-            _ => Vec::new(),
-        };
-        let dropped = result.prepared.as_ref().map(DroppedFields::of);
-        let mut response = respond(result)?;
-        dropped.unwrap_or_default().add_to(&mut response);
-        write_warnings::append(&mut response, &warnings);
-        Ok(response)
-    }
-
-    /// For a dry run. The store checks what is proposed.
-    pub(crate) fn check_fits(&self, ops: &[Op]) -> Result<Growth, ChangeError> {
-        let growth = Growth::of(&*self.whole_store, ops)?;
-        growth.check(&*self.whole_store)?;
-        Ok(growth)
-    }
-
-    /// The write, if the role may make it. The response shows only what the role may see, or what the client
-    /// sent.
-    fn approved(
-        &self,
-        request: &ApiRequest,
-        view: &dyn ReadView,
-        mut prepared: PreparedWrite,
-    ) -> Result<PreparedWrite, ApiError> {
-        let guards = Approval::of_write(self.writer().requester(), view, &prepared.ops)?;
-        prepared.guards.extend(guards);
-        if request.options.guard.is_some() && !request.options.dry_run {
-            self.writer().add_guard(&mut prepared, &request.author(), view)?;
-        }
-        let is_sent =
-            matches!(request.method, Method::POST | Method::PUT) && prepared.unnamed != Unnamed::Kept;
-        if !is_sent && self.role.limits().is_some_and(|rights| !rights.secrets) {
-            masked_write(self.registry(), &mut prepared);
-        }
-        Ok(prepared)
-    }
-
     fn prepare<R>(
         &self,
-        prepare: impl Fn(&dyn ReadView, &mut WriteContext<'_>) -> Result<R, ApiError>,
-    ) -> (Revision, Result<R, ApiError>) {
+        prepare: impl FnOnce(&dyn ReadView, &mut WriteContext<'_>) -> Result<R, ApiError>,
+    ) -> Result<R, ApiError> {
         let mut random = rand::random::<[u8; 16]>;
         let mut context = WriteContext::new(now_ms(), &mut random);
-        read(&*self.whole_store, |view| {
-            (view.revision(), prepare(view, &mut context))
-        })
+        read(&*self.whole_store, |view| prepare(view, &mut context))
     }
 
     /// Waits for this node's data plane, then for the nodes that the client asked for.
@@ -326,36 +340,15 @@ impl ApiContext {
     }
 }
 
-/// A write with an `Idempotency-Key`: new, or applied before.
-enum KeyedWrite {
-    New(PreparedWrite),
-    Replayed(StoredResponse),
-}
-
-/// Prepares a write unless its key says that it was applied before.
-fn prepare_once(
-    request: &ApiRequest,
-    view: &dyn ReadView,
-    context: &mut WriteContext<'_>,
-    prepare: &impl PrepareWrite,
-) -> Result<Option<KeyedWrite>, ApiError> {
-    let stored_response = request
-        .idempotency_key
-        .as_ref()
-        .map(|idempotency_key| idempotency_key.stored_response(view))
-        .transpose()?;
-    if let Some(stored_response) = stored_response.flatten() {
-        return Ok(Some(KeyedWrite::Replayed(stored_response)));
+impl Attempt {
+    fn repeated(stored: StoredResponse) -> Self {
+        Attempt {
+            warnings: Warnings::of_stored(&stored),
+            revision: stored.revision,
+            prepared: Some(PreparedWrite::of_record(stored.record)),
+            changes: Vec::new(),
+        }
     }
-    let mut prepared = prepare(view, context)?;
-    if prepared.is_none() && request.idempotency_key.is_some() && request.method == Method::DELETE {
-        // Stored as well: a repetition must not delete what is created later.
-        prepared = Some(PreparedWrite::of_record(Record::new()));
-    }
-    if let (Some(prepared), Some(idempotency_key)) = (&mut prepared, &request.idempotency_key) {
-        idempotency_key.store_with(prepared, context.now_ms());
-    }
-    Ok(prepared.map(KeyedWrite::New))
 }
 
 /// Checks `If-Match` and `If-None-Match` against the entity. The guards of the write ensure that it stays so

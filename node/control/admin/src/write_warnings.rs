@@ -2,52 +2,118 @@
 //! secret. It is no error: the secret may come later, and other nodes may have it. Also passes on the lint's warnings,
 //! as far as the role sees their entities.
 
-use crate::{context::ApiContext, response::Response, response_headers::ResponseInfo};
+use crate::{context::ApiContext, endpoint::ApiRequest, response::Response, response_headers::ResponseInfo};
 use http::{HeaderName, HeaderValue};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::sync::Arc;
 use tokio::{task::spawn_blocking, time::timeout};
-use troop_catalog::{CatalogError, PreparedWrite, Unnamed};
+use troop_catalog::{CatalogError, PreparedWrite, Unnamed, label};
 use troop_lint::{Subject, Warning, Written};
+use troop_model::Model;
+use troop_schema::Entity;
 use troop_stdx::clock::now_ms;
-use troop_store::{Key, Op, Revision, read};
-use troop_writer::joined;
+use troop_store::{Key, Op, ReadView, Revision, Store, read};
+use troop_writer::{PendingWrites, StoredResponse, joined};
 
 const WARNING: HeaderName = HeaderName::from_static("x-troop-warning");
-const UNCHECKED: &str = "the change is stored, but was not checked for mistakes; ask GET /troop/lint";
+const UNCHECKED: &str = "the change was not checked for mistakes; once it is stored, ask GET /troop/lint";
 
 /// Proxies in front of the Admin API refuse heads of more than some kilobytes.
 const WARNINGS_MAX: usize = 3;
 const WARNING_MAX_CHARS: usize = 600;
 
-/// The warnings that replacements have dropped fields. No lint can find that afterwards, so they stay in the
-/// extensions of the response, and come before all others.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct DroppedFields(Vec<String>);
+/// What is known about a change before its commit. It travels in the extensions of the response, and is stored as JSON
+/// with the response for a retry.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Warnings {
+    /// That replacements have dropped fields. No lint can find that afterwards.
+    dropped: Vec<String>,
+    /// What the written entity alone shows.
+    of_values: Vec<String>,
+    /// The lint's result for the plan. `None` if the change is checked after its commit.
+    pub(crate) planned: Option<Findings>,
+}
 
-impl DroppedFields {
-    pub(crate) fn of(prepared: &PreparedWrite) -> Self {
-        let Unnamed::Dropped(paths) = &prepared.unnamed else {
-            return Self::default();
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Findings {
+    Found(Vec<String>),
+    Unchecked,
+}
+
+impl Warnings {
+    pub(crate) fn of_write(api: &ApiContext, prepared: &mut PreparedWrite) -> Self {
+        let Some(entity) = written_entity(api, prepared) else {
+            return Warnings::default();
         };
-        DroppedFields(vec![format!(
-            "PUT drops fields of {} that its body did not name: {}; use PATCH to keep them, or send them as null",
-            prepared.id,
-            paths.join(", ")
-        )])
-    }
-
-    /// Adds those of an operation of a batch.
-    pub(crate) fn collect_from(&mut self, response: &Response) {
-        if let Some(DroppedFields(warnings)) = response.extensions().get() {
-            self.0.extend_from_slice(warnings);
+        let mut dropped = Vec::new();
+        if let Unnamed::Dropped(paths) = &prepared.unnamed {
+            dropped.push(format!(
+                "PUT drops fields of {} that its body did not name: {}; use PATCH to keep them, or send them as null",
+                label(entity.name(), &prepared.record),
+                paths.join(", ")
+            ));
+        }
+        // The record is only lent to the lint, because a copy costs more than the check.
+        let record = Value::Object(std::mem::take(&mut prepared.record));
+        let found = troop_lint::of_record(api.registry(), (entity.name(), prepared.id), &record);
+        if let Value::Object(record) = record {
+            prepared.record = record;
+        }
+        Warnings {
+            dropped,
+            of_values: texts(&found),
+            planned: None,
         }
     }
 
-    pub(crate) fn add_to<B>(self, response: &mut http::Response<B>) {
-        if !self.0.is_empty() {
-            append(response, &self.0);
+    pub(crate) fn of_stored(stored: &StoredResponse) -> Self {
+        Warnings::deserialize(&stored.warnings).unwrap_or_default()
+    }
+
+    /// Adds those of an operation of a batch that the lint of the whole batch will not find.
+    pub(crate) fn collect_from(&mut self, response: &Response) {
+        if let Some(Warnings { dropped, .. }) = response.extensions().get() {
+            self.dropped.extend_from_slice(dropped);
+            self.dropped.truncate(WARNINGS_MAX);
+        }
+    }
+
+    pub(crate) fn attach_to(self, response: &mut Response) {
+        if self != Warnings::default() {
             response.extensions_mut().insert(self);
+        }
+    }
+
+    /// Writes the headers. `of_node` says what the change has left unusable on this node.
+    fn report<B>(self, response: &mut http::Response<B>, of_node: Vec<String>, findings: Findings) {
+        let found = match &findings {
+            // They include those about the values, after the graver ones.
+            Findings::Found(found) if !found.is_empty() => found,
+            _ => &self.of_values,
+        };
+        for warning in self
+            .dropped
+            .iter()
+            .chain(&of_node)
+            .chain(found)
+            .take(WARNINGS_MAX)
+        {
+            let ascii = |letter: char| match letter.is_ascii_graphic() || letter == ' ' {
+                true => letter,
+                false => '?',
+            };
+            let text: String = warning.chars().take(WARNING_MAX_CHARS).map(ascii).collect();
+            if let Ok(value) = HeaderValue::try_from(text) {
+                response.headers_mut().append(WARNING, value);
+            }
+        }
+        if findings == Findings::Unchecked {
+            response
+                .headers_mut()
+                .append(WARNING, HeaderValue::from_static(UNCHECKED));
         }
     }
 }
@@ -61,44 +127,63 @@ pub(crate) fn warnings_of(api: &ApiContext, revision: Revision) -> Vec<String> {
 }
 
 /// `before`: what was applied when the request came. A response with no later revision has changed nothing.
-pub(crate) async fn add_warnings(response: &mut Response, api: &ApiContext, before: Revision) {
+pub(crate) async fn add_warnings(
+    response: &mut Response,
+    api: &ApiContext,
+    request: &ApiRequest,
+    before: Revision,
+) {
     let Some(info) = response.extensions().get::<ResponseInfo>() else {
         return;
     };
     let (revision, is_of_one_entity) = (info.revision, info.entity.is_some());
-    let mut found = Ok(Vec::new());
-    if revision > before {
-        let linting = of_revision(api, revision, is_of_one_entity);
-        found = match timeout(api.options.read_timeout, linting).await {
-            Ok(found) => found.map_err(|error| error.to_string()),
-            Err(elapsed) => Err(elapsed.to_string()),
-        };
-    }
-    report(response, warnings_of(api, revision), found);
+    let mut warnings: Warnings = response.extensions_mut().remove().unwrap_or_default();
+    let is_made = !request.options.dry_run;
+    let findings = match warnings.planned.take() {
+        Some(findings) => findings,
+        None if is_made && revision > before => {
+            findings(api, of_revision(api, revision, is_of_one_entity)).await
+        }
+        None => Findings::Found(Vec::new()),
+    };
+    let of_node = if is_made {
+        warnings_of(api, revision)
+    } else {
+        Vec::new()
+    };
+    warnings.report(response, of_node, findings);
 }
 
-/// The change is made, so its response must not fail here.
-fn report<B>(
-    response: &mut http::Response<B>,
-    mut warnings: Vec<String>,
-    found: Result<Vec<Warning>, String>,
-) {
-    if let Ok(found) = &found
-        && !found.is_empty()
-    {
-        // They include those about its values, after the graver ones.
-        response.headers_mut().remove(WARNING);
-        let dropped: Option<DroppedFields> = response.extensions_mut().remove();
-        dropped.unwrap_or_default().add_to(response);
-        warnings.extend(found.iter().take(WARNINGS_MAX).map(Warning::to_string));
-    }
-    append(response, &warnings);
-    if let Err(error) = found {
-        tracing::warn!(%error, "cannot check a change for warnings");
-        response
-            .headers_mut()
-            .append(WARNING, HeaderValue::from_static(UNCHECKED));
-    }
+/// The warnings about a change that is not applied. `None` stands for a change that is too large to be checked.
+pub(crate) async fn of_writes(api: &ApiContext, writes: Option<PendingWrites>) -> Findings {
+    let Some(writes) = writes else {
+        return Findings::Found(Vec::new());
+    };
+    let own = api.clone();
+    let linting = spawn_blocking(move || {
+        let Some(written) = read(&*own.whole_store, |view| Written::of_ops(view, writes.ops()))? else {
+            return Ok(Vec::new());
+        };
+        let model = own.current_model()?.with(writes.records());
+        Ok(read(&*own.whole_store, |view| {
+            of_written(&own, &written, &model, &writes.over(view))
+        }))
+    });
+    findings(api, async { joined(linting.await) }).await
+}
+
+/// A change does not fail because it cannot be checked.
+async fn findings(
+    api: &ApiContext,
+    linting: impl Future<Output = Result<Vec<Warning>, CatalogError>>,
+) -> Findings {
+    let error = match timeout(api.options.read_timeout, linting).await {
+        Ok(Ok(found)) => return Findings::Found(texts(&found)),
+        Ok(Err(error)) => error.to_string(),
+        Err(elapsed) => elapsed.to_string(),
+    };
+    tracing::warn!(%error, "cannot check a change for warnings");
+    Findings::Unchecked
 }
 
 /// Most writes are checked on the thread of their request, because the way to another thread costs more than the check.
@@ -113,8 +198,9 @@ async fn of_revision(
             return Ok(Vec::new());
         };
         if let Some(model) = api.served_model(revision).filter(|_| written.is_quick()) {
-            let found = written.warnings(&model, &*api.whole_store, &api.catalog, now_ms());
-            return Ok(visible(api, found));
+            return Ok(read(&*api.whole_store, |view| {
+                of_written(api, &written, &model, view)
+            }));
         }
     }
     let api = api.clone();
@@ -122,10 +208,17 @@ async fn of_revision(
         let Some(written) = Written::of(&*api.whole_store, revision)? else {
             return Ok(Vec::new());
         };
-        let found = written.warnings(&api.model(revision)?, &*api.whole_store, &api.catalog, now_ms());
-        Ok(visible(&api, found))
+        let model = api.model(revision)?;
+        Ok(read(&*api.whole_store, |view| {
+            of_written(&api, &written, &model, view)
+        }))
     });
     joined(found.await)
+}
+
+/// `model` and `view` include the change.
+fn of_written(api: &ApiContext, written: &Written, model: &Model, view: &dyn ReadView) -> Vec<Warning> {
+    visible(api, view, written.warnings(model, view, &api.catalog, now_ms()))
 }
 
 /// The warnings about the whole configuration.
@@ -133,56 +226,34 @@ pub(crate) async fn of_everything(api: &ApiContext) -> Result<Vec<Warning>, Cata
     let (api, mut pass) = (api.clone(), Arc::clone(&api.full_pass).lock_owned().await);
     let found = spawn_blocking(move || {
         let found = pass.run(&api.current_model()?, &*api.whole_store, &api.catalog, now_ms());
-        Ok(visible(&api, found))
+        Ok(read(&*api.whole_store, |view| visible(&api, view, found)))
     });
     joined(found.await)
 }
 
 /// Leaves out the warnings that would tell the role about entities that it cannot see.
-fn visible(api: &ApiContext, mut found: Vec<Warning>) -> Vec<Warning> {
-    let sees_all = api.role.limits().is_none_or(|rights| rights.all);
-    let sees = |(entity, id): Subject| {
-        let row = read(&*api.store, |view| view.get(&Key::record(entity, id.as_bytes())));
-        matches!(row, Ok(Some(_)))
-    };
-    found.retain(|warning| sees_all || (!warning.is_about_absence() && warning.entities().all(sees)));
+fn visible(api: &ApiContext, view: &dyn ReadView, mut found: Vec<Warning>) -> Vec<Warning> {
+    if let Some(visible) = api.visible(view) {
+        let sees =
+            |(entity, id): Subject| matches!(visible.get(&Key::record(entity, id.as_bytes())), Ok(Some(_)));
+        found.retain(|warning| !warning.is_about_absence() && warning.entities().all(sees));
+    }
     found
 }
 
-/// What the entity alone shows, also in a dry run.
-pub(crate) fn of_values(api: &ApiContext, prepared: &mut PreparedWrite) -> Vec<String> {
-    let written = prepared.ops.iter().find_map(|op| {
+/// The entity of the record that the write stores and that its response shows.
+fn written_entity<'a>(api: &'a ApiContext, prepared: &PreparedWrite) -> Option<&'a Entity> {
+    prepared.ops.iter().find_map(|op| {
         let Op::Put { key, .. } = op else { return None };
         let (schema, id) = key.as_record()?;
         api.registry()
             .entity(schema)
             .filter(|_| id == prepared.id.as_bytes())
-    });
-    let Some(entity) = written else { return Vec::new() };
-    // The record is only lent to the lint, because a copy costs more than the check.
-    let record = Value::Object(std::mem::take(&mut prepared.record));
-    let found = troop_lint::of_record(api.registry(), (entity.name(), prepared.id), &record);
-    if let Value::Object(record) = record {
-        prepared.record = record;
-    }
-    found.iter().map(Warning::to_string).collect()
+    })
 }
 
-pub(crate) fn append<B>(response: &mut http::Response<B>, warnings: &[String]) {
-    let room = WARNINGS_MAX.saturating_sub(response.headers().get_all(WARNING).iter().count());
-    for warning in warnings.iter().take(room) {
-        let ascii = |letter: char| {
-            if letter.is_ascii_graphic() || letter == ' ' {
-                letter
-            } else {
-                '?'
-            }
-        };
-        let text: String = warning.chars().take(WARNING_MAX_CHARS).map(ascii).collect();
-        if let Ok(value) = HeaderValue::try_from(text) {
-            response.headers_mut().append(WARNING, value);
-        }
-    }
+fn texts(found: &[Warning]) -> Vec<String> {
+    found.iter().take(WARNINGS_MAX).map(Warning::to_string).collect()
 }
 
 #[cfg(test)]
@@ -192,11 +263,8 @@ mod tests {
     #[test]
     fn a_failed_check_is_named_also_beside_other_warnings() {
         let mut response = http::Response::new(());
-        report(
-            &mut response,
-            vec!["other".to_owned(); WARNINGS_MAX],
-            Err("late".to_owned()),
-        );
+        let of_node = vec!["other".to_owned(); WARNINGS_MAX];
+        Warnings::default().report(&mut response, of_node, Findings::Unchecked);
         assert!(
             response
                 .headers()

@@ -18,7 +18,7 @@ use futures_util::FutureExt;
 use report::SharedReport;
 use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 use tokio::time::sleep;
-use troop_store::read;
+use troop_store::{Store, read};
 use troop_writer::managed::{has_controller, state_key};
 
 /// Adds half of this to an election, on average.

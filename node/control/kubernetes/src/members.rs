@@ -3,14 +3,12 @@
 use futures_util::future::join_all;
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
-use troop_catalog::PreparedWrite;
+use troop_catalog::Conditions;
 use troop_cluster::{cluster::Cluster, flavor_check::FLAVOR, leadership::Leadership, writer::WRITE_DEADLINE};
 use troop_endpoints::Supply;
-use troop_schema::Record;
-use troop_stdx::clock::now_ms;
-use troop_store::{Outcome, Store, read};
+use troop_store::{Outcome, read};
 use troop_topics::Topic;
-use troop_writer::{RequestIds, managed};
+use troop_writer::{ConfigStore, managed};
 
 /// Subject: the node's [`Access`], as one byte.
 pub const KUBERNETES_ACCESS: Topic = Topic::new("kubernetes_access");
@@ -89,8 +87,7 @@ pub async fn follow_access(cluster: Arc<Cluster>) {
 }
 
 /// When all members have the setting off, what the controller has written stays, and becomes editable.
-pub async fn release_entities(cluster: Arc<Cluster>, store: Arc<dyn Store>) {
-    let request_ids = RequestIds::random();
+pub async fn release_entities(cluster: Arc<Cluster>, store: Arc<ConfigStore>) {
     loop {
         sleep(CHECK_INTERVAL).await;
         if !is_leader(&cluster) || !read(&*store, managed::has_controller).unwrap_or_default() {
@@ -103,10 +100,13 @@ pub async fn release_entities(cluster: Arc<Cluster>, store: Arc<dyn Store>) {
         {
             continue;
         }
-        let mut write = PreparedWrite::of_record(Record::new());
-        write.ops.extend(managed::release());
-        let txn = write.into_txn(request_ids.next(), now_ms(), "troop");
-        if let Ok(Outcome::Applied(_)) = store.propose(txn, WRITE_DEADLINE).await {
+        let releasing = store.write_rows(
+            "troop",
+            Conditions::default(),
+            managed::release().into(),
+            WRITE_DEADLINE,
+        );
+        if let Ok(Outcome::Applied(_)) = releasing.await {
             tracing::warn!(
                 "no member has kubernetes = on; the entities of the controller are ordinary ones now"
             );

@@ -68,7 +68,12 @@ impl Cluster {
             ..GatewayOptions::default()
         };
         let store = Arc::clone(&self.store) as Arc<dyn Store>;
-        let gateway = Gateway::start(options, Arc::clone(&store), Arc::new(plugins)).await;
+        let gateway = Gateway::start(
+            options,
+            troop_gateway::ConfigStore::alone(self.store.clone()),
+            Arc::new(plugins),
+        )
+        .await;
         Node {
             gateway: gateway.expect("a gateway"),
             store,

@@ -75,7 +75,8 @@ use troop_plugin_api::{BackgroundTasks, HostNames};
 use troop_router::{ExplainRequest, ExplainResult};
 use troop_runtime::{DiskReads, SocketFile, TaskSet};
 use troop_stdx::budget::Budget;
-use troop_store::{Revision, Store, ViewError};
+use troop_store::{Revision, ViewError};
+use troop_writer::ConfigStore;
 use uuid::Uuid;
 
 /// How long the end of the access logs may take. A reader of the standard output that hangs must not keep a node from
@@ -217,7 +218,7 @@ impl Gateway {
     /// [`StartError`] names the step that failed.
     pub async fn start(
         options: GatewayOptions,
-        store: Arc<dyn Store>,
+        store: Arc<ConfigStore>,
         plugins: Arc<Plugins>,
     ) -> Result<Gateway, StartError> {
         let workers = options.workers.get();
@@ -555,7 +556,7 @@ fn client_tls(
 
 fn set_up(
     options: &GatewayOptions,
-    store: Arc<dyn Store>,
+    store: Arc<ConfigStore>,
     (plugins, client_keys): (Arc<Plugins>, Option<CurrentKeys>),
     health_checker: Arc<HealthChecker>,
     tasks: &TaskSet,
@@ -567,7 +568,7 @@ fn set_up(
     let reads = DiskReads::new(Handle::current(), limits.store_reads_max, LOOKUP_TIMEOUT);
     let lookup = ConsumerLookup::new(
         Arc::clone(&cache),
-        Arc::clone(&store),
+        store.clone(),
         Catalog::clone(&plugins.catalog().load()),
         reads.clone(),
     );

@@ -111,3 +111,4 @@ pub use crate::{
     trial::TrialError,
 };
 pub use troop_settings::{AccessLog, Coding, DnsRecord, ErrorType, Headers, ProxiedCondition, RealIpHeader};
+pub use troop_writer::ConfigStore;

@@ -14,10 +14,7 @@ use entities::Entities;
 use serde_json::{Value, json};
 use std::{
     fmt,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64},
-    },
+    sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
 use thiserror::Error;
@@ -28,6 +25,7 @@ use troop_schema::FieldErrors;
 use troop_stdx::clock::now_ms;
 use troop_stdx::with_causes;
 use troop_store::{ReadView, Revision, Store, read};
+use troop_writer::ConfigStore;
 
 /// Reads at the same time. Each takes a thread for microseconds, or longer if the disk is slow.
 const READERS_MAX: usize = 64;
@@ -50,7 +48,7 @@ struct Pending {
 #[derive(Clone)]
 pub struct Records {
     /// The replicated store.
-    pub store: Arc<dyn Store>,
+    pub store: Arc<ConfigStore>,
     /// The schemas that apply.
     pub catalog: CurrentCatalog,
     /// Whether the configuration is changed by whole documents only.
@@ -66,9 +64,6 @@ impl fmt::Debug for Records {
 pub(crate) struct Database {
     pub records: Records,
     reads: DiskReads,
-    /// Identifies the writes of this process.
-    client: u128,
-    sequence: AtomicU64,
     /// The revision whose changes the caches of scripts know.
     pub known: watch::Sender<Revision>,
     /// Whether a script has a cache of records, or the node has some for scripts.
@@ -151,8 +146,6 @@ impl Database {
         Database {
             records,
             reads: DiskReads::new(Handle::current(), READERS_MAX, READ_TIMEOUT),
-            client: rand::random(),
-            sequence: AtomicU64::new(0),
             known: watch::Sender::new(applied),
             has_caches: AtomicBool::new(false),
             entities: Entities::default(),

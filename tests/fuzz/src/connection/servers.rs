@@ -64,7 +64,11 @@ fn start() -> PathBuf {
         .build()
         .expect("a runtime");
     let gateway = runtime
-        .block_on(Gateway::start(options, store, plugins))
+        .block_on(Gateway::start(
+            options,
+            troop_gateway::ConfigStore::alone(store),
+            plugins,
+        ))
         .expect("a gateway");
     std::mem::forget((gateway, runtime));
     path

@@ -8,7 +8,7 @@ use troop_catalog::{BulkWrite, Catalog, CatalogError, PageQuery, PreparedWrite};
 use troop_encryption::{Change, Conversion, EncryptedStore, Keys, OperatorKey, Status, Step};
 use troop_schema::{Field, PluginSchema, Record, Registry, WriteContext};
 use troop_store::{
-    EventBody, Key, MemoryStore, Op, Outcome, ReadView, RequestId, Revision, Store, Txn, read,
+    EventBody, Key, MemoryStore, Op, Outcome, ReadView, RequestId, Revision, Txn, WritableStore, read,
 };
 
 pub const NOW_MS: u64 = 1_700_000_000_000;

@@ -10,13 +10,23 @@ use tokio::sync::watch;
 use troop_encryption::{Change, EncryptedStore};
 use troop_store::{
     EventBody, EventPage, EventsError, Guard, Key, MemoryStore, Op, Outcome, ProposeError, ReadError,
-    ReadView, RequestId, Revision, Store, Txn, ViewError, read, state::StateSummary,
+    ReadView, RequestId, Revision, Store, Txn, ViewError, WritableStore, read, state::StateSummary,
 };
 
 /// Applies another transaction before the first one that is proposed.
 struct Overtaken {
     disk: Arc<MemoryStore>,
     first: Mutex<Option<Txn>>,
+}
+
+impl WritableStore for Overtaken {
+    fn propose(&self, txn: Txn, deadline: Duration) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+        if let Some(first) = self.first.lock().expect("not poisoned").take() {
+            let outcome = self.disk.apply(&first).expect("an outcome");
+            assert!(matches!(outcome, Outcome::Applied(_)), "{outcome:?}");
+        }
+        self.disk.propose(txn, deadline)
+    }
 }
 
 impl Store for Overtaken {
@@ -30,14 +40,6 @@ impl Store for Overtaken {
 
     fn applied(&self) -> watch::Receiver<Revision> {
         self.disk.applied()
-    }
-
-    fn propose(&self, txn: Txn, deadline: Duration) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
-        if let Some(first) = self.first.lock().expect("not poisoned").take() {
-            let outcome = self.disk.apply(&first).expect("an outcome");
-            assert!(matches!(outcome, Outcome::Applied(_)), "{outcome:?}");
-        }
-        self.disk.propose(txn, deadline)
     }
 
     fn linearize(&self, deadline: Duration) -> BoxFuture<'_, Result<Revision, ReadError>> {

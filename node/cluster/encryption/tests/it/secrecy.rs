@@ -4,7 +4,9 @@ use crate::node::Node;
 use serde_json::json;
 use troop_api_types::encryption::EncryptionState;
 use troop_encryption::{Change, ChangeError};
-use troop_store::{EventBody, Key, Op, Outcome, ReadView, Revision, StageId, Store, read, stage};
+use troop_store::{
+    EventBody, Key, Op, Outcome, ReadView, Revision, StageId, Store, WritableStore, read, stage,
+};
 
 const KEY: &str = "secrecy";
 const SECRETS: [&str; 4] = ["anna-secret", "key-secret", "password-secret", "event-secret"];

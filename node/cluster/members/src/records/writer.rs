@@ -10,14 +10,15 @@ use std::{
 use tokio::time::timeout;
 use troop_stdx::clock::now_ms;
 use troop_store::{
-    Ensure, Guard, Op, Outcome, ProposeError, ReadError, RequestId, Revision, Store, Txn, store::wait_applied,
+    Ensure, Guard, Op, Outcome, ProposeError, ReadError, RequestId, Revision, Store, Txn, WritableStore,
+    store::wait_applied,
 };
 
 /// Deadline of these writes, the same as for a write through the Admin API.
 pub const WRITE_DEADLINE: Duration = Duration::from_secs(5);
 
 pub struct Writer {
-    store: Arc<dyn Store>,
+    store: Arc<dyn WritableStore>,
     client: u128,
     sequence: AtomicU64,
     actor: String,
@@ -25,7 +26,7 @@ pub struct Writer {
 
 impl Writer {
     /// `actor` is the name in the history.
-    pub fn new(store: Arc<dyn Store>, actor: String) -> Self {
+    pub fn new(store: Arc<dyn WritableStore>, actor: String) -> Self {
         Writer {
             store,
             client: rand::random(),

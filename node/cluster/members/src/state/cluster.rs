@@ -40,7 +40,7 @@ use troop_proto::peer::cluster_client::ClusterClient;
 use troop_raft_store::{Connector, RaftStatus, RaftStore, TrafficClass, network::CallMetadata};
 use troop_stdx::clock::now_ms;
 use troop_store::{
-    Revision, Store, ViewError,
+    Revision, Store, ViewError, WritableStore,
     feature_level::{self, FeatureLevel},
     read,
 };
@@ -147,7 +147,7 @@ impl Cluster {
         runtime: Handle,
     ) -> Arc<Self> {
         let identity = Arc::clone(connector.identity());
-        let port: Arc<dyn Store> = store.clone();
+        let port: Arc<dyn WritableStore> = store.clone();
         let writer = Writer::new(port, format!("node {}", identity.node_id()));
         Arc::new(Cluster {
             identity,

@@ -3,12 +3,11 @@
 //! Roll-outs need level 5, and a second pending one needs level 6. These marks stay likewise, or until a downgrade.
 
 use super::stored::{parts_prefix, pending_prefix};
-use crate::{error::ChangeError, feature_level::highest_mark};
+use crate::{config_store::ConfigStore, error::ChangeError, feature_level::highest_mark};
 use std::time::Duration;
-use troop_catalog::level_marks;
-use troop_stdx::clock::now_ms;
+use troop_catalog::{Conditions, level_marks};
 use troop_store::{
-    Ensure, FailedCondition, Op, Outcome, ReadView, RequestId, Store, Txn, ViewError,
+    Ensure, FailedCondition, Op, Outcome, ReadView, ViewError,
     feature_level::{FeatureLevel, PROTECTION_LEVEL, read_level},
 };
 use uuid::Uuid;
@@ -38,25 +37,15 @@ pub(super) fn raise_for(view: &dyn ReadView, change: &[Op]) -> Result<Option<Op>
 }
 
 /// Lets the cluster lower its level, unless a guard is pending.
-pub async fn release_level(
-    store: &dyn Store,
-    request: RequestId,
-    actor: &str,
-    within: Duration,
-) -> Result<(), ChangeError> {
+pub async fn release_level(store: &ConfigStore, actor: &str, within: Duration) -> Result<(), ChangeError> {
     let keys = [level_marks::key_of_level_5, level_marks::key_of_level_6].map(|key| key(KIND, Uuid::nil()));
-    let txn = Txn {
-        request,
+    let mut ops = vec![level_marks::delete(KIND, Uuid::nil())];
+    ops.extend(keys.map(|key| Op::Delete { key }));
+    let conditions = Conditions {
         guards: Vec::new(),
-        ops: [level_marks::delete(KIND, Uuid::nil())]
-            .into_iter()
-            .chain(keys.map(|key| Op::Delete { key }))
-            .collect(),
         ensures: vec![Ensure::PrefixEmpty(pending_prefix())],
-        stamped_at_ms: now_ms(),
-        actor: actor.to_owned(),
     };
-    match store.propose(txn, within).await? {
+    match store.write_rows(actor, conditions, ops, within).await? {
         Outcome::Applied(_) => Ok(()),
         Outcome::Refused { .. } => Err(ChangeError::Conflict(
             "guarded changes are pending, which older versions would never undo: `troop guard list --pending` shows them"
@@ -67,9 +56,8 @@ pub async fn release_level(
 
 /// Lets the cluster leave level 5 or 6, unless a roll-out is pending or a record needs that level.
 pub async fn leave_level(
-    store: &dyn Store,
+    store: &ConfigStore,
     level: u32,
-    request: RequestId,
     actor: &str,
     within: Duration,
 ) -> Result<(), ChangeError> {
@@ -81,15 +69,12 @@ pub async fn leave_level(
     } else {
         level_marks::none_of_level_6()
     };
-    let txn = Txn {
-        request,
+    let ops = keys.into_iter().map(|key| Op::Delete { key }).collect();
+    let conditions = Conditions {
         guards: Vec::new(),
-        ops: keys.into_iter().map(|key| Op::Delete { key }).collect(),
         ensures: vec![Ensure::PrefixEmpty(parts_prefix()), unmarked],
-        stamped_at_ms: now_ms(),
-        actor: actor.to_owned(),
     };
-    let text = match store.propose(txn, within).await? {
+    let text = match store.write_rows(actor, conditions, ops, within).await? {
         Outcome::Applied(_) => return Ok(()),
         Outcome::Refused {
             refusal: FailedCondition::Ensure(0),

@@ -3,7 +3,7 @@
 //! time. The rows are encrypted if records are.
 
 use super::stored::{StoredGuard, part_key};
-use crate::{batch::PendingWrites, error::ChangeError};
+use crate::{batch::PendingWrites, error::ChangeError, plan::Reads};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -119,14 +119,7 @@ impl PendingChange {
 
     /// Each changed record once: its entity, its id, and its JSON unless it is deleted.
     pub fn records(&self) -> impl Iterator<Item = (&str, Uuid, Option<&[u8]>)> {
-        self.writes.rows().iter().filter_map(|(key, row)| {
-            let (entity, id) = key.as_record()?;
-            Some((
-                entity,
-                Uuid::from_slice(id).ok()?,
-                row.as_ref().map(|row| &row.value[..]),
-            ))
-        })
+        self.writes.records()
     }
 
     /// The committed state with the change. Its rows have the revision of the roll-out.
@@ -144,9 +137,9 @@ impl PendingChange {
         Ok(None)
     }
 
-    /// The conditions as those of a transaction. `None` if the state machine cannot check them.
-    pub(crate) fn conditions(&self) -> Option<Conditions> {
-        let mut all = Conditions::default();
+    /// The conditions as those of a transaction, and what the change has read beside them.
+    pub(crate) fn conditions(&self) -> (Conditions, Reads) {
+        let (mut all, mut reads) = (Conditions::default(), Reads::Guarded);
         for condition in &self.conditions {
             match condition {
                 Condition::Unchanged(key, Some(revision)) => {
@@ -157,10 +150,10 @@ impl PendingChange {
                 Condition::Present(key) => all.guards.push(Guard::Present(key.clone())),
                 Condition::Empty(prefix) => all.ensures.push(Ensure::PrefixEmpty(prefix.clone())),
                 Condition::CodeOf(revision) => all.guards.push(code_unchanged_since(*revision)),
-                Condition::NoNewInstance(_) | Condition::NoNewRecord(_) => return None,
+                Condition::NoNewInstance(_) | Condition::NoNewRecord(_) => reads = Reads::Plugins,
             }
         }
-        Some(all)
+        (all, reads)
     }
 
     fn relies_on(

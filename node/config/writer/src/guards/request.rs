@@ -5,13 +5,13 @@ use super::{
     pending_change::PendingChange,
     stored::{GuardRow, RolloutRow, StoredGuard, part_key, pending_prefix},
 };
-use crate::{error::ChangeError, idempotency::stores_response};
+use crate::{author::Author, error::ChangeError, idempotency::stores_response};
 use std::{collections::BTreeSet, ops::RangeInclusive, time::Duration};
 use troop_api_types::guards::{GuardState, Rollout};
 use troop_catalog::PLUGIN_CODE;
 use troop_schema::Registry;
 use troop_stdx::clock::now_ms;
-use troop_store::{Guard, Op, ReadView};
+use troop_store::{Guard, Op, ReadView, Revision};
 use uuid::Uuid;
 
 /// Counts of requests are up to two seconds late, and nodes keep them for an hour.
@@ -68,12 +68,13 @@ impl GuardRequest {
     }
 
     /// Adds the guard to the ops of a change of these entities, unless there are none. A roll-out needs all ops of the
-    /// change: it replaces them, and returns a condition for the transaction.
+    /// change: it replaces them, and returns a condition for the transaction. The roll-outs in `ended` are not in its way.
     pub(crate) fn begin(
         &self,
         (view, registry): (&dyn ReadView, &Registry),
         entities: &BTreeSet<String>,
-        (actor, comment): (&str, Option<&str>),
+        author: &Author,
+        ended: &[Revision],
         ops: &mut Vec<Op>,
     ) -> Result<Option<Guard>, ChangeError> {
         let Some(first) = entities.first() else {
@@ -95,13 +96,15 @@ impl GuardRequest {
             None if self.rollout.is_some() => "no node is chosen yet",
             None => "waits for a confirmation",
         };
-        let rollout = self.rollout.map(|stage| hold_back(view, registry, stage, ops));
+        let rollout = self
+            .rollout
+            .map(|stage| hold_back(view, registry, stage, ended, ops));
         let row = GuardRow {
             version: GuardRow::VERSION,
             id: self.id,
-            actor: actor.to_owned(),
+            actor: author.actor.clone(),
             role: self.role.clone(),
-            comment: comment.map(str::to_owned),
+            comment: author.comment.clone(),
             at_ms: now_ms(),
             watch_ms: self.watch.map(|time| time.as_millis() as u64),
             confirm_ms: self.confirm_within.map(|time| time.as_millis() as u64),
@@ -127,9 +130,10 @@ fn hold_back(
     view: &dyn ReadView,
     registry: &Registry,
     stage: Duration,
+    ended: &[Revision],
     ops: &mut Vec<Op>,
 ) -> Result<RolloutRow, ChangeError> {
-    let place = free_place(view)?;
+    let place = free_place(view, ended)?;
     let (responses, held): (Vec<Op>, Vec<Op>) = std::mem::take(ops).into_iter().partition(stores_response);
     let raise = level::raise_for(view, &held)?;
     *ops = PendingChange::parts(view, registry, place, held)?;
@@ -149,8 +153,9 @@ fn hold_back(
 }
 
 /// One roll-out runs at a time, so that harm can be attributed. One that only waits makes way for the next.
-fn free_place(view: &dyn ReadView) -> Result<u16, ChangeError> {
-    let others = StoredGuard::rollouts(view)?;
+fn free_place(view: &dyn ReadView, ended: &[Revision]) -> Result<u16, ChangeError> {
+    let mut others = StoredGuard::rollouts(view)?;
+    others.retain(|other| !ended.contains(&other.revision));
     if let Some(running) = others.iter().find(|other| !other.waits()) {
         return Err(ChangeError::Conflict(format!(
             "roll-out {} is in its stages, and there is one at a time: wait until it is committed or aborted",

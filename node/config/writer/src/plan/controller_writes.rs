@@ -4,9 +4,9 @@
 
 use crate::managed::state_key;
 use std::{collections::HashSet, hash::BuildHasher};
-use troop_catalog::{UniqueKey, decode};
-use troop_schema::{Registry, managed};
-use troop_store::{EventBody, Op, ReadView, Revision, ViewError};
+use troop_catalog::UniqueKey;
+use troop_schema::{Entity, Record, managed};
+use troop_store::{Op, ReadView, Revision, ViewError};
 
 #[derive(Default)]
 pub(super) struct ControllerWrites {
@@ -24,22 +24,8 @@ impl ControllerWrites {
         }
     }
 
-    /// Whether the event is about an entity of the controller, and leaves the change set valid.
-    pub fn is_harmless(&self, registry: &Registry, event: &EventBody) -> bool {
-        let EventBody::Crud {
-            schema,
-            entity: after,
-            old_entity: before,
-            ..
-        } = event
-        else {
-            return false;
-        };
-        let record = after.as_ref().or(before.as_ref());
-        let record = record.and_then(|bytes| decode(bytes).ok());
-        let (Some(entity), Some(record)) = (registry.entity(schema), record) else {
-            return false;
-        };
+    /// Whether the written record is an entity of the controller, and leaves the change set valid.
+    pub fn is_harmless(&self, entity: &Entity, record: &Record) -> bool {
         let mut parents = entity
             .foreigns()
             .filter_map(|foreign| record.get(foreign.field)?["id"].as_str());
@@ -47,9 +33,9 @@ impl ControllerWrites {
             self.claimed
                 .contains(&self.claimed.hasher().hash_one(&unique.key))
         };
-        managed::is_managed(schema, &record)
+        managed::is_managed(entity.name(), record)
             && parents.all(|id| id.parse().is_ok_and(managed::is_id))
-            && !UniqueKey::all_of(entity, &record).iter().any(is_claimed)
+            && !UniqueKey::all_of(entity, record).iter().any(is_claimed)
     }
 }
 

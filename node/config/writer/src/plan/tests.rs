@@ -3,13 +3,16 @@
 mod cancellation;
 
 use super::*;
+use crate::{ConfigStore, request_ids::RequestIds};
 use futures_util::future::BoxFuture;
 use serde_json::json;
 use std::sync::Mutex;
 use tokio::sync::watch;
 use troop_catalog::{BulkWrite, Catalog};
+use troop_schema::Registry;
 use troop_store::{
-    EventPage, EventsError, Key, MemoryStore, ReadError, ReadView, ViewError, state::StateSummary,
+    EventPage, EventsError, Key, MemoryStore, ReadError, ViewError, WritableStore, entry::ENTRY_MAX_BYTES,
+    stage, state::StateSummary,
 };
 use uuid::Uuid;
 
@@ -28,19 +31,7 @@ struct Recorder {
     overtaken_by: Mutex<Option<Txn>>,
 }
 
-impl Store for Recorder {
-    fn read_dyn(&self, f: &mut dyn FnMut(&dyn ReadView)) {
-        self.store.read_dyn(f);
-    }
-
-    fn summary(&self) -> Result<StateSummary, ViewError> {
-        self.store.summary()
-    }
-
-    fn applied(&self) -> watch::Receiver<Revision> {
-        self.store.applied()
-    }
-
+impl WritableStore for Recorder {
     fn propose(&self, txn: Txn, within: Duration) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
         if let Some(other) = self.overtaken_by.lock().unwrap().take() {
             self.store.apply(&other).unwrap();
@@ -59,6 +50,20 @@ impl Store for Recorder {
         }
         self.store.propose(txn, within)
     }
+}
+
+impl Store for Recorder {
+    fn read_dyn(&self, f: &mut dyn FnMut(&dyn ReadView)) {
+        self.store.read_dyn(f);
+    }
+
+    fn summary(&self) -> Result<StateSummary, ViewError> {
+        self.store.summary()
+    }
+
+    fn applied(&self) -> watch::Receiver<Revision> {
+        self.store.applied()
+    }
 
     fn linearize(&self, within: Duration) -> BoxFuture<'_, Result<Revision, ReadError>> {
         self.store.linearize(within)
@@ -70,18 +75,16 @@ impl Store for Recorder {
 }
 
 async fn commit(recorder: &Arc<Recorder>, ops: Vec<Op>) -> Result<Option<Revision>, ChangeError> {
-    staging(recorder).commit_ops(ops, Revision::ZERO).await
+    plan_of(recorder, ops, Revision::ZERO).commit().await
 }
 
-fn staging(recorder: &Arc<Recorder>) -> Staging {
-    let author = Author {
-        actor: "admin".to_owned(),
-        comment: Some("rollout".to_owned()),
-        guard: None,
-    };
-    let store = Arc::clone(recorder);
-    let registry = Arc::new(Registry::new(Vec::new()).unwrap());
-    Staging::new(store, Arc::new(RequestIds::random()), author, registry)
+/// The plan of a document.
+fn plan_of(recorder: &Arc<Recorder>, ops: Vec<Op>, since: Revision) -> Plan {
+    let catalog = Catalog::new(Arc::new(Registry::new(Vec::new()).unwrap()));
+    let writer = Writer::with_all_rights(&ConfigStore::alone(recorder.clone()), Arc::new(catalog));
+    let mut plan = writer.plan(Author::troop("test"), since, Reads::Everything);
+    read(&**recorder, |view| plan.add(view, ops)).unwrap();
+    plan
 }
 
 /// Commits a change set of two entries' size.
@@ -171,8 +174,7 @@ async fn the_kubernetes_controller_refuses_only_a_change_set_whose_name_it_takes
         });
         recorder.store.apply(&of_others(before)).unwrap();
         let since = read(&*recorder, |view| view.revision());
-        let staging = staging(&recorder).beside_controller();
-        let applied = staging.commit_ops(consumer(own, "ann"), since).await;
+        let applied = plan_of(&recorder, consumer(own, "ann"), since).commit().await;
         assert_eq!(applied.unwrap().is_some(), expected, "{case}");
     }
 }
@@ -210,4 +212,18 @@ async fn a_change_set_that_cannot_be_staged_leaves_no_chunks() {
     assert!(commit_to(&recorder).await.is_err());
     let left = read(&*recorder, |view| stage::stale(view, u64::MAX, 10)).unwrap();
     assert!(left.is_empty(), "{left:?}");
+}
+
+#[tokio::test]
+async fn the_way_for_system_rows_refuses_entities_and_their_index_rows() {
+    let store = ConfigStore::alone(Arc::new(MemoryStore::new()));
+    for (key, expected) in [
+        (Key::record("services", &[1; 16]), false),
+        (Key::index("services", "unique:name", b"a"), false),
+        (Key::system("guard", b"a"), true),
+    ] {
+        let ops = vec![Op::Delete { key }];
+        let written = store.write_rows("test", Conditions::default(), ops, COMMIT_TIMEOUT);
+        assert_eq!(written.await.is_ok(), expected);
+    }
 }

@@ -5,9 +5,8 @@
 
 use crate::{
     error::ChangeError,
-    managed,
     roles::{
-        masks::refuse_masks,
+        consulted::Consulted,
         ownership::Ownership,
         privileges::{scripts, texts},
         protected_plugins::ProtectedPlugins,
@@ -29,12 +28,13 @@ use uuid::Uuid;
 
 /// One change set of one role.
 #[derive(Debug, Default)]
-pub struct Approval {
+pub(crate) struct Approval {
     /// Records that it has written so far.
     written: HashSet<Key>,
     /// Parents that were not there when their children were written, each with the label of one child.
     awaited: BTreeMap<Key, String>,
     ownership: Ownership,
+    pub consulted: Consulted,
 }
 
 struct Check<'a> {
@@ -46,19 +46,7 @@ struct Check<'a> {
 }
 
 impl Approval {
-    /// Checks a whole write. Returns the guards that it needs.
-    pub fn of_write(
-        requester: Requester<'_>,
-        view: &dyn ReadView,
-        ops: &[Op],
-    ) -> Result<Vec<Guard>, ChangeError> {
-        let mut approval = Approval::default();
-        let guards = approval.check(requester, view, ops)?;
-        approval.finish(requester.role)?;
-        Ok(guards)
-    }
-
-    /// Checks a part of a change set. `view` is the state without the part.
+    /// Checks a part of a change set. `view` is the state without the part. Returns the guards that it needs.
     pub(crate) fn check(
         &mut self,
         requester: Requester<'_>,
@@ -68,8 +56,6 @@ impl Approval {
         let Requester { role, catalog, .. } = requester;
         let registry = catalog.registry();
         let Some(rights) = role.limits() else {
-            refuse_masks(registry, view, ops)?;
-            managed::refuse_changes(registry, view, ops)?;
             return Ok(Vec::new());
         };
         let check = Check {
@@ -88,11 +74,11 @@ impl Approval {
         }
         check.refuse_undoing(check.protected.undone_for_routes(ops)?)?;
         if !rights.all {
-            shared_counters::check(role, rights, catalog, view, &writes)?;
+            let names = shared_counters::check(role, rights, catalog, view, &writes)?;
+            self.consulted.shared_names.extend(names);
         }
         let claims = self.ownership.check(role, rights, registry, view, &writes)?;
-        refuse_masks(registry, view, ops)?;
-        managed::refuse_changes(registry, view, ops)?;
+        self.consulted.scopes.extend(check.protected.compared.take());
         Ok(guards.into_values().chain(claims).collect())
     }
 

@@ -13,7 +13,7 @@ use troop_declarative::{Change, ChangeStep};
 use troop_schema::{Entity, MASK, Record, Registry};
 use troop_store::{Op, ReadView};
 
-pub(super) fn refuse_masks(registry: &Registry, view: &dyn ReadView, ops: &[Op]) -> Result<(), ChangeError> {
+pub(crate) fn refuse_masks(registry: &Registry, view: &dyn ReadView, ops: &[Op]) -> Result<(), ChangeError> {
     // Few values have any, and only those are decoded.
     let has_mask = |op: &&Op| match op {
         Op::Put { value, .. } => std::str::from_utf8(value).is_ok_and(|text| text.contains(MASK)),

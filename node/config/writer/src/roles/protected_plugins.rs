@@ -5,7 +5,10 @@
 
 use crate::roles::{requester::Requester, role::EntityRights};
 use serde_json::Value;
-use std::{cell::OnceCell, collections::BTreeSet};
+use std::{
+    cell::{OnceCell, RefCell},
+    collections::BTreeSet,
+};
 use troop_catalog::{CatalogError, label, parent_id};
 use troop_model::{Model, Plugin, Route, Scope, Snapshot, Traffic};
 use troop_schema::{Entity, MEMBERSHIPS, Record};
@@ -21,6 +24,8 @@ pub(super) struct ProtectedPlugins<'a> {
     view: &'a dyn ReadView,
     /// Most writes do not need the model.
     model: OnceCell<Model>,
+    /// The routes, services, consumers and groups whose plugins were compared.
+    pub compared: RefCell<Vec<Uuid>>,
 }
 
 /// What decides which instances run for a request: its scope, the groups of its consumer, and its kind of traffic.
@@ -33,6 +38,7 @@ impl<'a> ProtectedPlugins<'a> {
             requester,
             view,
             model: OnceCell::new(),
+            compared: RefCell::default(),
         }
     }
 
@@ -128,6 +134,9 @@ impl<'a> ProtectedPlugins<'a> {
         let mut pairs = added.flat_map(|new| old.iter().map(move |old| (old, new)));
         pairs.find_map(|(old, new)| {
             let [from, to] = [old, new].map(|(service, _)| Scope::of(Some(id), *service));
+            self.compared
+                .borrow_mut()
+                .extend([Some(id), old.0, new.0].into_iter().flatten());
             // Requests without a consumer, and those of each consumer and group that has an instance there.
             let mut clients = BTreeSet::from([(None, None)]);
             let scopes = [from, to].into_iter().flat_map(|own| own.preferred(&[]));
@@ -150,7 +159,11 @@ impl<'a> ProtectedPlugins<'a> {
         let model = self.model()?;
         let consumers = [old.0, new.0].into_iter().flatten().map(|id| ("consumers", id));
         let groups = old.1.iter().chain(new.1).map(|id| ("consumer_groups", *id));
-        let referrers = consumers.chain(groups).flat_map(|own| model.referrers_of(own));
+        let clients = consumers.chain(groups);
+        self.compared
+            .borrow_mut()
+            .extend(clients.clone().map(|(_, id)| id));
+        let referrers = clients.flat_map(|own| model.referrers_of(own));
         let mut instances = referrers.filter_map(|(_, id)| model.plugin(id));
         Ok(instances.find_map(|Plugin { scope, .. }| {
             let mut kinds = [Traffic::Http, Traffic::WebSocket, Traffic::Stream].into_iter();

@@ -2,12 +2,12 @@
 //! and are about entities only: which ones, whether they may be changed, whether secrets are shown. A stored
 //! role with a member that this program does not know gives no rights: it may be a limit.
 
-use crate::roles::claims;
+use crate::{error::ChangeError, roles::claims};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::sync::Arc;
 use troop_schema::Record;
-use troop_store::{Key, ReadView, ViewError, scan_all};
+use troop_store::{Guard, Key, ReadView, ViewError, scan_all};
 
 pub const ADMIN: &str = "admin";
 pub(crate) const READ_ONLY: &str = "read-only";
@@ -99,6 +99,29 @@ impl Role {
                 rights: Rights::Entities(rights),
             })
         }))
+    }
+
+    /// Stands for the role of this name until a plan reads its rights.
+    pub fn named(name: &str) -> Arc<Role> {
+        match name {
+            ADMIN => Role::admin(),
+            _ => Arc::new(Role {
+                name: name.to_owned(),
+                rights: Rights::Entities(EntityRights::default()),
+            }),
+        }
+    }
+
+    /// The role as it is now, and the guard that it stays so. A built-in role needs none.
+    pub(crate) fn current(
+        view: &dyn ReadView,
+        name: &str,
+    ) -> Result<(Arc<Role>, Option<Guard>), ChangeError> {
+        let deleted = || ChangeError::Forbidden(format!("the role '{name}' was deleted"));
+        let role = Role::find(view, name)?.ok_or_else(deleted)?;
+        let key = StoredRole::key(name);
+        let revision = view.get(&key)?.map(|row| row.modified);
+        Ok((role, revision.map(|revision| Guard::RevisionIs { key, revision })))
     }
 
     /// The limits of the role; `None` for `admin`.

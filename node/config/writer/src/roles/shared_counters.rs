@@ -1,6 +1,5 @@
 //! Instances of a plugin share a budget or counters by naming them. A limited role cannot give an instance a name that
-//! one outside the role has. A name that the instance has already stays. No row stands for a name, so nothing guards
-//! against two roles that take a new one at the same moment.
+//! one outside the role has. A name that the instance has already stays.
 
 use crate::{
     error::ChangeError,
@@ -17,13 +16,14 @@ use troop_schema::{Entity, Meaning, Record};
 use troop_store::{Key, ReadView};
 use uuid::Uuid;
 
+/// Returns the names that the writes newly use.
 pub(super) fn check(
     role: &Role,
     rights: &EntityRights,
     catalog: &Catalog,
     view: &dyn ReadView,
     writes: &[Write],
-) -> Result<(), ChangeError> {
+) -> Result<Vec<String>, ChangeError> {
     let (registry, entity) = (catalog.registry(), catalog.entity("plugins")?);
     let mut wanted = BTreeMap::<&str, BTreeSet<&str>>::new();
     for (key, after) in writes {
@@ -40,7 +40,7 @@ pub(super) fn check(
             }
         }
     }
-    for (plugin, wanted) in wanted {
+    for (plugin, wanted) in &wanted {
         let taken = |name: &str| {
             let what = format!("share '{name}' with an instance of {plugin} outside the role");
             refused(role, &format!("{what}: choose another name"))
@@ -61,10 +61,10 @@ pub(super) fn check(
             }
         }
     }
-    Ok(())
+    Ok(wanted.into_values().flatten().map(str::to_owned).collect())
 }
 
-fn names<'r>(entity: &Entity, instance: &'r Record) -> impl Iterator<Item = &'r str> + use<'r> {
+pub(super) fn names<'r>(entity: &Entity, instance: &'r Record) -> impl Iterator<Item = &'r str> + use<'r> {
     let budgets = entity.descriptors().values(Meaning::Budget, instance);
     let counters = entity.descriptors().values(Meaning::Counters, instance);
     budgets.chain(counters).filter_map(Value::as_str)

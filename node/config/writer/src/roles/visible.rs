@@ -14,8 +14,7 @@ use tokio::sync::watch;
 use troop_catalog::{Catalog, PLUGIN_CODE, PreparedWrite};
 use troop_schema::{Entity, Foreign, MASK, OnDelete, Record, Registry};
 use troop_store::{
-    EventPage, EventsError, History, Key, Op, Outcome, ProposeError, ReadError, ReadView, Revision, Row,
-    Store, Txn, ViewError,
+    EventPage, EventsError, History, Key, Op, ReadError, ReadView, Revision, Row, Store, ViewError,
     state::{MemoryState, StateSummary},
 };
 use uuid::Uuid;
@@ -260,8 +259,7 @@ impl ReadView for VisibleView<'_> {
     }
 }
 
-/// A store with the visible records only. It accepts no writes: those are checked before they are proposed to
-/// the store itself.
+/// A store with the visible records only.
 pub struct VisibleStore {
     store: Arc<dyn Store>,
     catalog: Arc<Catalog>,
@@ -302,11 +300,6 @@ impl Store for VisibleStore {
 
     fn applied_at(&self, revision: Revision) -> Option<Instant> {
         self.store.applied_at(revision)
-    }
-
-    fn propose(&self, _: Txn, _: Duration) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
-        let reason = "a write with a limited role was not checked".to_owned();
-        Box::pin(async move { Err(ProposeError::Unavailable(reason)) })
     }
 
     fn linearize(&self, deadline: Duration) -> BoxFuture<'_, Result<Revision, ReadError>> {

@@ -9,9 +9,9 @@ use std::{
     time::Duration,
 };
 use tokio::time::sleep;
-use troop_stdx::clock::now_ms;
-use troop_store::{Guard, Key, Op, ReadView, Store, Txn, ViewError, read};
-use troop_writer::RequestIds;
+use troop_catalog::Conditions;
+use troop_store::{Guard, Key, Op, ReadView, ViewError, read};
+use troop_writer::{ChangeError, ConfigStore};
 
 /// How old the stored time may get while a token is in use.
 const PRECISION_MS: u64 = 60 * 60 * 1_000;
@@ -44,15 +44,14 @@ impl TokenUses {
     }
 
     /// Writes the times to the cluster now and then, as long as the future runs.
-    pub async fn keep(self: Arc<Self>, store: Arc<dyn Store>) {
-        let request_ids = RequestIds::random();
+    pub async fn keep(self: Arc<Self>, store: Arc<ConfigStore>) {
         loop {
             sleep(INTERVAL).await;
-            self.store(&*store, &request_ids).await;
+            self.store(&store).await;
         }
     }
 
-    async fn store(&self, store: &dyn Store, request_ids: &RequestIds) {
+    async fn store(&self, store: &ConfigStore) {
         let uses = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
         for (token, used_at) in uses {
             let stored = match read(store, |view| is_due(view, &token, used_at)) {
@@ -62,11 +61,9 @@ impl TokenUses {
                     self.note(&token, used_at);
                     continue;
                 }
-                Ok(Some(true)) => {
-                    let txn = txn(request_ids, &token, used_at);
-                    let proposed = store.propose(txn, WRITE_TIMEOUT).await;
-                    proposed.map(drop).map_err(|error| error.to_string())
-                }
+                Ok(Some(true)) => write(store, &token, used_at)
+                    .await
+                    .map_err(|error| error.to_string()),
                 Err(error) => Err(error.to_string()),
             };
             if let Err(error) = stored {
@@ -96,19 +93,18 @@ pub(crate) fn last_use_key(token: &str) -> Key {
     Key::system("admin-token-uses", token.as_bytes())
 }
 
-fn txn(request_ids: &RequestIds, token: &str, used_at: u64) -> Txn {
-    Txn {
-        request: request_ids.next(),
+async fn write(store: &ConfigStore, token: &str, used_at: u64) -> Result<(), ChangeError> {
+    let conditions = Conditions {
         // A revoked token must not leave a row behind.
         guards: vec![Guard::Present(token_key(token))],
-        ops: vec![Op::Put {
-            key: last_use_key(token),
-            value: json!({ "used_at": used_at }).to_string().into(),
-        }],
         ensures: Vec::new(),
-        stamped_at_ms: now_ms(),
-        actor: "troop".to_owned(),
-    }
+    };
+    let (key, value) = (
+        last_use_key(token),
+        json!({ "used_at": used_at }).to_string().into(),
+    );
+    let writing = store.write_rows("troop", conditions, vec![Op::Put { key, value }], WRITE_TIMEOUT);
+    writing.await.map(drop)
 }
 
 #[cfg(test)]
@@ -116,39 +112,34 @@ mod tests {
     use super::*;
     use troop_store::MemoryStore;
 
-    fn put(store: &MemoryStore, key: Key) {
-        let txn = Txn {
-            guards: Vec::new(),
-            ops: vec![Op::Put {
-                key,
-                value: b"{}".to_vec().into(),
-            }],
-            ..txn(&RequestIds::random(), "t", 0)
-        };
-        store.apply(&txn).unwrap();
-    }
-
     #[tokio::test]
     async fn a_use_is_stored_once_an_hour_and_not_for_a_revoked_token() {
-        let store = MemoryStore::new();
-        put(&store, token_key("t"));
-        let (uses, request_ids) = (TokenUses::default(), RequestIds::random());
+        let store = ConfigStore::alone(Arc::new(MemoryStore::new()));
+        let (key, value) = (token_key("t"), "{}".into());
+        let writing = store.write_rows(
+            "test",
+            Conditions::default(),
+            vec![Op::Put { key, value }],
+            WRITE_TIMEOUT,
+        );
+        writing.await.unwrap();
+        let uses = TokenUses::default();
         let first = 5 * PRECISION_MS;
         let stored_after = async |used_at| {
             uses.note("t", used_at);
             uses.note("revoked", used_at);
-            uses.store(&store, &request_ids).await;
-            read(&store, |view| stored(view, "t")).unwrap()
+            uses.store(&store).await;
+            read(&*store, |view| stored(view, "t")).unwrap()
         };
         assert_eq!(stored_after(first).await, Some(first));
         assert_eq!(stored_after(first + PRECISION_MS - 1).await, Some(first));
-        let known = read(&store, |view| uses.last(view, "t")).unwrap();
+        let known = read(&*store, |view| uses.last(view, "t")).unwrap();
         assert_eq!(known, Some(first + PRECISION_MS - 1));
         assert_eq!(
             stored_after(first + PRECISION_MS).await,
             Some(first + PRECISION_MS)
         );
-        let left = read(&store, |view| view.get(&last_use_key("revoked"))).unwrap();
+        let left = read(&*store, |view| view.get(&last_use_key("revoked"))).unwrap();
         assert_eq!(left, None);
     }
 }

@@ -5,6 +5,7 @@
 
 use crate::{
     access::Needs,
+    commit::Committed,
     context::ApiContext,
     custom::row::{EndpointDef, handler},
     endpoint::ApiRequest,
@@ -14,20 +15,17 @@ use crate::{
         query::{self, Query},
         request_options::{Match, RequestOptions},
     },
-    response::{self, Response},
-    response_headers::ResponseInfo,
-    write_warnings::DroppedFields,
+    response::Response,
+    write_warnings::Warnings,
 };
 use http::{HeaderMap, Method, StatusCode};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_api_types::changes::OperationResult;
-use troop_catalog::PreparedWrite;
 use troop_impact::Change;
 use troop_schema::Record;
-use troop_stdx::clock::now_ms;
 use troop_store::{Guard, Revision, read};
-use troop_writer::{Batch, ChangeError, PendingWrites, StoredResponse, no_change};
+use troop_writer::{Batch, ChangeError, Reads, no_change};
 
 pub(super) const ENDPOINTS: &[EndpointDef] =
     &[EndpointDef::post("/troop/batch", Needs::Write, handler!(batch))
@@ -63,9 +61,8 @@ async fn batch(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     for _ in 0..api.options.write_attempts_max {
         let within = api.options.write_timeout;
         api.store.linearize(within).await.map_err(no_change)?;
-        if let Some(stored_response) = earlier_response(api, request)? {
-            let info = ResponseInfo::at(stored_response.revision);
-            return Ok(response_of(stored_response.record, info));
+        if let Some(response) = api.earlier_response(request)? {
+            return Ok(response);
         }
         let since = read(&*api.store, |view| view.revision());
         // Nothing can have changed after it, so it would protect from nothing.
@@ -82,32 +79,25 @@ async fn batch(api: &ApiContext, request: &ApiRequest) -> ApiResult {
                 now: since,
             });
         }
-        let (pending, results, dropped) = prepare_all(api, request, &operations).await?;
-        let warned = |mut response| {
-            dropped.add_to(&mut response);
-            response
+        let mut plan = writer
+            .plan(request.author(), since, Reads::Guarded)
+            .within(within);
+        plan.require(if_revision.map(Guard::UnchangedSince));
+        let batch = Arc::new(Batch::new(plan));
+        let (results, warnings) = prepare_all(api, request, &operations, &batch).await?;
+        let (plan, ops) = batch.finish();
+        let mut record = Record::from_iter([("results".to_owned(), results.into())]);
+        // With a key it is stored also that nothing was to be done: a repetition must not change what is written later.
+        let committed = match ops.is_empty() && request.idempotency_key.is_none() {
+            true => Some(Committed::nothing(since)),
+            false => api.commit(request, plan, (&record, warnings)).await?,
         };
-        let record = Record::from_iter([("results".to_owned(), results.into())]);
-        let mut prepared = prepared(request, pending, record, if_revision);
-        if request.options.dry_run {
-            api.check_fits(&prepared.ops)?;
-        }
+        let Some(committed) = committed else { continue };
         if request.wants_impact() {
-            let changes = Change::of_ops(&prepared.ops).collect();
-            prepared
-                .record
-                .insert("impact".to_owned(), json!(api.impact(changes).await?));
+            let impact = api.impact(Change::of_ops(&ops).collect()).await?;
+            record.insert("impact".to_owned(), json!(impact));
         }
-        if prepared.ops.is_empty() || request.options.dry_run {
-            return Ok(warned(response_of(prepared.record, ResponseInfo::at(since))));
-        }
-        let record = prepared.record.clone();
-        if let Some(revision) = writer.commit(prepared, request.author(), since, within).await? {
-            return Ok(warned(response_of(
-                record,
-                api.wait_served(request, revision).await?,
-            )));
-        }
+        return Ok(committed.respond_with(record));
     }
     Err(ChangeError::Contended {
         attempts: api.options.write_attempts_max,
@@ -115,27 +105,16 @@ async fn batch(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     .into())
 }
 
-/// The response stored under the same key.
-pub(super) fn earlier_response(
-    api: &ApiContext,
-    request: &ApiRequest,
-) -> Result<Option<StoredResponse>, ApiError> {
-    let Some(idempotency_key) = &request.idempotency_key else {
-        return Ok(None);
-    };
-    Ok(read(&*api.store, |view| idempotency_key.stored_response(view))?)
-}
-
 async fn prepare_all(
     api: &ApiContext,
     request: &ApiRequest,
     operations: &[Operation],
-) -> Result<(PendingWrites, Vec<Value>, DroppedFields), ApiError> {
-    let batch = Arc::new(Batch::default());
+    batch: &Arc<Batch>,
+) -> Result<(Vec<Value>, Warnings), ApiError> {
     let (mut results, mut bytes) = (Vec::with_capacity(operations.len()), 0);
-    let mut dropped = DroppedFields::default();
+    let mut warnings = Warnings::default();
     for (at, operation) in operations.iter().enumerate() {
-        let response = operation.respond(api, request, &batch).await;
+        let response = operation.respond(api, request, batch).await;
         let response = response.and_then(|response| {
             bytes += response.body().as_bytes().map_or(0, |body| body.len());
             if bytes <= RECORDS_MAX_BYTES {
@@ -151,10 +130,10 @@ async fn prepare_all(
             at,
             error: Box::new(error),
         })?;
-        dropped.collect_from(&response);
+        warnings.collect_from(&response);
         results.push(result(&response));
     }
-    Ok((batch.finish(), results, dropped))
+    Ok((results, warnings))
 }
 
 fn result(response: &Response) -> Value {
@@ -164,27 +143,6 @@ fn result(response: &Response) -> Value {
         status: response.status().as_u16(),
         body
     })
-}
-
-fn prepared(
-    request: &ApiRequest,
-    pending: PendingWrites,
-    record: Record,
-    if_revision: Option<Revision>,
-) -> PreparedWrite {
-    let mut prepared = PreparedWrite::of_record(record);
-    (prepared.guards, prepared.ops, prepared.ensures) = pending.into_parts();
-    prepared.guards.extend(if_revision.map(Guard::UnchangedSince));
-    // Also if there is nothing to do: a repetition must not change what is written later.
-    if let Some(idempotency_key) = &request.idempotency_key {
-        idempotency_key.store_with(&mut prepared, now_ms());
-    }
-    prepared
-}
-
-pub(super) fn response_of(mut record: Record, info: ResponseInfo) -> Response {
-    record.insert("revision".to_owned(), info.revision.get().into());
-    info.on(response::ok(&Value::Object(record)))
 }
 
 fn if_revision(body: &Record) -> Result<Option<Revision>, ApiError> {

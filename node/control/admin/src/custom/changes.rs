@@ -1,6 +1,6 @@
 //! `/troop/records` and `/troop/changes`, for tools that compare the configuration themselves (`troop config
 //! apply`). They read all records at one revision, send complete records in batches, and commit. Everything
-//! becomes visible at one revision, and only if the configuration is as it was read. A change set is open at one
+//! becomes visible at one revision, and only if what the client has compared is as it was read. A change set is open at one
 //! node and is lost with it; the leader removes its chunks later. Any node knows the outcome for an hour.
 
 use crate::{
@@ -15,22 +15,24 @@ use crate::{
     options::Database,
     parsing::comment,
     response,
-    write_warnings::warnings_of,
+    write_warnings::{Warnings, warnings_of},
 };
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _};
 use http::StatusCode;
+use serde::Deserialize;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 use tokio::task::spawn_blocking;
 use troop_api_types::changes::{
-    AddedChanges, ChangeSetState, CommittedChangeSet, OpenedChangeSet, RecordsHead,
+    AddedChanges, ChangeSetState, CommittedChangeSet, OpenedChangeSet, RecordsHead, Selection,
 };
 use troop_catalog::{Catalog, PluginCode};
+use troop_schema::Record;
 use troop_stdx::clock::now_ms;
 use troop_store::{ReadView, Revision, read};
 use troop_writer::{
-    applied_at,
+    CompleteChangeSet, OpenChangeSet, applied_at,
     guards::{PendingChange, StoredGuard},
     joined, no_change,
     roles::VisibleView,
@@ -38,7 +40,8 @@ use troop_writer::{
 
 // `GET /troop/records`: lines of JSON: `{"revision": R, "router_flavor": …, "plugins": …}`, then
 // `["services", {…}]` per record.
-// `POST /troop/changes` `{"revision": R, "comment": …}`: opens a change set: `{"id": …}`.
+// `POST /troop/changes` `{"revision": R, "comment": …, "selection": …}`: opens a change set: `{"id": …}`. With
+// `?dry_run=1` it is checked as any other, and its commit writes nothing.
 // `POST /troop/changes/{id}` `{"changes": [{"entity", "id", "after"}]}`: `after` is the whole record, or null to
 // delete it.
 // `POST /troop/changes/{id}/commit`: `{"revision": N}`, or 409 when others changed the configuration.
@@ -61,16 +64,20 @@ pub(super) const ENDPOINTS: &[EndpointDef] = &[
         .errors(&[409]),
     EndpointDef::post("/troop/changes", Needs::Write, handler!(open))
         .summary("Open a change set")
+        .takes_dry_run()
         .takes_guard()
         .responds(201, Content::Object),
     EndpointDef::post("/troop/changes/{id}", Needs::Write, handler!(add))
-        .summary("Add entities to a change set"),
+        .summary("Add entities to a change set")
+        .takes_dry_run(),
     EndpointDef::get("/troop/changes/{id}", Needs::AnyRole, handler!(state)).summary("State of a change set"),
     EndpointDef::delete("/troop/changes/{id}", Needs::Write, handler!(discard))
         .summary("Delete a change set")
+        .takes_dry_run()
         .responds(204, Content::Nothing),
     EndpointDef::post("/troop/changes/{id}/commit", Needs::Write, handler!(commit))
-        .summary("Apply a change set at one revision, or nothing of it"),
+        .summary("Apply a change set at one revision, or nothing of it")
+        .takes_dry_run(),
 ];
 
 const WITHOUT_DATABASE: &str = "this node runs with database = off: change its declarative_config and reload the node, send the document to \
@@ -88,9 +95,15 @@ async fn open(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     if let Some(Value::String(text)) = request.payload.fields().get("comment") {
         author.comment = comment::parse(text)?;
     }
+    let selection = match request.payload.fields().get("selection") {
+        None | Some(Value::Null) => Selection::default(),
+        Some(selection) => Selection::deserialize(selection).map_err(|_| {
+            ApiError::bad("invalid option (selection: expected an object with select_tags, skip_consumers and keep_others)")
+        })?,
+    };
     let id = api
         .change_sets
-        .open(&api.writer(), author, Revision::new(since))?;
+        .open(&api.writer(), author, Revision::new(since), selection)?;
     Ok(response::json(
         StatusCode::CREATED,
         &json!(OpenedChangeSet { id }),
@@ -122,8 +135,19 @@ pub(super) fn refuse_without_database(api: &ApiContext) -> Result<(), ApiError> 
     }
 }
 
+/// Each request says whether it belongs to a dry run, so that the audit log has every request that writes.
+fn find(api: &ApiContext, request: &ApiRequest) -> Result<Arc<OpenChangeSet>, ApiError> {
+    let open = api.change_sets.find(&api.writer(), request.param(0))?;
+    if open.is_dry_run != request.options.dry_run {
+        return Err(ApiError::bad(
+            "invalid option (dry_run: it must be as it was when the change set was opened; nothing was done)",
+        ));
+    }
+    Ok(open)
+}
+
 async fn add(api: &ApiContext, request: &ApiRequest) -> ApiResult {
-    let open = api.change_sets.find(request.param(0))?;
+    let open = find(api, request)?;
     let Some(Value::Array(changes)) = request.payload.fields().get("changes") else {
         return Err(ApiError::bad("invalid option (changes: expected an array)"));
     };
@@ -147,14 +171,29 @@ async fn state(api: &ApiContext, request: &ApiRequest) -> ApiResult {
 }
 
 async fn commit(api: &ApiContext, request: &ApiRequest) -> ApiResult {
-    let (revision, count, guard) = api.change_sets.commit(&api.writer(), request.param(0)).await?;
-    let info = api.wait_served(request, revision).await?;
+    let open = find(api, request)?;
+    let CompleteChangeSet {
+        plan,
+        count,
+        conflict,
+        committing,
+    } = api.change_sets.complete(&api.writer(), &open).await?;
+    let guard = plan.guard().cloned().filter(|_| !open.is_dry_run);
+    let committed = api
+        .commit_unserved(request, plan, (&Record::new(), Warnings::default()))
+        .await?;
+    drop(committing);
+    let committed = committed.ok_or(conflict)?.served(api, request).await?;
+    let revision = committed.info.revision;
     let document = json!(CommittedChangeSet {
         revision: revision.get(),
         changes: count,
-        warnings: warnings_of(api, revision),
+        warnings: match open.is_dry_run {
+            true => Vec::new(),
+            false => warnings_of(api, revision),
+        },
     });
-    let mut response = info.on(response::ok(&document));
+    let mut response = committed.on(response::ok(&document));
     if let Some(guard) = guard {
         mark(&mut response, revision, guard.rollout.is_some());
     }
@@ -162,7 +201,8 @@ async fn commit(api: &ApiContext, request: &ApiRequest) -> ApiResult {
 }
 
 async fn discard(api: &ApiContext, request: &ApiRequest) -> ApiResult {
-    api.change_sets.discard(request.param(0)).await?;
+    let open = find(api, request)?;
+    api.change_sets.discard(&open).await?;
     Ok(response::empty(StatusCode::NO_CONTENT))
 }
 

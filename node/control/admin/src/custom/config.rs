@@ -6,6 +6,7 @@
 
 use crate::{
     access::Needs,
+    commit::Committed,
     configuration_hash::configuration_hash,
     context::ApiContext,
     custom::row::{Content, EndpointDef, handler},
@@ -15,7 +16,7 @@ use crate::{
     history::{ChangeList, RecordVersions},
     parsing::payload::Payload,
     response::{self, Response},
-    response_headers::ResponseInfo,
+    write_warnings::Warnings,
 };
 use http::{HeaderValue, StatusCode, header};
 use serde_json::{Value, json};
@@ -26,8 +27,11 @@ use troop_declarative::{ChangeStep, Document, Export, LoadError, ReadError};
 use troop_impact::Change;
 use troop_schema::{Entity, NamedChildren, Record, ttl::EXPIRES_AT};
 use troop_stdx::clock::now_ms;
-use troop_store::read;
-use troop_writer::{Loaded, Source, guards::StoredGuard, joined, loaded_fingerprint, records, roles::masked};
+use troop_store::{Revision, read};
+use troop_writer::{
+    Comparison, DocumentAttempts, Source, guards::StoredGuard, joined, loaded_fingerprint, records,
+    roles::masked,
+};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     EndpointDef::get("/config", Needs::AnyRole, handler!(show))
@@ -73,10 +77,7 @@ async fn load(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let Ok(_turn) = api.document_turn.try_acquire() else {
         return Ok(busy());
     };
-    if request.options.dry_run {
-        return preview(api, request, source).await;
-    }
-    if is_on(request, "check_hash") && matches!(source, Source::Text(_)) {
+    if !request.options.dry_run && is_on(request, "check_hash") && matches!(source, Source::Text(_)) {
         api.store.linearize(api.options.read_timeout).await?;
         // The same document again also ends a roll-out of another one.
         if loaded_fingerprint(&*api.store)?.as_deref() == Some(&source.fingerprint())
@@ -85,26 +86,35 @@ async fn load(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             return Ok(response::empty(StatusCode::NOT_MODIFIED));
         }
     }
-    match api.writer().apply_document(source, &request.author()).await? {
-        Loaded::Refused(error) => refused(api, request, &error),
-        Loaded::Applied {
-            document,
-            revision,
-            changed,
-        } => {
-            let info = if changed {
-                api.wait_served(request, revision).await?
-            } else {
-                ResponseInfo::at(revision)
-            };
-            Ok(loaded(api, &document, info))
+    let mut attempts =
+        DocumentAttempts::new(api.writer(), source, request.author(), api.options.read_timeout);
+    loop {
+        let planned = match attempts.next().await? {
+            Comparison::Planned(planned) => planned,
+            Comparison::Refused(error) => return refused(api, request, &error),
+            Comparison::NotFirst { .. } => unreachable!("invariant: this document may replace another"),
+        };
+        let committed = match planned.plan.is_empty() {
+            true => Some(Committed::nothing(planned.since)),
+            false => {
+                api.commit_unserved(request, planned.plan, (&Record::new(), Warnings::default()))
+                    .await?
+            }
+        };
+        let Some(mut committed) = committed else { continue };
+        if planned.is_change {
+            committed = committed.served(api, request).await?;
         }
+        return Ok(committed.on(match request.options.dry_run {
+            true => preview(api, request, planned.changes, planned.since).await?,
+            false => loaded(api, &planned.document),
+        }));
     }
 }
 
 /// Kong: a list of names that is not stored with its record is null here, unless the document nested the
 /// names in it: then they are complete records, with fields that only documents have.
-fn loaded(api: &ApiContext, document: &Document, info: ResponseInfo) -> Response {
+fn loaded(api: &ApiContext, document: &Document) -> Response {
     let registry = api.registry();
     // A document may leave out secrets that were generated; the records have them all the same.
     let hides_secrets = api.role.limits().is_some_and(|rights| !rights.secrets);
@@ -142,7 +152,7 @@ fn loaded(api: &ApiContext, document: &Document, info: ResponseInfo) -> Response
     text.push('}');
     let mut response = response::json_text(text.into());
     *response.status_mut() = StatusCode::CREATED;
-    info.on(response)
+    response
 }
 
 /// Names that the document nested in their record, by the id of that record.
@@ -162,26 +172,26 @@ fn nested(document: &Document, names: &NamedChildren) -> HashMap<String, Vec<Val
     nested
 }
 
-async fn preview(api: &ApiContext, request: &ApiRequest, source: Source) -> ApiResult {
-    api.store.linearize(api.options.read_timeout).await?;
-    let (changes, revision) = match api.writer().compare_document(source).await? {
-        Ok(compared) => compared,
-        Err(error) => return refused(api, request, &error),
-    };
+async fn preview(
+    api: &ApiContext,
+    request: &ApiRequest,
+    changes: Vec<troop_declarative::Change>,
+    revision: Revision,
+) -> ApiResult {
     let mut head = json!(PreviewHead {
         revision: revision.get(),
         dry_run: true
     });
     if request.wants_impact() {
-        let records = changes.changes().iter().map(changed_record).collect();
+        let records = changes.iter().map(changed_record).collect();
         head["impact"] = json!(api.impact(records).await?);
     }
     let list = ChangeList {
         head,
-        count: changes.changes().len(),
+        count: changes.len(),
         with_secrets: false,
         change_at: Box::new(move |_, _, at| {
-            let change = &changes.changes()[at];
+            let change = &changes[at];
             let (before, after) = match change.step.clone() {
                 ChangeStep::Create { after } => (None, Some(after)),
                 ChangeStep::Update { before, after } => (Some(before), Some(after)),

@@ -18,7 +18,7 @@ use troop_store::{
     feature_level::{AUTOMATIC_LEVEL, CLAIMS_LEVEL, FeatureLevel, level_guard, read_level},
     read,
 };
-use troop_writer::{ChangeError, no_change, roles::roles};
+use troop_writer::{Author, ChangeError, no_change, roles::roles};
 
 pub(super) const CLAIMS: &str = "a role that owns hosts, paths or upstreams";
 pub(super) const PLUGINS: &str =
@@ -100,17 +100,15 @@ pub(super) async fn follow_plugins(
                 ..PreparedWrite::of_record(Record::new())
             };
             let next = set_level(&mut write, view, now, is_needed)?;
-            Ok::<_, ApiError>((next != now).then(|| (write, view.revision())))
+            let plan = api
+                .writer()
+                .plan_write(view, Author::new(&request.actor, None), &mut write)?;
+            Ok::<_, ApiError>((next != now).then_some(plan))
         });
-        let Some((write, since)) = prepared?.filter(|_| !request.options.dry_run) else {
+        let Some(plan) = prepared?.filter(|_| !request.options.dry_run) else {
             return Ok(());
         };
-        if api
-            .writer()
-            .commit(write, request.author(), since, within)
-            .await?
-            .is_some()
-        {
+        if plan.within(within).commit().await?.is_some() {
             return Ok(());
         }
     }

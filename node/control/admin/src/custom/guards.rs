@@ -18,7 +18,7 @@ use serde_json::json;
 use std::collections::HashSet;
 use tokio::time::Instant;
 use troop_api_types::guards::{GuardList, GuardState, GuardedChange, Rollout};
-use troop_store::{Revision, read, store::wait_applied};
+use troop_store::{Store, Revision, read, store::wait_applied};
 use troop_writer::{
     guards::{GuardRequest, StoredGuard},
     no_change,
@@ -150,11 +150,11 @@ async fn undo_now(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     if let Some(comment) = &request.options.comment {
         reason = format!("{reason}: {comment}");
     }
-    let mut undone = undo(api, &guard, &reason, &request.actor).await?;
+    let mut undone = undo(api, &api.writer(), &guard, &reason, &request.actor).await?;
     if matches!(undone, Undo::Ended) && guard.row.rollout.is_some() {
         // The leader may have committed it just now.
         guard = find_own(api, request).await?;
-        undone = undo(api, &guard, &reason, &request.actor).await?;
+        undone = undo(api, &api.writer(), &guard, &reason, &request.actor).await?;
     }
     let obstacle = match undone {
         Undo::Done(revision) => return outcome(api, request, Some(revision), &[GuardState::Undone]).await,
@@ -163,6 +163,13 @@ async fn undo_now(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             format!("the guarded change of revision {later} has changed the same; undo that first")
         }
         Undo::Impossible(obstacle) => obstacle,
+        Undo::Forbidden(refusal) => {
+            let text = format!(
+                "revision {} cannot be undone: {refusal}; nothing was changed, and the role 'admin' may undo it",
+                guard.revision
+            );
+            return Err(ApiError::other(StatusCode::FORBIDDEN, text));
+        }
     };
     Err(ApiError::NotRestored {
         reason: format!("revision {} cannot be undone: {obstacle}", guard.revision),

@@ -4,6 +4,7 @@
 
 use crate::{
     access::Needs,
+    commit::Committed,
     context::ApiContext,
     custom::{
         feature_level,
@@ -15,7 +16,7 @@ use crate::{
     node::traits::CompiledPlugin,
     parsing::payload::Payload,
     response,
-    response_headers::ResponseInfo,
+    write_warnings::Warnings,
 };
 use http::StatusCode;
 use serde_json::{Map, Value, json};
@@ -23,14 +24,14 @@ use std::{collections::BTreeMap, sync::Arc};
 use tokio::task::spawn_blocking;
 use troop_api_types::plugins::{Plugin, PluginList, UploadedPlugin};
 use troop_catalog::{Catalog, PluginCode, PluginCodeError};
-use troop_schema::WriteContext;
+use troop_schema::{Record, WriteContext};
 use troop_stdx::clock::now_ms;
 use troop_store::{
     Op, ReadView, Revision,
     feature_level::{CLAIMS_LEVEL, read_level},
     read,
 };
-use troop_writer::{ChangeError, joined, no_change};
+use troop_writer::{ChangeError, Reads, joined, no_change};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     EndpointDef::get("/troop/plugins", Needs::AllEntities, handler!(list))
@@ -124,20 +125,20 @@ async fn put(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     });
     let changed = change.await;
     settle_level(api, request).await;
-    let (change, info) = changed?;
+    let (is_new, committed) = changed?;
     let document = json!(UploadedPlugin {
         name: name.to_owned(),
         version: compiled.version,
         priority: compiled.priority,
-        revision: info.revision.get(),
+        revision: committed.info.revision.get(),
         missing: compiled.missing,
     });
-    let status = if change.is_new {
+    let status = if is_new {
         StatusCode::CREATED
     } else {
         StatusCode::OK
     };
-    Ok(info.on(response::json(status, &document)))
+    Ok(committed.on(response::json(status, &document)))
 }
 
 async fn delete(api: &ApiContext, request: &ApiRequest) -> ApiResult {
@@ -155,9 +156,9 @@ async fn delete(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         );
         Ok(Change::of(ops))
     };
-    let (_, info) = write(api, request, remove).await?;
+    let (_, committed) = write(api, request, remove).await?;
     settle_level(api, request).await;
-    Ok(info.on(response::empty(StatusCode::NO_CONTENT)))
+    Ok(committed.on(response::empty(StatusCode::NO_CONTENT)))
 }
 
 /// The outcome of the request does not depend on it: a level that stays too high only prevents a downgrade, until the
@@ -337,38 +338,34 @@ fn refused(error: PluginCodeError) -> ApiError {
     }
 }
 
-/// Writes a change if no record changed since it was prepared, else prepares it again. Functions of schemas run
-/// while it is prepared, so it has a thread. Also returns the revision that has the change, and who serves it.
+/// Writes a change unless instances or entities of plugins have changed since it was prepared, else prepares it again.
+/// Functions of schemas run while it is prepared, so it has a thread. Also returns whether the plugin is new.
 async fn write(
     api: &ApiContext,
     request: &ApiRequest,
     prepare: impl Fn(&Catalog, &dyn ReadView) -> Result<Change, ApiError> + Send + Sync + 'static,
-) -> Result<(Change, ResponseInfo), ApiError> {
+) -> Result<(bool, Committed), ApiError> {
     let (prepare, attempts) = (Arc::new(prepare), api.options.write_attempts_max);
     for _ in 0..attempts {
         let within = api.options.write_timeout;
         api.store.linearize(within).await.map_err(no_change)?;
-        let (store, catalog, prepare) = (
-            Arc::clone(&api.store),
-            Arc::clone(&api.catalog),
-            Arc::clone(&prepare),
-        );
-        let preparing = spawn_blocking(move || {
-            read(&*store, |view| {
-                catalog.check_code(view)?;
-                Ok::<_, ApiError>((prepare(&catalog, view)?, view.revision()))
-            })
+        let (writer, author, prepare) = (api.writer(), request.author(), Arc::clone(&prepare));
+        let planning = api.read_whole(move |catalog, view| {
+            catalog.check_code(view)?;
+            let change = prepare(catalog, view)?;
+            let mut plan = writer.plan(author, view.revision(), Reads::Plugins);
+            plan.add(view, change.ops)?;
+            Ok::<_, ApiError>((plan, change.is_new, view.revision()))
         });
-        let (mut change, since) = joined(preparing.await)?;
-        if change.ops.is_empty() || request.options.dry_run {
-            return Ok((change, ResponseInfo::at(since)));
+        let (plan, is_new, since) = planning.await?;
+        if plan.is_empty() {
+            return Ok((is_new, Committed::nothing(since)));
         }
-        let (staging, ops) = (
-            api.writer().staging(request.author()),
-            std::mem::take(&mut change.ops),
-        );
-        if let Some(revision) = staging.commit_ops(ops, since).await? {
-            return Ok((change, api.wait_served(request, revision).await?));
+        if let Some(committed) = api
+            .commit(request, plan, (&Record::new(), Warnings::default()))
+            .await?
+        {
+            return Ok((is_new, committed));
         }
     }
     Err(ChangeError::Contended { attempts }.into())

@@ -16,7 +16,7 @@ use crate::{
 use http::StatusCode;
 use serde_json::{Value, json};
 use troop_api_types::members::{ChangedVoters, Downgrade};
-use troop_store::{
+use troop_store::{Store, 
     feature_level::{CLAIMS_LEVEL, read_level},
     read,
 };
@@ -115,7 +115,7 @@ async fn replace_authority(api: &ApiContext, _: &ApiRequest) -> ApiResult {
 
 /// `{"level": 4}` names the level that the older version knows.
 async fn allow_downgrade(api: &ApiContext, request: &ApiRequest) -> ApiResult {
-    let (id, within) = (api.request_ids.next(), api.options.write_timeout);
+    let within = api.options.write_timeout;
     let wanted: Option<u32> = match request.payload.fields().get("level") {
         None | Some(Value::Null) => Some(1),
         Some(Value::String(text)) => text.parse().ok(),
@@ -124,12 +124,12 @@ async fn allow_downgrade(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let level = match wanted {
         Some(1) => {
             refuse_if_in_use(api, CLAIMS_LEVEL).await?;
-            release_level(&*api.whole_store, id, &request.actor, within).await?;
+            release_level(&api.whole_store, &request.actor, within).await?;
             api.cluster.allow_downgrade(true).await?
         }
         Some(level @ (4 | 5)) => {
             refuse_if_in_use(api, level + 1).await?;
-            leave_level(&*api.whole_store, level + 1, id, &request.actor, within).await?;
+            leave_level(&api.whole_store, level + 1, &request.actor, within).await?;
             api.whole_store.linearize(within).await.map_err(no_change)?;
             read(&*api.whole_store, read_level)?.level
         }

@@ -3,30 +3,23 @@
 //! undone that was written after the request, or after `if_revision`: such records are a conflict. Tokens and
 //! sessions stay as they are, except those of records that are deleted.
 
-use super::{
-    batch::{earlier_response, response_of},
-    changes::refuse_without_database,
-    history::reading,
-};
+use super::{changes::refuse_without_database, history::reading};
 use crate::{
     access::Needs,
+    commit::Committed,
     context::ApiContext,
     custom::row::{EndpointDef, handler},
     endpoint::ApiRequest,
-    entities::read_response,
     error::{ApiError, ApiResult},
     history::{Goal, Moment, Rollback, RollbackPlan, RollbackRequest},
     parsing::{comment, payload::check_names},
-    response,
-    response_headers::ResponseInfo,
+    write_warnings::Warnings,
 };
 use serde_json::{Value, json};
 use std::sync::Arc;
-use troop_catalog::PreparedWrite;
-use troop_impact::Change;
 use troop_stdx::clock::now_ms;
-use troop_store::{Op, Revision};
-use troop_writer::{ChangeError, Growth, no_change};
+use troop_store::Revision;
+use troop_writer::{ChangeError, Growth, Reads, no_change};
 
 pub(super) const ENDPOINTS: &[EndpointDef] =
     &[
@@ -58,10 +51,8 @@ async fn rollback(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             .linearize(api.options.read_timeout)
             .await
             .map_err(no_change)?;
-        if !request.options.dry_run
-            && let Some(earlier) = earlier_response(api, request)?
-        {
-            return Ok(response_of(earlier.record, ResponseInfo::at(earlier.revision)));
+        if let Some(response) = api.earlier_response(request)? {
+            return Ok(response);
         }
         let wanted = Arc::clone(&wanted);
         let plan = reading(api, move |catalog, view| {
@@ -72,74 +63,34 @@ async fn rollback(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         let since = plan.since;
         let mut author = author.clone();
         author.comment.get_or_insert_with(|| plan.comment());
-        let mut staging = api.writer().staging(author);
-        let (mut work, mut changes) = (Rollback::new(plan), Vec::new());
-        let prepared = loop {
-            let (returned, step) = reading(api, move |catalog, view| {
-                let step = work.step(catalog, view);
-                Ok((work, step))
-            })
-            .await?;
-            work = returned;
-            match step {
-                Ok(ops) if request.wants_impact() => changes.extend(Change::of_ops(&ops)),
-                Ok(ops) if request.options.dry_run => drop(ops),
-                Ok(mut ops) => {
-                    ops.extend(key_rows(request, &mut work, since));
-                    if let Err(error) = staging.add(ops).await {
-                        break Err(error.into());
-                    }
-                }
-                Err(error) => break Err(error),
-            }
-            if let Some(conditions) = work.conditions.take() {
-                break Ok(conditions);
-            }
-        };
-        let conditions = match prepared {
-            Ok(conditions) => conditions,
-            Err(error) => {
-                staging.discard().await;
-                // It may come from reading a state that others have changed meanwhile.
-                if api.store.unchanged_since(since)? {
-                    return Err(error);
-                }
+        let (empty, mut changes) = (api.writer().plan(author, since, Reads::Guarded), Vec::new());
+        let listed = request.wants_impact().then_some(&mut changes);
+        let (work, plan) = match Rollback::new(plan).add_to(api, empty, listed).await {
+            Ok(planned) => planned,
+            // It may come from reading a state that others have changed meanwhile.
+            Err(error) if !api.store.unchanged_since(since)? => {
                 failure = error;
                 continue;
             }
+            Err(error) => return Err(error),
         };
-        if request.options.dry_run {
-            let mut list = work.preview(request.query.is_on("secrets"));
-            if request.wants_impact() {
-                list.head["impact"] = json!(Growth::as_rollback(api.impact(changes)).await?);
-            }
-            return list.respond(api).await;
-        }
+        let report = work.report(since).as_object().cloned().unwrap_or_default();
         // With a key it is stored also that nothing was to be done: a repetition must not undo later changes.
-        if work.changed.is_empty() && request.idempotency_key.is_none() {
-            return Ok(read_response(&work.report(since), since));
+        let committed = match plan.is_empty() && request.idempotency_key.is_none() {
+            true => Some(Committed::nothing(since)),
+            false => Growth::as_rollback(api.commit(request, plan, (&report, Warnings::default()))).await?,
+        };
+        let Some(committed) = committed else { continue };
+        if !request.options.dry_run {
+            return Ok(committed.respond_with(report));
         }
-        if let Some(revision) = Growth::as_rollback(staging.commit_guarded(since, conditions)).await? {
-            let info = api.wait_served(request, revision).await?;
-            return Ok(info.on(response::ok(&work.report(revision))));
+        let mut list = work.preview(request.query.is_on("secrets"));
+        if request.wants_impact() {
+            list.head["impact"] = json!(Growth::as_rollback(api.impact(changes)).await?);
         }
+        return Ok(committed.on(list.respond(api).await?));
     }
     Err(failure)
-}
-
-/// With the last changes: what the response to a repetition with the same `Idempotency-Key` is made of.
-fn key_rows(request: &ApiRequest, work: &mut Rollback, since: Revision) -> Vec<Op> {
-    let Some(key) = &request.idempotency_key else {
-        return Vec::new();
-    };
-    let report = work.report(since).as_object().cloned().unwrap_or_default();
-    let Some(conditions) = &mut work.conditions else {
-        return Vec::new();
-    };
-    let mut prepared = PreparedWrite::of_record(report);
-    key.store_with(&mut prepared, now_ms());
-    conditions.guards.extend(prepared.guards);
-    prepared.ops
 }
 
 fn wanted(request: &ApiRequest) -> Result<RollbackRequest, ApiError> {

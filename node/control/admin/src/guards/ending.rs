@@ -6,15 +6,15 @@ use super::revocations::{RecordId, Revocations};
 use crate::{
     context::ApiContext,
     error::ApiError,
-    history::{Goal, Rollback, RollbackPlan, RollbackRequest, changed_at, later_writes},
+    history::{Goal, Rollback, RollbackPlan, RollbackRequest, changed_at, later_writes, named},
 };
 use std::{collections::HashSet, sync::Arc};
 use troop_api_types::guards::GuardState;
 use troop_catalog::{Catalog, Conditions};
 use troop_stdx::clock::now_ms;
-use troop_store::{Guard, Op, Outcome, ReadView, Revision, Txn, read};
+use troop_store::{Guard, Op, Outcome, ReadView, Revision, Store, read};
 use troop_telemetry::AuditEntry;
-use troop_writer::{Author, ChangeError, Growth, Staging, guards::StoredGuard, no_change};
+use troop_writer::{Author, ChangeError, Growth, Plan, Reads, Writer, guards::StoredGuard, no_change};
 
 /// Who ends guards, in the history and the audit log.
 pub(super) const ACTOR: &str = "troop";
@@ -32,6 +32,8 @@ pub(crate) enum Undo {
     Waits(Revision),
     /// Nothing was changed, for this reason.
     Impossible(String),
+    /// Nothing was changed, because the role could not write the result itself.
+    Forbidden(String),
 }
 
 /// Ends a guard and changes no record, which aborts a roll-out. `None` if somebody else has ended it.
@@ -52,7 +54,11 @@ pub(crate) async fn commit(
     state: GuardState,
     reason: &str,
 ) -> Result<Result<Option<Revision>, String>, ApiError> {
-    match api.writer().commit_rollout(guard, state, &one_line(reason)).await {
+    let (writer, reason) = (api.writer_for(&guard.row.role), one_line(reason));
+    match writer
+        .commit_rollout(guard, (state, &reason), api.options.read_timeout)
+        .await
+    {
         Ok(revision) => Ok(Ok(revision)),
         Err(error) if error.is_temporary() || matches!(error, ChangeError::Storage(_)) => Err(error.into()),
         Err(error) => Ok(Err(format!("it cannot be committed: {error}"))),
@@ -66,24 +72,23 @@ pub(super) async fn write_rows(
     ops: Vec<Op>,
     actor: &str,
 ) -> Result<Option<Revision>, ApiError> {
-    let txn = Txn {
-        request: api.request_ids.next(),
-        guards,
+    let ensures = Vec::new();
+    let writing = api.whole_store.write_rows(
+        actor,
+        Conditions { guards, ensures },
         ops,
-        ensures: Vec::new(),
-        stamped_at_ms: now_ms(),
-        actor: actor.to_owned(),
-    };
-    let outcome = api.whole_store.propose(txn, api.options.write_timeout).await;
-    Ok(match outcome.map_err(ChangeError::from)? {
+        api.options.write_timeout,
+    );
+    Ok(match writing.await? {
         Outcome::Applied(revision) => Some(revision),
         Outcome::Refused { .. } => None,
     })
 }
 
-/// Undoes the change and ends its guard. After an error it can be tried again.
+/// Undoes the change with the rights of the writer, and ends its guard. After an error it can be tried again.
 pub(crate) async fn undo(
     api: &ApiContext,
+    writer: &Writer,
     guard: &StoredGuard,
     reason: &str,
     actor: &str,
@@ -110,21 +115,22 @@ pub(crate) async fn undo(
             1 => format!("{reason}; the revocation of 1 entity stays"),
             _ => format!("{reason}; the revocation, which concerns {kept} entities, stays"),
         };
-        let mut staging = api.writer().staging(Author {
-            actor: actor.to_owned(),
-            comment: Some(format!("undo revision {revision}: {}", one_line(&reason))),
-            guard: None,
-        });
-        match stage(api, &mut staging, plan, guard, &reason).await {
-            Ok(conditions) => match Growth::as_rollback(staging.commit_guarded(since, conditions)).await {
+        let comment = format!("undo revision {revision}: {}", one_line(&reason));
+        let empty = writer.plan(Author::new(actor, Some(comment)), since, Reads::Guarded);
+        match plan_undo(api, empty, plan, guard, &reason).await {
+            Ok(plan) => match Growth::as_rollback(plan.commit()).await {
                 Ok(Some(revision)) => return Ok(Undo::Done(revision)),
                 Ok(None) => {}
                 // It does not fit into memory, and another attempt would not change that.
                 Err(ChangeError::Invalid(text)) => return Ok(Undo::Impossible(text)),
+                Err(ChangeError::Forbidden(text)) => return Ok(Undo::Forbidden(text)),
                 Err(error) => return Err(error.into()),
             },
+            Err(ApiError::Change(ChangeError::Forbidden(text))) => {
+                let naming = api.read_whole(move |catalog, view| with_names(catalog, view, revision, &text));
+                return naming.await.map(Undo::Forbidden);
+            }
             Err(error) => {
-                staging.discard().await;
                 let obstacle = obstacle(error)?;
                 // It may come from reading a state that others have changed meanwhile.
                 if attempt == ATTEMPTS_MAX || api.whole_store.unchanged_since(since)? {
@@ -192,37 +198,42 @@ fn revoked_at(
     Ok(revocations.into_kept())
 }
 
-/// Adds the ops of the undo and of the guard's end. Returns what must still hold when they are applied.
-async fn stage(
+/// Adds the undo and the end of the guard to the plan.
+async fn plan_undo(
     api: &ApiContext,
-    staging: &mut Staging,
-    plan: RollbackPlan,
+    plan: Plan,
+    rollback: RollbackPlan,
     guard: &StoredGuard,
     reason: &str,
-) -> Result<Conditions, ApiError> {
-    let mut work = Rollback::new(plan);
-    let conditions = loop {
-        let stepping = api.read_whole(move |catalog, view| {
-            let step = work.step(catalog, view);
-            (work, step)
-        });
-        let (returned, step) = stepping.await;
-        work = returned;
-        staging.add(step?).await?;
-        if let Some(conditions) = work.conditions.take() {
-            break conditions;
-        }
-    };
+) -> Result<Plan, ApiError> {
+    let (work, mut plan) = Rollback::new(rollback).add_to(api, plan, None).await?;
     let reason = match work.changed.is_empty() {
         true => format!("{reason}; nothing of the change was left to undo"),
         false => reason.to_owned(),
     };
-    let (pending, ops) = read(&*api.whole_store, |view| {
-        guard.end(view, GuardState::Undone, one_line(&reason))
+    read(&*api.whole_store, |view| {
+        let (pending, ops) = guard.end(view, GuardState::Undone, one_line(&reason))?;
+        plan.require([pending]);
+        plan.add(view, ops)
     })?;
-    staging.require(pending);
-    staging.add(ops).await?;
-    Ok(conditions)
+    Ok(plan)
+}
+
+/// A refusal has only the id of an entity that the role no longer sees. The role knows the name that the entity had in
+/// its own change.
+fn with_names(
+    catalog: &Catalog,
+    view: &dyn ReadView,
+    revision: Revision,
+    refusal: &str,
+) -> Result<String, ApiError> {
+    let mut text = refusal.to_owned();
+    for word in refusal.split([' ', ':', ',']) {
+        if let Some((entity, Ok(id))) = word.split_once('/').map(|(entity, id)| (entity, id.parse())) {
+            text = text.replace(word, &named(catalog, view.history(), entity, id, revision)?);
+        }
+    }
+    Ok(text)
 }
 
 /// Why an undo is impossible. An error that may pass stays one.
@@ -231,7 +242,9 @@ fn obstacle(error: ApiError) -> Result<String, ApiError> {
         ApiError::NotRestored { reason, .. } => Ok(reason),
         ApiError::Compacted { .. } => Ok("the history no longer has the change".to_owned()),
         ApiError::Other { text, .. } => Ok(text),
-        ApiError::Change(error @ ChangeError::TooLarge { .. }) => Ok(error.to_string()),
+        ApiError::Change(
+            error @ (ChangeError::TooLarge { .. } | ChangeError::Invalid(_) | ChangeError::Conflict(_)),
+        ) => Ok(error.to_string()),
         ApiError::Entity(ref entity) if entity.status() < 500 && error.other_plugins().is_none() => {
             Ok(error.to_string())
         }

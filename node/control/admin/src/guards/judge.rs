@@ -249,7 +249,9 @@ fn first_look(
 
 /// What remains to be done with the guard.
 async fn try_undo(api: &ApiContext, guard: &mut StoredGuard, reason: String) -> Result<Decision, ApiError> {
-    Ok(match undo(api, guard, &reason, ACTOR).await? {
+    // The author has asked for the undo, so it has the rights that the author has now.
+    let writer = api.writer_for(&guard.row.role);
+    Ok(match undo(api, &writer, guard, &reason, ACTOR).await? {
         Undo::Done(revision) => {
             let undone = guard.revision.get();
             tracing::warn!(
@@ -271,7 +273,7 @@ async fn try_undo(api: &ApiContext, guard: &mut StoredGuard, reason: String) -> 
             guard.row.is_comparing = false;
             Decision::GoOn(is_new)
         }
-        Undo::Impossible(obstacle) => {
+        Undo::Impossible(obstacle) | Undo::Forbidden(obstacle) => {
             Decision::Keep(GuardState::UndoFailed, format!("{reason}, but {obstacle}"))
         }
     })

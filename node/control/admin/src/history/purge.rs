@@ -2,8 +2,8 @@
 
 use crate::{context::ApiContext, error::ApiError};
 use http::StatusCode;
-use troop_stdx::clock::now_ms;
-use troop_store::{Archive, Op, Outcome, Revision, Txn};
+use troop_catalog::Conditions;
+use troop_store::{Archive, Op, Outcome, Revision, Store};
 use troop_writer::retention::removal;
 
 /// Writes in a row that the leader's own compaction may overtake. It makes eight at a time.
@@ -19,15 +19,14 @@ pub(crate) async fn remove_before(api: &ApiContext, below: Revision, actor: &str
         };
         let is_copy = |op: &&Op| matches!(op, Op::Delete { key } if key.strip_prefix(&prefix).is_some());
         let copies = step.ops.iter().filter(is_copy).count() as u64;
-        let txn = Txn {
-            request: api.request_ids.next(),
+        let conditions = Conditions {
             guards: vec![step.guard],
-            ops: step.ops,
             ensures: Vec::new(),
-            stamped_at_ms: now_ms(),
-            actor: actor.to_owned(),
         };
-        match store.propose(txn, api.options.write_timeout).await? {
+        match store
+            .write_rows(actor, conditions, step.ops, api.options.write_timeout)
+            .await?
+        {
             Outcome::Applied(_) => (removed_copies, refusals) = (removed_copies + copies, 0),
             Outcome::Refused { .. } => refusals += 1,
         }

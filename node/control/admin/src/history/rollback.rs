@@ -9,7 +9,7 @@ use super::{
     moment::Moment,
     undo::{Contradiction, undone},
 };
-use crate::error::ApiError;
+use crate::{context::ApiContext, error::ApiError};
 use http::StatusCode;
 use serde_json::{Value, json};
 use std::{
@@ -18,8 +18,10 @@ use std::{
 };
 use troop_api_types::history::{Counts, RollbackHead, RolledBack};
 use troop_catalog::{BulkWrite, Catalog, CatalogError, Conditions};
+use troop_impact::Change;
 use troop_schema::Record;
 use troop_store::{EventBody, History, Op, ReadView, Revision};
+use troop_writer::Plan;
 use uuid::Uuid;
 
 /// Bytes of ops prepared at a time; they are written before the next ones are read.
@@ -164,8 +166,6 @@ pub(crate) struct Rollback {
     /// Indexes of the records that differ from what they were.
     pub(crate) changed: Vec<usize>,
     counts: Counts,
-    /// Set by the last step: what must still hold when the changes are made.
-    pub(crate) conditions: Option<Conditions>,
 }
 
 impl Rollback {
@@ -181,12 +181,48 @@ impl Rollback {
             next: 0,
             changed: Vec::new(),
             counts: Counts::default(),
-            conditions: None,
         }
     }
 
-    /// The ops of the next records; after the last one those that remain.
-    pub(crate) fn step(&mut self, catalog: &Catalog, view: &dyn ReadView) -> Result<Vec<Op>, ApiError> {
+    /// Adds the whole rollback to a plan. If that fails, the plan is discarded. `changes` gets the written records.
+    pub(crate) async fn add_to(
+        mut self,
+        api: &ApiContext,
+        mut plan: Plan,
+        mut changes: Option<&mut Vec<Change>>,
+    ) -> Result<(Self, Plan), ApiError> {
+        while self.bulk_write.is_some() {
+            let is_listed = changes.is_some();
+            let stepping = api.read_whole(move |catalog, view| {
+                let added = self.step(catalog, view).and_then(|(ops, conditions)| {
+                    let written = Vec::from_iter(Change::of_ops(&ops).take_while(|_| is_listed));
+                    plan.rely_on(conditions);
+                    plan.add(view, ops)?;
+                    Ok(written)
+                });
+                (self, plan, added)
+            });
+            let added;
+            (self, plan, added) = stepping.await;
+            let flushed = match added {
+                Ok(written) => {
+                    if let Some(changes) = &mut changes {
+                        changes.extend(written);
+                    }
+                    plan.flush().await.map_err(ApiError::from)
+                }
+                Err(error) => Err(error),
+            };
+            if let Err(error) = flushed {
+                plan.discard().await;
+                return Err(error);
+            }
+        }
+        Ok((self, plan))
+    }
+
+    /// The ops of the next records, and what they rely on.
+    fn step(&mut self, catalog: &Catalog, view: &dyn ReadView) -> Result<(Vec<Op>, Conditions), ApiError> {
         let mut bulk_write = self
             .bulk_write
             .take()
@@ -208,15 +244,15 @@ impl Rollback {
             bytes += new_ops.iter().map(troop_store::codec::packed_len).sum::<usize>();
             ops.extend(new_ops);
         }
-        if self.next < self.plan.records.len() {
-            self.bulk_write = Some(bulk_write);
-        } else {
+        let is_last = self.next == self.plan.records.len();
+        if is_last {
             let checked = bulk_write.check(catalog, view);
             checked.map_err(|error| refused(&error, bulk_write.refused()))?;
             ops.extend(bulk_write.take_ops());
-            self.conditions = Some(bulk_write.take_conditions());
         }
-        Ok(ops)
+        let conditions = bulk_write.take_conditions();
+        self.bulk_write = (!is_last).then_some(bulk_write);
+        Ok((ops, conditions))
     }
 
     pub(crate) fn report(&self, revision: Revision) -> Value {
@@ -366,7 +402,7 @@ fn author_of(history: History<'_>, revision: Revision) -> Result<String, ApiErro
 }
 
 /// `routes/orders`, as the record was called at a revision.
-pub(super) fn named(
+pub(crate) fn named(
     catalog: &Catalog,
     history: History<'_>,
     entity: &str,

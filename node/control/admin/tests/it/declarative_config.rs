@@ -346,7 +346,7 @@ async fn a_document_for_a_new_cluster_never_replaces_a_configuration() {
     let test_admin = TestAdmin::on(store.clone());
     let registry = Registry::new(Vec::new()).unwrap();
     let writer = DocumentWriter {
-        store: store.clone(),
+        store: troop_admin::ConfigStore::alone(store.clone()),
         catalog: Arc::new(Catalog::new(Arc::new(registry))).into(),
         read_timeout: Duration::from_secs(5),
         actor: "test",

@@ -18,7 +18,7 @@ use troop_admin::{Database, Health, ListenerProtocol, Options, Service, StatusAp
 use troop_catalog::Catalog;
 use troop_runtime::Shutdown;
 use troop_schema::Registry;
-use troop_store::{MemoryStore, Store};
+use troop_store::{MemoryStore, Store, WritableStore};
 
 /// Longer than any test may take.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -299,12 +299,12 @@ async fn without_status_drain_no_client_takes_a_node_out_of_rotation() {
 
 #[tokio::test]
 async fn without_a_database_a_node_is_ready_once_it_has_a_configuration() {
-    let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
+    let store: Arc<dyn WritableStore> = Arc::new(MemoryStore::new());
     let options = Options {
         database: Database::Off,
         ..Options::default()
     };
-    let (server, _node) = TestServer::status_of(Arc::clone(&store), options.clone()).await;
+    let (server, _node) = TestServer::status_of(store.clone(), options.clone()).await;
     let test_admin = TestAdmin::with(store, options);
     for (services, expected) in [
         (json!([]), "HTTP/1.1 503 "),

@@ -14,7 +14,7 @@ use std::{
 use tokio::sync::watch;
 use troop_store::{
     EventPage, EventsError, MemoryStore, Outcome, ProposeError, ReadError, ReadView, Revision, Store, Txn,
-    ViewError, state_machine::StateSummary,
+    ViewError, WritableStore, state_machine::StateSummary,
 };
 
 #[derive(Default)]
@@ -54,19 +54,7 @@ impl Follower {
     }
 }
 
-impl Store for Follower {
-    fn read_dyn(&self, f: &mut dyn FnMut(&dyn ReadView)) {
-        self.local.read_dyn(f);
-    }
-
-    fn summary(&self) -> Result<StateSummary, ViewError> {
-        self.local.summary()
-    }
-
-    fn applied(&self) -> watch::Receiver<Revision> {
-        self.local.applied()
-    }
-
+impl WritableStore for Follower {
     fn propose(&self, txn: Txn, _: Duration) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
         Box::pin(async move {
             if self.is(&self.cut_off) {
@@ -86,6 +74,20 @@ impl Store for Follower {
             }
             Ok(outcome)
         })
+    }
+}
+
+impl Store for Follower {
+    fn read_dyn(&self, f: &mut dyn FnMut(&dyn ReadView)) {
+        self.local.read_dyn(f);
+    }
+
+    fn summary(&self) -> Result<StateSummary, ViewError> {
+        self.local.summary()
+    }
+
+    fn applied(&self) -> watch::Receiver<Revision> {
+        self.local.applied()
     }
 
     fn linearize(&self, _: Duration) -> BoxFuture<'_, Result<Revision, ReadError>> {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_admin::Options;
 use troop_schema::Flavor;
-use troop_store::{MemoryStore, Store};
+use troop_store::{MemoryStore, WritableStore};
 
 pub struct Teams {
     pub guarded: Guarded,
@@ -21,7 +21,7 @@ impl Teams {
         Teams::on(Flavor::default(), Arc::new(MemoryStore::new())).await
     }
 
-    pub async fn on(flavor: Flavor, store: Arc<dyn Store>) -> Teams {
+    pub async fn on(flavor: Flavor, store: Arc<dyn WritableStore>) -> Teams {
         let guarded = Guarded::of(TestAdmin::of_flavor(flavor, store, Options::default()));
         let mut teams = Teams {
             guarded,

@@ -6,10 +6,10 @@ use futures_util::StreamExt as _;
 use http::{HeaderMap, Request};
 use serde_json::Value;
 use std::{sync::Arc, time::Duration};
-use troop_admin::{Admin, AdminParts, Body, Options, PluginInfo};
+use troop_admin::{Admin, AdminParts, Body, ConfigStore, Options, PluginInfo};
 use troop_catalog::Catalog;
 use troop_schema::{Flavor, Registry};
-use troop_store::{MemoryStore, Store};
+use troop_store::{MemoryStore, WritableStore};
 
 pub struct TestAdmin {
     pub admin: Arc<Admin>,
@@ -50,15 +50,15 @@ impl TestAdmin {
         (TestAdmin::on(store.clone()), store)
     }
 
-    pub fn on(store: Arc<dyn Store>) -> TestAdmin {
+    pub fn on(store: Arc<dyn WritableStore>) -> TestAdmin {
         TestAdmin::with(store, Options::default())
     }
 
-    pub fn with(store: Arc<dyn Store>, options: Options) -> TestAdmin {
+    pub fn with(store: Arc<dyn WritableStore>, options: Options) -> TestAdmin {
         TestAdmin::of_flavor(Flavor::default(), store, options)
     }
 
-    pub fn of_flavor(flavor: Flavor, store: Arc<dyn Store>, options: Options) -> TestAdmin {
+    pub fn of_flavor(flavor: Flavor, store: Arc<dyn WritableStore>, options: Options) -> TestAdmin {
         let plugins = troop_plugins::bundled();
         let schemas = plugins.iter().map(|plugin| plugin.schema()).collect();
         let registry = Registry::of_flavor(flavor, schemas).unwrap();
@@ -67,9 +67,9 @@ impl TestAdmin {
             version: plugin.version().into(),
             priority: i64::from(plugin.priority()),
         });
-        let node = SingleNode::new(Arc::clone(&store), node_info.collect());
+        let node = SingleNode::new(store.clone(), node_info.collect());
         let admin = Admin::new(AdminParts {
-            store,
+            store: ConfigStore::alone(store),
             catalog: Arc::new(Catalog::new(Arc::new(registry))).into(),
             serving: node.clone(),
             cluster: node.clone(),

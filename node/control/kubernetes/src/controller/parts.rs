@@ -5,12 +5,12 @@ use std::{sync::Arc, time::Duration};
 use troop_catalog::CurrentCatalog;
 use troop_cluster::cluster::Cluster;
 use troop_model::Model;
-use troop_store::Store;
+use troop_writer::ConfigStore;
 
 pub struct Parts {
     pub options: Options,
     pub api: Api,
-    pub store: Arc<dyn Store>,
+    pub store: Arc<ConfigStore>,
     pub catalog: CurrentCatalog,
     pub cluster: Arc<Cluster>,
     /// Returns the model of the configuration that this node serves; `None` until the node has loaded one.

@@ -78,7 +78,7 @@ pub async fn run(parts: Arc<Parts>, term: u64, report: SharedReport) -> String {
         Ok(started) => started,
         Err(error) => return format!("cannot read the store: {error}"),
     };
-    let mut subscription = Subscription::new(Arc::clone(&parts.store), revision);
+    let mut subscription = Subscription::new(parts.store.clone(), revision);
     let mut session = Session {
         serving: Serving::start(Arc::clone(&parts)),
         services: Services::new(&parts.options),

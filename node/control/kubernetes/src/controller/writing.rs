@@ -11,12 +11,12 @@ use troop_catalog::{Catalog, CatalogError, decode};
 use troop_schema::{MEMBERSHIPS, Record, managed};
 use troop_stdx::clock::now_ms;
 use troop_store::{
-    Event, EventBody, Guard, ReadView, Revision, read, state_machine::RESTORED_CHANNEL, store::wait_applied,
+    Event, EventBody, Guard, ReadView, Revision, Store, read, state_machine::RESTORED_CHANNEL,
+    store::wait_applied,
 };
 use troop_writer::{
-    Author, ChangeError, RequestIds, Writer,
+    Author, ChangeError, Reads, Writer,
     managed::{put_state, state_key},
-    roles::Role,
 };
 use uuid::Uuid;
 
@@ -27,7 +27,6 @@ const LISTENERS: &str = "listeners";
 pub struct Writing {
     parts: Arc<Parts>,
     term: u64,
-    request_ids: Arc<RequestIds>,
     pub wanted: Wanted,
     /// Revisions of own changes whose events were not seen yet.
     own: BTreeSet<Revision>,
@@ -69,7 +68,6 @@ impl Writing {
         let writing = Writing {
             parts,
             term,
-            request_ids: Arc::new(RequestIds::random()),
             wanted,
             own: BTreeSet::new(),
             held: Vec::new(),
@@ -183,29 +181,18 @@ impl Writing {
                 "this node is no longer the leader".to_owned(),
             ));
         }
-        let writer = Writer {
-            store: Arc::clone(store),
-            catalog: Arc::clone(catalog),
-            role: Role::admin(),
-            request_ids: Arc::clone(&self.request_ids),
-            read_timeout: *read_timeout,
-            snapshot: None,
-        };
-        let mut staging = writer.staging(Author {
-            actor: ACTOR.to_owned(),
+        let author = Author {
             comment: plan.comment.take(),
-            guard: None,
-        });
-        staging.require(state);
+            ..Author::troop(ACTOR)
+        };
+        let mut change =
+            Writer::with_all_rights(store, Arc::clone(catalog)).plan(author, since, Reads::Guarded);
+        change.require([state]);
+        change.rely_on(std::mem::take(&mut plan.conditions));
         let position = serde_json::to_vec(&api.position()).expect("invariant: texts and numbers are JSON");
         plan.ops.extend(put_state(position));
-        if let Err(error) = staging.add(std::mem::take(&mut plan.ops)).await {
-            staging.discard().await;
-            return Err(error);
-        }
-        let committed = staging
-            .commit_guarded(since, std::mem::take(&mut plan.conditions))
-            .await?;
+        block_in_place(|| read(&**store, |view| change.add(view, std::mem::take(&mut plan.ops))))?;
+        let committed = change.commit().await?;
         if let Some(revision) = committed {
             self.own.insert(revision);
             // The next change is prepared on this one. If it is not here by then, that one is refused and repeated.

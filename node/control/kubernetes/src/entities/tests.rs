@@ -10,8 +10,7 @@ use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc};
 use troop_catalog::{Catalog, PreparedWrite};
 use troop_schema::{Record, WriteContext};
-use troop_store::{MemoryStore, Outcome as Applied, read};
-use troop_writer::RequestIds;
+use troop_store::{MemoryStore, Outcome as Applied, RequestId, read};
 
 const KIND: &Kind = &Kind::new("test", &["v1"], "Thing", "things");
 const NOW_MS: u64 = 1_700_000_000_000;
@@ -19,7 +18,6 @@ const NOW_MS: u64 = 1_700_000_000_000;
 struct Rig {
     store: MemoryStore,
     catalog: Catalog,
-    ids: RequestIds,
     wanted: Wanted,
     outcomes: BTreeMap<String, Outcome>,
     now_ms: u64,
@@ -30,7 +28,6 @@ impl Rig {
         Rig {
             store: MemoryStore::new(),
             catalog: Catalog::new(Arc::clone(&REGISTRY)),
-            ids: RequestIds::random(),
             wanted: Wanted::default(),
             outcomes: BTreeMap::new(),
             now_ms: NOW_MS,
@@ -66,9 +63,11 @@ impl Rig {
     }
 
     fn apply(&self, write: PreparedWrite) {
-        let outcome = self
-            .store
-            .apply(&write.into_txn(self.ids.next(), self.now_ms, "test"));
+        let request = RequestId {
+            client: rand::random(),
+            sequence: 1,
+        };
+        let outcome = self.store.apply(&write.into_txn(request, self.now_ms, "test"));
         assert!(matches!(outcome, Ok(Applied::Applied(_))), "{outcome:?}");
     }
 

@@ -16,7 +16,8 @@ use troop_catalog::Catalog;
 use troop_gateway::{Gateway, GatewayOptions, ListenOptions, Plugins};
 use troop_plugin_api::Plugin;
 use troop_schema::{Registry, WriteContext};
-use troop_store::{MemoryStore, RequestId, Store, read};
+use troop_store::{MemoryStore, read};
+use troop_writer::{Author, ConfigStore, Writer};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -27,15 +28,15 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let plugins: Vec<Arc<dyn Plugin>> = vec![Arc::new(plugin::Maintenance)];
     let schemas = plugins.iter().map(|plugin| plugin.schema()).collect();
     let registry = Arc::new(Registry::new(schemas)?);
-    let store = Arc::new(MemoryStore::new());
-    let catalog = Catalog::new(Arc::clone(&registry));
+    let store = ConfigStore::alone(Arc::new(MemoryStore::new()));
+    let writer = Writer::with_all_rights(&store, Arc::new(Catalog::new(Arc::clone(&registry))));
     const SERVICE: &str = "5e0c1a4e-0000-4000-8000-000000000001";
     for (number, (schema, body)) in (1..).zip([
         ("services", json!({"id": SERVICE, "url": origin})),
         ("routes", json!({"paths": ["/"], "service": {"id": SERVICE}})),
         ("plugins", json!({"name": "maintenance"})),
     ]) {
-        insert(&*store, &catalog, schema, &body, number).await?;
+        insert(&writer, schema, &body, number).await?;
     }
     let options = GatewayOptions {
         listeners: vec![ListenOptions::plain(listen)],
@@ -49,24 +50,15 @@ async fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Like the Admin API: validates the entity and writes it in one transaction.
-async fn insert(
-    store: &dyn Store,
-    catalog: &Catalog,
-    schema: &str,
-    body: &Value,
-    number: u64,
-) -> Result<(), Box<dyn Error>> {
+async fn insert(writer: &Writer, schema: &str, body: &Value, number: u64) -> Result<(), Box<dyn Error>> {
     let body = body.as_object().cloned().unwrap_or_default();
     let mut random = || u128::from(number).to_be_bytes();
     let now_ms = u64::try_from(UNIX_EPOCH.elapsed()?.as_millis())?;
     let mut context = WriteContext::new(now_ms, &mut random);
-    let prepared = read(store, |view| catalog.insert(view, schema, body, &mut context));
-    let prepared = prepared.map_err(|error| error.message())?;
-    let request = RequestId {
-        client: 1,
-        sequence: number,
-    };
-    let txn = prepared.into_txn(request, now_ms, "example");
-    store.propose(txn, Duration::from_secs(1)).await?;
+    let plan = read(&*writer.store, |view| {
+        let mut prepared = writer.catalog.insert(view, schema, body, &mut context)?;
+        writer.plan_write(view, Author::new("example", None), &mut prepared)
+    });
+    plan?.commit().await?;
     Ok(())
 }

@@ -1,21 +1,15 @@
 //! Records that plugins read and write, and messages that they send to all nodes.
 
 use bytes::Bytes;
-use std::{
-    fmt::Display,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
-    time::Duration,
-};
+use std::{fmt::Display, sync::Arc, time::Duration};
 use tokio::{runtime::Handle, sync::watch, time::timeout};
-use troop_catalog::{Catalog, CatalogError, CurrentCatalog, PageQuery, PreparedWrite, Selector};
+use troop_catalog::{Catalog, CatalogError, Conditions, CurrentCatalog, PageQuery, PreparedWrite, Selector};
 use troop_plugin_api::{RecordError, RecordFuture, Records};
 use troop_runtime::DiskReads;
 use troop_schema::{Record, WriteContext};
 use troop_stdx::clock::now_ms;
-use troop_store::{Op, Outcome, ReadView, RequestId, Revision, Store, Txn, WriteError, read};
+use troop_store::{Op, Outcome, ReadView, Revision, Store, read};
+use troop_writer::{Author, ChangeError, ConfigStore, Writer};
 use uuid::Uuid;
 
 /// Clients wait for most writes. The same limit holds for writes through the Admin API.
@@ -39,30 +33,28 @@ pub(crate) fn addressee(channel: &str) -> Option<&str> {
 pub(crate) struct RecordWriter(Arc<Connection>);
 
 struct Connection {
-    store: Arc<dyn Store>,
+    store: Arc<ConfigStore>,
     catalog: CurrentCatalog,
     reads: DiskReads,
     /// Where writes go on if the client leaves.
     control: Handle,
     served: watch::Receiver<Revision>,
-    /// Identifies the writes of this process.
-    client: u128,
-    sequence: AtomicU64,
 }
 
 /// `None` if there is nothing to do.
 type Prepared = Result<Option<PreparedWrite>, CatalogError>;
 
-type Attempt = troop_store::Prepared<Option<Record>, Reason>;
+type Attempt = troop_writer::Prepared<Option<Record>, Reason>;
 
 /// Why there was no write.
 struct Reason(String);
 
-impl From<WriteError> for Reason {
-    fn from(error: WriteError) -> Self {
+impl From<ChangeError> for Reason {
+    fn from(error: ChangeError) -> Self {
         Reason(match error {
-            WriteError::Proposed(error) => error.to_string(),
-            error => not_made(error),
+            // The full message may contain a secret that is not unique.
+            ChangeError::Entity(error) => not_made(error.name()),
+            error => error.to_string(),
         })
     }
 }
@@ -70,7 +62,7 @@ impl From<WriteError> for Reason {
 impl RecordWriter {
     /// Runs on the runtime on which this is called. A write is complete when `served` has reached it.
     pub fn new(
-        store: Arc<dyn Store>,
+        store: Arc<ConfigStore>,
         catalog: CurrentCatalog,
         served: watch::Receiver<Revision>,
         reads: DiskReads,
@@ -81,8 +73,6 @@ impl RecordWriter {
             reads,
             control: Handle::current(),
             served,
-            client: rand::random(),
-            sequence: AtomicU64::new(0),
         }))
     }
 
@@ -122,7 +112,7 @@ impl Connection {
             let (connection, prepare) = (Arc::clone(self), Arc::clone(&prepare));
             async move { connection.attempt(prepare).await }
         };
-        let written = troop_store::write(&*self.store, WRITE_TIMEOUT, ATTEMPTS_MAX, attempt).await;
+        let written = troop_writer::write(&*self.store, WRITE_TIMEOUT, ATTEMPTS_MAX, attempt).await;
         let (record, applied) = written.map_err(|Reason(reason)| reason)?;
         if let Some(revision) = applied {
             self.wait_served(revision).await;
@@ -138,17 +128,19 @@ impl Connection {
         let preparing = self.reads.run(move || {
             let mut random = rand::random::<[u8; 16]>;
             let mut context = WriteContext::new(now_ms(), &mut random);
-            let catalog = connection.catalog.load();
-            read(&*connection.store, |view| prepare(&catalog, view, &mut context))
+            let writer = Writer::with_all_rights(&connection.store, connection.catalog.load());
+            read(&*connection.store, |view| {
+                let Some(mut prepared) = prepare(&writer.catalog, view, &mut context)? else {
+                    return Ok::<_, ChangeError>(None);
+                };
+                let plan = writer.plan_write(view, Author::troop(ACTOR), &mut prepared)?;
+                Ok(Some((plan, prepared.record)))
+            })
         });
         match preparing.await {
-            Ok(Ok(Some(prepared))) => {
-                let record = prepared.record.clone();
-                Attempt::Write(prepared.into_txn(self.request(), now_ms(), ACTOR), Some(record))
-            }
+            Ok(Ok(Some((plan, record)))) => Attempt::Write(plan, Some(record)),
             Ok(Ok(None)) => Attempt::Nothing(Ok(None)),
-            // The full message may contain a secret that is not unique.
-            Ok(Err(error)) => Attempt::Nothing(Err(Reason(not_made(error.name())))),
+            Ok(Err(error)) => Attempt::Nothing(Err(error.into())),
             Err(error) => Attempt::Done(Err(Reason(not_made(error)))),
         }
     }
@@ -208,32 +200,22 @@ impl Connection {
     }
 
     async fn broadcast(self: Arc<Self>, channel: String, data: Bytes) -> Result<(), String> {
-        let txn = Txn {
-            request: self.request(),
-            guards: Vec::new(),
-            ops: vec![Op::Emit {
-                channel,
-                data,
-                not_before_ms: None,
-            }],
-            ensures: Vec::new(),
-            stamped_at_ms: now_ms(),
-            actor: ACTOR.to_owned(),
+        let message = Op::Emit {
+            channel,
+            data,
+            not_before_ms: None,
         };
-        match self.store.propose(txn, WRITE_TIMEOUT).await {
+        match self
+            .store
+            .write_rows(ACTOR, Conditions::default(), vec![message], WRITE_TIMEOUT)
+            .await
+        {
             Ok(Outcome::Applied(revision)) => self.wait_served(revision).await,
             // A transaction without guards is not refused.
             Ok(Outcome::Refused { .. }) => {}
             Err(error) => return Err(error.to_string()),
         }
         Ok(())
-    }
-
-    fn request(&self) -> RequestId {
-        RequestId {
-            client: self.client,
-            sequence: self.sequence.fetch_add(1, Relaxed),
-        }
     }
 
     /// The change is committed. A node that is slow to apply it must not make a failure of it.
@@ -309,7 +291,10 @@ mod tests {
         let catalog = Arc::new(Catalog::new(registry)).into();
         let served = store.applied();
         let reads = DiskReads::new(Handle::current(), 8, WRITE_TIMEOUT);
-        (RecordWriter::new(store.clone(), catalog, served, reads), store)
+        (
+            RecordWriter::new(ConfigStore::alone(store.clone()), catalog, served, reads),
+            store,
+        )
     }
 
     fn session(changes: Value) -> Record {

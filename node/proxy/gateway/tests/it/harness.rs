@@ -16,7 +16,7 @@ use troop_catalog::{Catalog, Selector};
 use troop_gateway::{Gateway, GatewayOptions, ListenOptions, Plugins};
 use troop_plugin_api::Plugin;
 use troop_schema::{Registry, WriteContext};
-use troop_store::{MemoryStore, Op, Outcome, RequestId, Revision, Store, Txn, read};
+use troop_store::{MemoryStore, Op, Outcome, RequestId, Revision, Txn, WritableStore, read};
 use uuid::Uuid;
 
 pub struct TestGateway {
@@ -47,7 +47,7 @@ impl TestGateway {
 
     pub async fn with(options: GatewayOptions, plugins: Plugins) -> TestGateway {
         let store = Arc::new(MemoryStore::new());
-        let held: Arc<dyn Store> = Arc::clone(&store) as Arc<dyn Store>;
+        let held = troop_gateway::ConfigStore::alone(store.clone());
         let gateway = Gateway::start(options, held, Arc::new(plugins))
             .await
             .expect("a gateway");

@@ -21,7 +21,6 @@ use tokio::{
 use troop_gateway::{Gateway, GatewayOptions, ListenerBounds, Plugins};
 use troop_router::ExplainRequest;
 use troop_schema::Registry;
-use troop_store::Store;
 use troop_test_kit::ports;
 use uuid::Uuid;
 
@@ -308,13 +307,17 @@ async fn the_ports_are_open_when_a_gateway_has_started() {
     let (harness, address) = (gateway().await, ports::free());
     listener(&harness, "a", "http", address, json!({})).await;
     let _origin = attach(&harness, &["a"]).await;
-    let store = Arc::clone(&harness.store) as Arc<dyn Store>;
+    let store = harness.store.clone();
     harness.close().await;
     until_refused(address).await;
     let plugins = Plugins::new(Arc::new(Registry::new(Vec::new()).unwrap()), Vec::new());
-    let again = Gateway::start(listener_options(), store, Arc::new(plugins))
-        .await
-        .unwrap();
+    let again = Gateway::start(
+        listener_options(),
+        troop_gateway::ConfigStore::alone(store),
+        Arc::new(plugins),
+    )
+    .await
+    .unwrap();
     assert_eq!(answer(address, "a.test").await, "a");
     again.join(TIMEOUT).await;
 }

@@ -16,7 +16,7 @@ use tokio::{
 };
 use troop_gateway::{AccessLog, Gateway, GatewayOptions, Limits, ListenOptions, Plugins, StartError};
 use troop_schema::Registry;
-use troop_store::{MemoryStore, Store};
+use troop_store::MemoryStore;
 use troop_test_kit::ports;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -96,7 +96,7 @@ async fn a_start_on_a_used_port_names_the_port() {
         ..options()
     };
     let registry = Arc::new(Registry::new(Vec::new()).expect("a registry"));
-    let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
+    let store = troop_gateway::ConfigStore::alone(Arc::new(MemoryStore::new()));
     let refused = Gateway::start(taken, store, Arc::new(Plugins::new(registry, Vec::new()))).await;
     let Err(error @ StartError::Listen(_)) = refused else {
         panic!("the gateway started");

@@ -13,7 +13,7 @@ use troop_plugin_api::{
     ReplyBody, Setup,
 };
 use troop_schema::{PluginSchema, Registry, WriteContext};
-use troop_store::{Op, Outcome, RequestId, Revision, Store, read};
+use troop_store::{Op, Outcome, RequestId, Revision, WritableStore, read};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 

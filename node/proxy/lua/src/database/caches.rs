@@ -7,7 +7,7 @@ use std::{sync::atomic::Ordering::SeqCst, time::Duration};
 use tokio::time::sleep;
 use troop_catalog::{Catalog, decode};
 use troop_plugin_api::ClusterEvent;
-use troop_store::{EventBody, EventsError, Subscription};
+use troop_store::{EventBody, EventsError, Store, Subscription};
 
 /// Dictionary and name of the cache, as `pdk/cache.lua` has them.
 const CACHE: &str = "kong_db_cache";

@@ -3,15 +3,16 @@
 use super::{Database, DatabaseError, RecordKey};
 use std::{
     future::poll_fn,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::Arc,
     task::Poll,
     time::{Duration, Instant},
 };
 use tokio::time::{sleep, timeout};
-use troop_catalog::{Catalog, CatalogError, PreparedWrite};
+use troop_catalog::{Catalog, CatalogError, Conditions, PreparedWrite};
 use troop_schema::{Record, WriteContext};
 use troop_stdx::clock::now_ms;
-use troop_store::{Op, Prepared, ProposeError, ReadView, RequestId, Revision, Txn, WriteError};
+use troop_store::{Op, ReadView, Revision};
+use troop_writer::{Author, ChangeError, Plan, Prepared, Writer};
 
 /// As for writes through the Admin API.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -82,7 +83,7 @@ impl Database {
         let (entity, change) = (Arc::<str>::from(entity), Arc::new(change));
         let deadline = Instant::now() + WRITE_TIMEOUT;
         let attempt = || self.attempt(&entity, &change, actor, deadline);
-        let written = troop_store::write(&*self.records.store, WRITE_TIMEOUT, ATTEMPTS_MAX, attempt).await;
+        let written = troop_writer::write(&*self.records.store, WRITE_TIMEOUT, ATTEMPTS_MAX, attempt).await;
         let (record, applied) = written?;
         if let Some(revision) = applied {
             self.wait_known(revision).await;
@@ -98,11 +99,8 @@ impl Database {
         deadline: Instant,
     ) -> Prepared<Option<Record>, DatabaseError> {
         loop {
-            return match self.prepare(entity, change).await {
-                Ok(Some(prepared)) => {
-                    let record = prepared.record.clone();
-                    Prepared::Write(prepared.into_txn(self.request(), now_ms(), actor), Some(record))
-                }
+            return match self.plan(entity, change, actor).await {
+                Ok(Some((plan, record))) => Prepared::Write(plan, Some(record)),
                 Ok(None) => Prepared::Nothing(Ok(None)),
                 // This node is about to replace the plugins, and their schemas.
                 Err(DatabaseError::Catalog(CatalogError::OtherPlugins(_))) if Instant::now() < deadline => {
@@ -116,18 +114,24 @@ impl Database {
     }
 
     /// Validation may call functions of schemas, which wait for the thread that runs them.
-    async fn prepare(
+    async fn plan(
         &self,
         entity: &Arc<str>,
         change: &Arc<Change>,
-    ) -> Result<Option<PreparedWrite>, DatabaseError> {
-        let (entity, change) = (Arc::clone(entity), Arc::clone(change));
-        self.read_with(move |catalog, view| {
+        actor: &str,
+    ) -> Result<Option<(Plan, Record)>, DatabaseError> {
+        let (entity, change, author) = (Arc::clone(entity), Arc::clone(change), Author::troop(actor));
+        let writer = Writer::with_all_rights(&self.records.store, self.records.catalog.load());
+        let planning = self.read_with(move |catalog, view| {
             let mut random = rand::random::<[u8; 16]>;
             let mut context = WriteContext::new(now_ms(), &mut random);
-            change.prepare(catalog, view, &entity, &mut context)
-        })
-        .await
+            let prepared = change.prepare(catalog, view, &entity, &mut context)?;
+            Ok(prepared.map(|mut prepared| {
+                let plan = writer.plan_write(view, author, &mut prepared);
+                plan.map(|plan| (plan, prepared.record))
+            }))
+        });
+        Ok(planning.await?.transpose()?)
     }
 
     /// Sends a message to all nodes through the log.
@@ -139,29 +143,16 @@ impl Database {
         not_before_ms: Option<u64>,
     ) -> Result<(), DatabaseError> {
         wait_once().await;
-        let txn = Txn {
-            request: self.request(),
-            guards: Vec::new(),
-            ops: vec![Op::Emit {
-                channel,
-                data,
-                not_before_ms,
-            }],
-            ensures: Vec::new(),
-            stamped_at_ms: now_ms(),
-            actor: actor.to_owned(),
+        let message = Op::Emit {
+            channel,
+            data,
+            not_before_ms,
         };
-        match self.records.store.propose(txn, WRITE_TIMEOUT).await {
-            Ok(_) => Ok(()),
-            Err(error) => Err(failed(&error)),
-        }
-    }
-
-    fn request(&self) -> RequestId {
-        RequestId {
-            client: self.client,
-            sequence: self.sequence.fetch_add(1, Relaxed),
-        }
+        let store = &self.records.store;
+        store
+            .write_rows(actor, Conditions::default(), vec![message], WRITE_TIMEOUT)
+            .await?;
+        Ok(())
     }
 
     /// The change is committed. A node that is slow to apply it must not make a failure of it.
@@ -187,22 +178,13 @@ async fn wait_once() {
     .await;
 }
 
-impl From<WriteError> for DatabaseError {
-    fn from(error: WriteError) -> Self {
-        match error {
-            WriteError::Proposed(error) => failed(&error),
-            error => not_made(&error),
-        }
-    }
-}
-
-fn not_made(reason: &dyn std::fmt::Display) -> DatabaseError {
-    DatabaseError::Unavailable(format!("the change was not made: {reason}"))
-}
-
-fn failed(error: &ProposeError) -> DatabaseError {
-    match error {
-        ProposeError::Unknown { .. } => DatabaseError::Unavailable(error.to_string()),
-        _ => not_made(error),
+impl From<ChangeError> for DatabaseError {
+    fn from(error: ChangeError) -> Self {
+        DatabaseError::Unavailable(match error {
+            ChangeError::Unknown { .. } | ChangeError::Unavailable(_) | ChangeError::TooLarge { .. } => {
+                error.to_string()
+            }
+            error => format!("the change was not made: {error}"),
+        })
     }
 }

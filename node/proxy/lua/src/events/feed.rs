@@ -17,7 +17,7 @@ use tokio::{
 use troop_catalog::Catalog;
 use troop_plugin_api::ClusterEvent;
 use troop_stdx::clock::now_ms;
-use troop_store::{EventBody, EventsError, Operation, Subscription};
+use troop_store::{EventBody, EventsError, Operation, Store, Subscription};
 use uuid::Uuid;
 
 /// What waits for one worker. A change is some kilobytes.
@@ -135,12 +135,12 @@ impl Feed {
     /// Runs until the store stops. `node` is this one. Kong: a node that starts does not get earlier events.
     pub async fn run(&self, database: &Database, node: Option<Uuid>) {
         let store = &database.records.store;
-        let mut subscription = Subscription::new(Arc::clone(store), *store.applied().borrow());
+        let mut subscription = Subscription::new(store.clone(), *store.applied().borrow());
         let mut delayed = Delayed::default();
         loop {
             while self.listeners().is_empty() {
                 self.added.notified().await;
-                subscription = Subscription::new(Arc::clone(store), *store.applied().borrow());
+                subscription = Subscription::new(store.clone(), *store.applied().borrow());
             }
             let page = tokio::select! {
                 page = subscription.next() => page,

@@ -38,7 +38,7 @@ impl TestNode {
         let registry = Registry::new(vec![plugins[0].schema()]).unwrap();
         let store = Arc::new(MemoryStore::new());
         let connection = runtime.connect(Records {
-            store: store.clone(),
+            store: troop_writer::ConfigStore::alone(store.clone()),
             catalog: CurrentCatalog::from(Arc::new(Catalog::new(Arc::new(registry)))),
             is_read_only,
         });

@@ -15,13 +15,13 @@ async fn a_change_set_is_applied_whole_or_not_at_all_after_a_cancelled_addition(
             key,
             value: vec![0; ENTRY_MAX_BYTES / 16].into(),
         });
-        let mut staging = staging(&recorder);
-        assert!(staging.add(ops.collect()).now_or_never().is_none());
+        let mut plan = plan_of(&recorder, ops.collect(), Revision::ZERO);
+        assert!(plan.flush().now_or_never().is_none());
         if chunk_arrives {
             let chunk = recorder.proposed.lock().unwrap()[0].clone();
             recorder.store.apply(&chunk).unwrap();
         }
-        let is_applied = matches!(staging.commit(Revision::ZERO).await, Ok(Some(_)));
+        let is_applied = matches!(plan.commit().await, Ok(Some(_)));
         let stored = keys().filter(|key| read(&recorder.store, |view| view.get(key)).unwrap().is_some());
         let expected = if chunk_arrives { (true, 32) } else { (false, 0) };
         assert_eq!((is_applied, stored.count()), expected);

@@ -1,0 +1,305 @@
+//! What a plan has read, and which later writes make it outdated. Guards cover single rows. What they cannot express,
+//! such as "no further entity has this tag", is compared with the history. So are the guards themselves if there are
+//! too many for one entry. A write that touches nothing of this does not conflict with the plan.
+
+use super::controller_writes::{ControllerWrites, is_apart_since};
+use crate::{
+    error::ChangeError,
+    roles::{Consulted, Role, sees},
+    writer::Writer,
+};
+use serde_json::Value;
+use std::{
+    cell::OnceCell,
+    collections::{BTreeSet, HashMap, HashSet},
+};
+use troop_api_types::changes::Selection;
+use troop_catalog::{Conditions, UniqueKey, children_prefix, decode, parent_id};
+use troop_schema::{Entity, Record, Registry, managed};
+use troop_store::{
+    Ensure, EventBody, Guard, Key, Op, ReadView, Revision, read, state_machine::RESTORED_CHANNEL,
+};
+use uuid::Uuid;
+
+/// Events read at a time. Each may have two values of up to a megabyte.
+const EVENTS_PER_READ: usize = 16;
+
+/// What the maker of a plan has looked at.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reads {
+    /// Only the rows that its conditions name.
+    Guarded,
+    /// These rows, and all entities of the selection that its role includes.
+    Selection(Selection),
+    /// All instances and entities of plugins, and that their parents exist.
+    Plugins,
+    /// The whole configuration, without the entities of the Kubernetes controller.
+    Everything,
+}
+
+impl Reads {
+    /// Of a file that replaces the selected entities of a role.
+    pub(crate) fn of_file(role: &Role, selection: Selection) -> Self {
+        match role.limits().is_none_or(|rights| rights.all) && selection == Selection::default() {
+            true => Reads::Everything,
+            false => Reads::Selection(selection),
+        }
+    }
+
+    /// Whether the plan has a condition for each row that the validity of its change depends on.
+    pub(crate) fn has_guards(&self) -> bool {
+        matches!(self, Reads::Guarded | Reads::Selection(_))
+    }
+}
+
+pub(super) struct Dependencies {
+    /// The revision of the state that the change was worked out on.
+    pub since: Revision,
+    pub reads: Reads,
+    /// Those on records and their index rows.
+    pub conditions: Conditions,
+    /// The entities of which the plan writes or deletes records.
+    pub written: BTreeSet<String>,
+    /// Those of which it deletes some.
+    deleted: BTreeSet<String>,
+    controller: ControllerWrites,
+}
+
+/// The conditions of a plan by their keys.
+struct Rows<'a> {
+    /// True if only a deletion of the row matters.
+    guarded: HashMap<&'a Key, bool>,
+    empty_prefixes: HashSet<&'a Key>,
+}
+
+/// A record that somebody else has written.
+struct Written<'a> {
+    entity: &'a Entity,
+    id: &'a [u8],
+    before: Option<Record>,
+    after: Option<Record>,
+}
+
+impl Dependencies {
+    pub fn new(since: Revision, reads: Reads) -> Self {
+        Dependencies {
+            since,
+            reads,
+            conditions: Conditions::default(),
+            written: BTreeSet::new(),
+            deleted: BTreeSet::new(),
+            controller: ControllerWrites::default(),
+        }
+    }
+
+    pub fn note(&mut self, ops: &[Op]) {
+        let is_whole = self.reads == Reads::Everything;
+        for op in ops {
+            if is_whole {
+                self.controller.note(op);
+            }
+            let (Op::Put { key, .. } | Op::Delete { key }) = op else {
+                continue;
+            };
+            let Some((schema, _)) = key.as_record() else {
+                continue;
+            };
+            if !self.written.contains(schema) {
+                self.written.insert(schema.to_owned());
+            }
+            if is_whole && matches!(op, Op::Delete { .. }) && !self.deleted.contains(schema) {
+                self.deleted.insert(schema.to_owned());
+            }
+        }
+    }
+
+    /// The revision of this node, if the plan depends on nothing that was written after `since`.
+    pub fn unaffected_until(
+        &self,
+        writer: &Writer,
+        consulted: &Consulted,
+        since: Revision,
+    ) -> Result<Option<Revision>, ChangeError> {
+        let (registry, rows) = (writer.catalog.registry(), OnceCell::new());
+        read(&*writer.store, |view| {
+            let (history, first) = (view.history(), Revision::new(since.get().saturating_add(1)));
+            if history.complete_floor()? > first {
+                return Ok(None);
+            }
+            let is_apart = is_apart_since(view, self.since)?;
+            let matters = |event: &EventBody| {
+                let EventBody::Broadcast { channel, .. } = event else {
+                    // The code of a plugin, or an entity of a plugin that was uploaded meanwhile, always matters.
+                    let Some(written) = Written::of(registry, event) else {
+                        return Ok(true);
+                    };
+                    let is_in_rows = rows
+                        .get_or_init(|| Rows::of(&self.conditions))
+                        .are_touched_by(&written);
+                    let is_consulted = written
+                        .versions()
+                        .any(|record| consulted.includes(&writer.role, written.entity, record));
+                    return Ok(is_in_rows
+                        || is_consulted
+                        || self.has_read(writer, view, &written, is_apart)?);
+                };
+                Ok::<_, ChangeError>(channel == RESTORED_CHANNEL)
+            };
+            let mut next = (first, 0);
+            loop {
+                let events = history.from(next.0, next.1, EVENTS_PER_READ)?;
+                for event in &events {
+                    if matters(&event.body)? {
+                        return Ok(None);
+                    }
+                }
+                match events.last() {
+                    Some(last) if events.len() == EVENTS_PER_READ => next = (last.revision, last.ordinal + 1),
+                    _ => return Ok(Some(view.revision().max(since))),
+                }
+            }
+        })
+    }
+
+    /// `is_apart` says that the plan has left out the entities of the Kubernetes controller.
+    fn has_read(
+        &self,
+        writer: &Writer,
+        view: &dyn ReadView,
+        written: &Written<'_>,
+        is_apart: bool,
+    ) -> Result<bool, ChangeError> {
+        let (registry, entity) = (writer.catalog.registry(), written.entity);
+        let selection = match &self.reads {
+            Reads::Guarded => return Ok(false),
+            Reads::Plugins => {
+                let is_of_plugin = entity.name() == "plugins" || registry.is_of_plugin(entity.name());
+                return Ok(is_of_plugin || (written.after.is_none() && !entity.is_made_at_run_time()));
+            }
+            Reads::Everything if entity.is_made_at_run_time() => {
+                return Ok(self.concerns_tokens(registry, entity));
+            }
+            Reads::Everything => {
+                let latest = written.versions().last();
+                return Ok(!(is_apart && latest.is_some_and(|own| self.controller.is_harmless(entity, own))));
+            }
+            Reads::Selection(selection) => selection,
+        };
+        for record in written.versions() {
+            let is_left_out =
+                entity.is_made_at_run_time() || (is_apart && managed::is_managed(entity.name(), record));
+            if !is_left_out
+                && is_selected(selection, entity, record)
+                && sees(&writer.role, registry, view, entity, record)?
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Where people log in, there are new tokens and sessions all the time. One matters if the plan has records of its
+    /// entity, or some that may belong to it, or if what it belongs to may be deleted.
+    fn concerns_tokens(&self, registry: &Registry, entity: &Entity) -> bool {
+        let mut children = registry.children(entity.name()).iter();
+        self.written.contains(entity.name())
+            || entity
+                .foreigns()
+                .any(|foreign| self.deleted.contains(foreign.reference))
+            || children.any(|child| self.written.contains(child.entity))
+    }
+}
+
+fn is_selected(selection: &Selection, entity: &Entity, record: &Record) -> bool {
+    let is_of_consumers = |name: &str| matches!(name, "consumers" | "consumer_groups");
+    let mut parents = entity
+        .foreigns()
+        .filter(|foreign| parent_id(record, foreign.field).is_some());
+    let is_skipped = selection.skip_consumers
+        && (is_of_consumers(entity.name()) || parents.any(|foreign| is_of_consumers(foreign.reference)));
+    let tags = record.get("tags").and_then(Value::as_array);
+    let has_tag = |tag: &String| tags.is_some_and(|own| own.iter().any(|own| own == tag));
+    !selection.keep_others && !is_skipped && selection.select_tags.iter().all(has_tag)
+}
+
+impl<'a> Rows<'a> {
+    fn of(conditions: &'a Conditions) -> Self {
+        let mut guarded = HashMap::new();
+        for guard in &conditions.guards {
+            if let Some(key) = guarded_key(guard) {
+                *guarded.entry(key).or_insert(true) &= matches!(guard, Guard::Present(_));
+            }
+        }
+        let prefixes = conditions
+            .ensures
+            .iter()
+            .map(|Ensure::PrefixEmpty(prefix)| prefix);
+        Rows {
+            guarded,
+            empty_prefixes: prefixes.collect(),
+        }
+    }
+
+    fn are_touched_by(&self, written: &Written<'_>) -> bool {
+        let entity = written.entity;
+        let own = self.guarded.get(&Key::record(entity.name(), written.id));
+        let mut unique_keys = written
+            .versions()
+            .flat_map(|record| UniqueKey::all_of(entity, record));
+        let mut parents = written
+            .after
+            .iter()
+            .flat_map(|record| prefixes_of_parents(entity, record));
+        own.is_some_and(|only_deletion| !only_deletion || written.after.is_none())
+            || unique_keys.any(|unique| self.guarded.contains_key(&unique.key))
+            || parents.any(|prefix| self.empty_prefixes.contains(&prefix))
+    }
+}
+
+/// The prefixes of the index rows that list the record below what it refers to.
+fn prefixes_of_parents(entity: &Entity, record: &Record) -> Vec<Key> {
+    let mut parents: Vec<(&str, Uuid)> = Vec::new();
+    for foreign in entity.foreigns() {
+        parents.extend(parent_id(record, foreign.field).map(|id| (foreign.field, id)));
+    }
+    for (field, _) in entity.soft_references() {
+        let listed = record.get(field).and_then(Value::as_array).into_iter().flatten();
+        parents.extend(listed.filter_map(|id| Some((field, id.as_str()?.parse().ok()?))));
+    }
+    let prefix = |(field, id)| children_prefix(entity.name(), field, id);
+    parents.into_iter().map(prefix).collect()
+}
+
+impl<'a> Written<'a> {
+    /// `None` if the event is not about an entity that the registry knows.
+    fn of(registry: &'a Registry, event: &'a EventBody) -> Option<Self> {
+        let EventBody::Crud {
+            schema,
+            id,
+            entity: after,
+            old_entity: before,
+            ..
+        } = event
+        else {
+            return None;
+        };
+        let [before, after] = [before, after].map(|bytes| Some(decode(bytes.as_ref()?).unwrap_or_default()));
+        Some(Written {
+            entity: registry.entity(schema)?,
+            id,
+            before,
+            after,
+        })
+    }
+
+    fn versions(&self) -> impl Iterator<Item = &Record> {
+        self.before.iter().chain(&self.after)
+    }
+}
+
+pub(super) fn guarded_key(guard: &Guard) -> Option<&Key> {
+    match guard {
+        Guard::Absent(key) | Guard::Present(key) | Guard::RevisionIs { key, .. } => Some(key),
+        Guard::GlobalRevisionIs(_) | Guard::UnchangedSince(_) => None,
+    }
+}
