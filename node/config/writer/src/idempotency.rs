@@ -1,13 +1,14 @@
 //! Idempotency keys: a write that is sent twice is applied once, and both requests get the same response.
 //! Key and response are stored by the transaction of the write, guarded to be absent before. So a retry may
-//! go to any node, after any change of leader. A key belongs to one request; another request with the same
-//! key is refused. Responses are removed after [`KEPT_MS`] ([`stale_rows`]). Errors are not stored: a refused
+//! go to any node, after any change of leader. Each sender has keys of its own, and another request with
+//! the same key is refused. Responses are removed after [`KEPT_MS`] ([`stale_rows`]). Errors are not stored: a refused
 //! request changed nothing.
 
-use crate::{error::ChangeError, plan::Plan};
+use crate::{error::ChangeError, plan::Plan, roles::Role};
 use serde_json::{Value, json};
 use troop_schema::Record;
-use troop_store::{Guard, Key, Op, ReadView, Revision, ViewError, key::RESPONSES_TABLE};
+use troop_stdx::clock::now_ms;
+use troop_store::{Guard, Key, Op, ReadView, Revision, Row, ViewError, key::RESPONSES_TABLE};
 use uuid::Uuid;
 
 /// The system table with the time of each response, so that the oldest are found first.
@@ -22,7 +23,11 @@ const REQUESTS: Uuid = Uuid::from_u128(0xb18c_0e7a_63f5_4d92_8f41_d95e_1c20_7a3b
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdempotencyKey {
-    key: Uuid,
+    /// Names the row of the first sender who uses the key. Nodes of earlier releases know only this row, and a retry may
+    /// reach one of them.
+    shared: Uuid,
+    /// Names the row of this sender, which is used if another sender has the shared one.
+    own: Uuid,
     request: Uuid,
 }
 
@@ -35,22 +40,41 @@ pub struct StoredResponse {
 }
 
 impl IdempotencyKey {
-    /// `request` has everything in which two writes may differ, also who sends them.
-    pub fn new(key: &[u8], request: &[u8]) -> Self {
+    /// `request` has everything in which two writes may differ.
+    pub fn new(key: &[u8], sender: &str, request: &[u8]) -> Self {
+        let shared = Uuid::new_v5(&KEYS, key);
         IdempotencyKey {
-            key: Uuid::new_v5(&KEYS, key),
+            shared,
+            own: Uuid::new_v5(&shared, sender.as_bytes()),
             request: Uuid::new_v5(&REQUESTS, request),
         }
     }
 
-    /// The stored response. Fails if the key was used for another request.
-    pub fn stored_response(&self, view: &dyn ReadView) -> Result<Option<StoredResponse>, ChangeError> {
-        let Some(row) = view.get(&self.row())? else {
+    /// The stored response. Fails if the sender has used the key for another request, or if the response has secrets
+    /// that the role no longer sees.
+    pub fn stored_response(
+        &self,
+        view: &dyn ReadView,
+        role: &Role,
+    ) -> Result<Option<StoredResponse>, ChangeError> {
+        let row = match view.get(&row_of(self.own))? {
+            Some(own) => Some(own),
+            None => view
+                .get(&row_of(self.shared))?
+                .filter(|row| !self.is_of_another_sender(row)),
+        };
+        let Some(row) = row else {
             return Ok(None);
         };
         let stored: Value = serde_json::from_slice(&row.value).unwrap_or_default();
         if stored["request"] != json!(self.request.to_string()) {
             return Err(ChangeError::KeyReused);
+        }
+        if stored["secrets"] == true && !sees_secrets(role) {
+            return Err(ChangeError::Forbidden(format!(
+                "this write was made at revision {}, but its response may have secrets that the role '{}' no longer sees",
+                row.modified, role.name
+            )));
         }
         Ok(Some(StoredResponse {
             record: stored["record"].as_object().cloned().unwrap_or_default(),
@@ -59,19 +83,32 @@ impl IdempotencyKey {
         }))
     }
 
-    /// Adds the key and the response to the plan of a write.
+    /// Adds the key and the response, as this role gets it, to the plan of a write.
     pub fn store_with(
         &self,
         plan: &mut Plan,
         view: &dyn ReadView,
         (record, warnings): (&Record, Value),
-        now_ms: u64,
+        role: &Role,
     ) -> Result<(), ChangeError> {
-        plan.require([Guard::Absent(self.row())]);
-        let response = json!({ "request": self.request.to_string(), "record": record, "warnings": warnings });
+        let key = row_of(self.shared);
+        let (used, unchanged) = match view.get(&key)?.filter(|row| self.is_of_another_sender(row)) {
+            Some(Row {
+                modified: revision, ..
+            }) => (self.own, Guard::RevisionIs { key, revision }),
+            None => (self.shared, Guard::Absent(key)),
+        };
+        plan.require([unchanged, Guard::Absent(row_of(self.own))]);
+        let response = json!({
+            "request": self.request.to_string(),
+            "sender": self.own.to_string(),
+            "secrets": sees_secrets(role),
+            "record": record,
+            "warnings": warnings,
+        });
         let rows = [
-            (self.row(), response.to_string()),
-            (age_row(now_ms, self.key), String::new()),
+            (row_of(used), response.to_string()),
+            (age_row(now_ms(), used), String::new()),
         ];
         let ops = rows.map(|(key, value)| Op::Put {
             key,
@@ -80,9 +117,17 @@ impl IdempotencyKey {
         plan.add(view, ops.into())
     }
 
-    fn row(&self) -> Key {
-        row_of(self.key)
+    /// Earlier releases did not store the sender, so their rows count as everybody's.
+    fn is_of_another_sender(&self, row: &Row) -> bool {
+        let stored: Value = serde_json::from_slice(&row.value).unwrap_or_default();
+        stored["sender"]
+            .as_str()
+            .is_some_and(|sender| sender != self.own.to_string())
     }
+}
+
+fn sees_secrets(role: &Role) -> bool {
+    role.limits().is_none_or(|rights| rights.secrets)
 }
 
 /// Rows that record for [`KEPT_MS`] that a change set was applied.
@@ -141,11 +186,12 @@ mod tests {
 
     #[test]
     fn a_key_belongs_to_one_request() {
-        let one = IdempotencyKey::new(b"k", b"{}");
-        assert_eq!(IdempotencyKey::new(b"k", b"{}"), one);
-        let other = IdempotencyKey::new(b"k", b"{ }");
-        assert_eq!(other.key, one.key);
+        let one = IdempotencyKey::new(b"k", "a", b"{}");
+        assert_eq!(IdempotencyKey::new(b"k", "a", b"{}"), one);
+        let other = IdempotencyKey::new(b"k", "a", b"{ }");
+        assert_eq!(other.own, one.own);
         assert_ne!(other.request, one.request);
-        assert_ne!(IdempotencyKey::new(b"l", b"{}").key, one.key);
+        assert_ne!(IdempotencyKey::new(b"l", "a", b"{}").own, one.own);
+        assert_ne!(IdempotencyKey::new(b"k", "b", b"{}").own, one.own);
     }
 }

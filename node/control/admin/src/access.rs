@@ -7,6 +7,7 @@ mod last_uses;
 mod token;
 
 pub use caller::Caller;
+pub(crate) use caller::LOCAL;
 pub(crate) use endpoint_rules::Needs;
 pub use last_uses::TokenUses;
 pub(crate) use last_uses::last_use_key;

@@ -193,7 +193,8 @@ impl Schemas {
         endpoint_rules::check_secrets(&caller.role, query.is_on("secrets"))?;
         let actor = actor(&caller, head.extensions.get());
         let target = head.uri.path_and_query().map_or("/", |target| target.as_str());
-        let idempotency_key = idempotency_key::parse(&method, target, &head.headers, body, caller.id())?;
+        let idempotency_key =
+            idempotency_key::parse(&method, (target, options.dry_run), &head.headers, body, &caller)?;
         if idempotency_key.is_some() && !takes.idempotency_key {
             return Err(ApiError::without_option("Idempotency-Key", &method, &pattern));
         }

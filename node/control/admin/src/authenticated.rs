@@ -3,7 +3,7 @@
 //! where one is needed, only `GET /troop/health` and `OPTIONS` are answered; bodies are not even read.
 
 use crate::{
-    access::{AdminToken, Caller, StoredToken, TokenError},
+    access::{AdminToken, Caller, LOCAL, StoredToken, TokenError},
     admin::Admin,
     audit_log::AuditLog,
     error::ApiError,
@@ -55,7 +55,7 @@ impl AccessControl {
         let token = AdminToken::parse(text).map_err(refused)?;
         if token.is_same(&self.local_token) {
             return Ok(Caller {
-                name: "local".to_owned(),
+                name: LOCAL.to_owned(),
                 role: Role::admin(),
                 token: None,
             });

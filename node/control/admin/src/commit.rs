@@ -11,7 +11,6 @@ use crate::{
 };
 use serde_json::{Value, json};
 use troop_schema::Record;
-use troop_stdx::clock::now_ms;
 use troop_store::{ReadView, Revision, read};
 use troop_writer::{Plan, StoredResponse};
 
@@ -94,7 +93,7 @@ impl ApiContext {
         if let Some(key) = &request.idempotency_key {
             let response = (record, json!(warnings));
             read(&*self.whole_store, |view| {
-                key.store_with(plan, view, response, now_ms())
+                key.store_with(plan, view, response, &self.role)
             })?;
         }
         Ok(())
@@ -116,7 +115,7 @@ impl ApiContext {
         view: &dyn ReadView,
     ) -> Result<Option<StoredResponse>, ApiError> {
         match &request.idempotency_key {
-            Some(key) => Ok(key.stored_response(view)?),
+            Some(key) => Ok(key.stored_response(view, &self.role)?),
             None => Ok(None),
         }
     }

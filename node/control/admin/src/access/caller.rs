@@ -1,7 +1,10 @@
 //! Who sends a request: an extension of the request. It is found out before the request reaches the endpoints.
 
 use std::sync::Arc;
-use troop_writer::roles::{Rights, Role};
+use troop_writer::roles::{ADMIN, Rights, Role};
+
+/// The name of whoever sends the token from the data directory of the node.
+pub(crate) const LOCAL: &str = "local";
 
 #[derive(Clone, Debug)]
 pub struct Caller {
@@ -13,12 +16,22 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// Tells apart who sends the same request.
+    /// A part of the digest of a request with an `Idempotency-Key`. Earlier releases compute the same digest.
     pub(crate) fn id(&self) -> &str {
         match &self.token {
             Some(id) => id,
             None if matches!(self.role.rights, Rights::Admin) => "",
             None => &self.name,
+        }
+    }
+
+    /// Who owns the `Idempotency-Key` of a request: the token, or the person. A retry that goes to another node may use
+    /// that node's local token, or none, so all of these count as one sender.
+    pub(crate) fn sender(&self) -> &str {
+        match (&self.token, self.name.as_str()) {
+            (Some(id), _) => id,
+            (None, LOCAL) if self.id().is_empty() => ADMIN,
+            (None, name) => name,
         }
     }
 

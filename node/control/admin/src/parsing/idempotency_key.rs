@@ -1,6 +1,6 @@
 //! The header `Idempotency-Key`. Only writes have one.
 
-use crate::error::ApiError;
+use crate::{access::Caller, error::ApiError};
 use http::{HeaderMap, Method};
 use troop_writer::IdempotencyKey;
 
@@ -8,14 +8,16 @@ const HEADER: &str = "idempotency-key";
 /// Longest key: a UUID has 36 characters, and some prefix them.
 const KEY_MAX_BYTES: usize = 255;
 
-/// The key of a request, if it has one. `sender` is the id of its token, so that nobody gets the response to
-/// somebody else.
+/// The arguments in which a dry run differs from the write that it stands for.
+const OF_DRY_RUNS: [&str; 3] = ["dry_run", "impact", "secrets"];
+
+/// The key of a request, if it has one.
 pub(crate) fn parse(
     method: &Method,
-    target: &str,
+    (target, is_dry_run): (&str, bool),
     headers: &HeaderMap,
     body: &[u8],
-    sender: &str,
+    caller: &Caller,
 ) -> Result<Option<IdempotencyKey>, ApiError> {
     let writes = matches!(
         *method,
@@ -29,9 +31,29 @@ pub(crate) fn parse(
             "invalid option (Idempotency-Key: expected 1 to {KEY_MAX_BYTES} bytes)"
         )));
     }
-    let head = [method.as_str(), " ", target, "\n"].concat();
-    let request = [sender.as_bytes(), head.as_bytes(), body].concat();
-    Ok(Some(IdempotencyKey::new(key.as_bytes(), &request)))
+    let target = if is_dry_run {
+        of_write(target)
+    } else {
+        target.to_owned()
+    };
+    let head = [caller.id(), method.as_str(), " ", &target, "\n"].concat();
+    let request = [head.as_bytes(), body].concat();
+    Ok(Some(IdempotencyKey::new(
+        key.as_bytes(),
+        caller.sender(),
+        &request,
+    )))
+}
+
+/// The target of the write that a dry run stands for.
+fn of_write(target: &str) -> String {
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    let is_kept = |argument: &&str| !OF_DRY_RUNS.contains(&argument.split('=').next().unwrap_or_default());
+    let kept: Vec<&str> = query.split('&').filter(is_kept).collect();
+    match kept.is_empty() {
+        true => path.to_owned(),
+        false => format!("{path}?{}", kept.join("&")),
+    }
 }
 
 #[cfg(test)]
@@ -41,7 +63,9 @@ mod tests {
     fn key_of(key: &str, target: &str, body: &str) -> Result<Option<IdempotencyKey>, String> {
         let headers = [(http::HeaderName::from_static(HEADER), key.parse().unwrap())];
         let headers = headers.into_iter().collect();
-        parse(&Method::POST, target, &headers, body.as_bytes(), "").map_err(|error| error.to_string())
+        let target = (target, target.contains("dry_run"));
+        parse(&Method::POST, target, &headers, body.as_bytes(), &Caller::admin())
+            .map_err(|error| error.to_string())
     }
 
     #[test]
@@ -50,6 +74,7 @@ mod tests {
         assert_eq!(key_of("k", "/services", "{}"), one);
         assert_ne!(key_of("k", "/services", "{ }"), one);
         assert_ne!(key_of("k", "/routes", "{}"), one);
+        assert_eq!(key_of("k", "/services?dry_run=1&impact=1", "{}"), one);
     }
 
     #[test]

@@ -101,7 +101,7 @@ async fn a_response_is_never_replayed_to_another_token() {
     };
     assert_eq!(
         (send(&first).await, send(&first).await, send(&second).await),
-        (201, 201, 422)
+        (201, 201, 409)
     );
 }
 
