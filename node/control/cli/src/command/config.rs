@@ -1,6 +1,6 @@
 //! `troop config validate | diff | apply | export`: the configuration as a file. Files are compared here, not
-//! on the node: it sends its records and takes a list of changes. The changes are applied only if nothing
-//! changed since the records were read; otherwise the file is compared again.
+//! on the node: it sends its records and takes a list of changes. The changes are applied only if none of the
+//! compared entities has changed since the records were read; otherwise the file is compared again.
 
 pub(super) mod apply;
 mod export;
@@ -15,11 +15,11 @@ mod send;
 use std::io::Write;
 
 use serde_json::{Value, json};
-use troop_api_types::changes::ChangeSetState;
+use troop_api_types::changes::{ChangeSetState, Selection};
 use troop_declarative::{Document, LoadedFiles, Outside};
 use troop_schema::Flavor;
 
-use self::apply::{ApplyMode, Difference, apply, preview};
+use self::apply::{ApplyMode, Difference, apply, preview, warn_of_refusal};
 use self::file::Texts;
 use self::inventory::Inventory;
 use self::messages::warn;
@@ -77,6 +77,7 @@ pub(super) fn run(
             let texts = Texts::read(&file, errors)?;
             let (difference, warnings) = compare(&texts, tables, &target, false, skip_consumers)?;
             warn(&warnings, errors)?;
+            warn_of_refusal(&difference, &target, errors)?;
             preview(&difference, impact, &target, output, errors)?;
             Ok(
                 if difference.changes.is_empty() && difference.overruling.is_empty() {
@@ -186,6 +187,11 @@ fn compare(
             warnings,
             dropped,
         } = texts.load(registry, outside, inventory.is_partial)?;
+        let selection = Selection {
+            select_tags: document.select_tags().to_vec(),
+            skip_consumers: skips_consumers,
+            keep_others: keeps_others,
+        };
         let changes = file::with_context(|context| match skips_consumers {
             true => document.changes_without_consumers(registry, records, context),
             false => document.changes(registry, records, context),
@@ -201,17 +207,18 @@ fn compare(
             Some(dropped) => Err(CommandError::Inapplicable(format!(
                 "{dropped}. Entities would be deleted: join the two values, or remove the first"
             ))),
-            None => Ok((changes, warnings)),
+            None => Ok((changes, selection, warnings)),
         }
     };
     let inventory = Inventory::take(target, tables, false)?;
-    let (changes, warnings) = changes_of(&inventory)?;
+    let (changes, selection, warnings) = changes_of(&inventory)?;
     let difference = Difference {
         overruling: inventory.overruling(target, tables, |with_it| Ok(changes_of(with_it)?.0))?,
         has_rollouts: !inventory.rollouts.is_empty(),
         revision: inventory.revision,
         registry: inventory.registry,
         changes,
+        selection,
         records: inventory.records.len(),
     };
     Ok((difference, warnings))

@@ -1,15 +1,16 @@
 //! Applies a file or a snapshot to a running cluster. It is compared with the records of the cluster, and compared
 //! again if others have changed these before the changes are made.
 
-use std::io::Write;
+use std::io::{self, Write};
 use std::sync::Arc;
 
 use serde_json::{Value, json};
+use troop_api_types::changes::Selection;
 use troop_api_types::impact::Impact;
 use troop_declarative::ChangeSet;
 use troop_schema::Registry;
 
-use super::send::send;
+use super::send::{Envelope, dry_run, send};
 use crate::args::{GuardArgs, ImpactArgs, Output, Target};
 use crate::columns::print;
 use crate::command::guard;
@@ -26,12 +27,25 @@ pub(crate) struct Difference {
     pub(crate) revision: u64,
     pub(crate) registry: Arc<Registry>,
     pub(crate) changes: ChangeSet,
+    /// The entities that were compared.
+    pub(crate) selection: Selection,
     /// The number of those records.
     pub(crate) records: usize,
     /// Whether any roll-out is not committed.
     pub(crate) has_rollouts: bool,
     /// The roll-outs whose commit would contradict the file. Applying the file ends them.
     pub(crate) overruling: Vec<u64>,
+}
+
+impl Difference {
+    fn envelope<'a>(&'a self, comment: Option<&'a str>, query: &'a str) -> Envelope<'a> {
+        Envelope {
+            since: self.revision,
+            selection: &self.selection,
+            comment,
+            query,
+        }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -59,24 +73,28 @@ pub(crate) fn apply(
         attempts += 1;
         let difference = compare(errors)?;
         if mode.dry_run {
+            match check(&difference, mode, target, errors) {
+                Err(CommandError::Refused { status: 409, .. }) if attempts < ATTEMPTS_MAX => continue,
+                checked => checked?,
+            }
             return preview(&difference, mode.impact, target, output, errors);
         }
         let Difference {
             revision,
-            registry,
-            changes,
+            ref registry,
+            ref changes,
             records,
-            overruling,
+            ref overruling,
             ..
         } = difference;
         if changes.is_empty() && overruling.is_empty() {
-            let (document, text) = report(&changes, revision);
+            let (document, text) = report(changes, revision);
             return print(target.output, &document, |_| text, output);
         }
         if mode.impact.fail_on_impact && !changes.is_empty() {
-            let impact = impact::of_changes(target, &changes);
+            let impact = impact::of_changes(target, changes);
             if let Err(stopped) = impact::check(&impact, mode.impact) {
-                show_with(&impact, &changes, &registry, target.output, output)?;
+                show_with(&impact, changes, registry, target.output, output)?;
                 return Err(stopped);
             }
         }
@@ -90,7 +108,12 @@ pub(crate) fn apply(
         }
         let query = guard::query(mode.guard, target)?;
         if !overruling.is_empty() {
-            for rollout in &overruling {
+            // A file that will be refused must not abort a roll-out.
+            match check(&difference, mode, target, &mut io::sink()) {
+                Err(CommandError::Refused { status: 409, .. }) if attempts < ATTEMPTS_MAX => continue,
+                checked => checked?,
+            }
+            for rollout in overruling {
                 pending::withdraw(target, *rollout, errors)?;
             }
             // One of them may have been committed just before, and was then undone or stays.
@@ -103,7 +126,7 @@ pub(crate) fn apply(
                 }
             }
         }
-        match send(target, revision, &changes, mode.comment, &query) {
+        match send(target, difference.envelope(mode.comment, &query), changes) {
             Err(CommandError::Refused { status: 409, .. }) if attempts < ATTEMPTS_MAX => {}
             sent => {
                 let committed = sent?;
@@ -111,10 +134,63 @@ pub(crate) fn apply(
                     writeln!(errors, "troop: warning: {}", troop_stdx::escaped(warning))?;
                 }
                 let made = committed.revision;
-                return guard::finish(mode.guard, target, made, report(&changes, made), output, errors);
+                return guard::finish(mode.guard, target, made, report(changes, made), output, errors);
             }
         }
     }
+}
+
+/// Fails with the refusal that the node would give to the changes.
+fn check(
+    difference: &Difference,
+    mode: ApplyMode<'_>,
+    target: &Target,
+    errors: &mut dyn Write,
+) -> Result<(), CommandError> {
+    if difference.changes.is_empty() {
+        return Ok(());
+    }
+    // The roll-outs that would be in the way of a new one are aborted before the changes are sent.
+    let query = match difference.overruling.is_empty() {
+        true => guard::query(mode.guard, target)?,
+        false => String::new(),
+    };
+    if !dry_run(
+        target,
+        difference.envelope(mode.comment, &query),
+        &difference.changes,
+    )? {
+        writeln!(
+            errors,
+            "troop: warning: the node is too old to say whether it would accept these changes"
+        )?;
+    }
+    Ok(())
+}
+
+/// For `config diff`, which succeeds in any case. A role that may not write at all gets no warning.
+pub(crate) fn warn_of_refusal(
+    difference: &Difference,
+    target: &Target,
+    errors: &mut dyn Write,
+) -> Result<(), CommandError> {
+    if difference.changes.is_empty() {
+        return Ok(());
+    }
+    if let Err(CommandError::Refused {
+        status: 400 | 403 | 409 | 413,
+        message,
+        ..
+    }) = dry_run(target, difference.envelope(None, ""), &difference.changes)
+        && !message.contains("/troop/changes")
+    {
+        writeln!(
+            errors,
+            "troop: warning: applying this would be refused: {}",
+            troop_stdx::escaped(&message)
+        )?;
+    }
+    Ok(())
 }
 
 /// Shows the changes, what they would do to recent requests, and the roll-outs that are pending.

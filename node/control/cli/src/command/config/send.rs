@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use troop_api_types::changes::{ChangeSetState, CommittedChangeSet, OpenedChangeSet};
+use troop_api_types::changes::{ChangeSetState, CommittedChangeSet, OpenedChangeSet, Selection};
 use troop_declarative::{Change, ChangeSet, ChangeStep};
 
 use crate::args::Target;
@@ -27,27 +27,68 @@ const SERVED_WAIT: Duration = Duration::from_secs(5);
 /// had time to apply it.
 const LOST_AFTER: Duration = Duration::from_secs(10);
 
-/// Applies the changes if nothing changed after `since`. The comment is for the history.
+/// What a change set says beside its changes.
+#[derive(Clone, Copy)]
+pub(super) struct Envelope<'a> {
+    /// The changes are applied only if no entity of the selection has changed after this revision.
+    pub(super) since: u64,
+    pub(super) selection: &'a Selection,
+    /// It is kept in the history.
+    pub(super) comment: Option<&'a str>,
+    /// The arguments for a guard, with their `?`.
+    pub(super) query: &'a str,
+}
+
 pub(super) fn send(
     target: &Target,
-    since: u64,
+    envelope: Envelope<'_>,
     changes: &ChangeSet,
-    comment: Option<&str>,
-    query: &str,
 ) -> Result<CommittedChangeSet, CommandError> {
-    let mut body = json!({"revision": since});
-    if let Some(comment) = comment {
+    let id = open(target, envelope, envelope.query)?;
+    let path = format!("/troop/changes/{id}");
+    fill(target, &path, changes)?;
+    commit(target, &id, &path)
+}
+
+/// Fails with the refusal that [`send`] would get. Returns false if the node is too old to tell.
+pub(super) fn dry_run(
+    target: &Target,
+    envelope: Envelope<'_>,
+    changes: &ChangeSet,
+) -> Result<bool, CommandError> {
+    let separator = if envelope.query.is_empty() { '?' } else { '&' };
+    let id = match open(
+        target,
+        envelope,
+        &format!("{}{separator}dry_run=1", envelope.query),
+    ) {
+        Err(CommandError::Refused {
+            status: 400, message, ..
+        }) if message.contains("dry_run") => return Ok(false),
+        opened => opened?,
+    };
+    fill(target, &format!("/troop/changes/{id}?dry_run=1"), changes)?;
+    target.post(&format!("/troop/changes/{id}/commit?dry_run=1"), &json!({}))?;
+    Ok(true)
+}
+
+fn open(target: &Target, envelope: Envelope<'_>, query: &str) -> Result<String, CommandError> {
+    let mut body = json!({"revision": envelope.since});
+    if let Some(comment) = envelope.comment {
         body["comment"] = json!(comment);
     }
-    let OpenedChangeSet { id } = target.parse(&target.post(&format!("/troop/changes{query}"), &body)?)?;
-    let path = format!("/troop/changes/{id}");
-    let sent = copy(target, &path, changes.changes());
-    if let Err(error) = sent {
-        // Best effort: the node drops abandoned change sets by itself.
-        let _ = target.delete(&path);
-        return Err(error);
+    if *envelope.selection != Selection::default() {
+        body["selection"] = json!(envelope.selection);
     }
-    commit(target, &id, &path)
+    let OpenedChangeSet { id } = target.parse(&target.post(&format!("/troop/changes{query}"), &body)?)?;
+    Ok(id)
+}
+
+fn fill(target: &Target, path: &str, changes: &ChangeSet) -> Result<(), CommandError> {
+    copy(target, path, changes.changes()).inspect_err(|_| {
+        // Best effort: the node drops abandoned change sets by itself.
+        let _ = target.delete(path);
+    })
 }
 
 fn commit(target: &Target, id: &str, path: &str) -> Result<CommittedChangeSet, CommandError> {

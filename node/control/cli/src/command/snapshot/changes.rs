@@ -45,6 +45,7 @@ pub(super) fn apply(
         Ok(Difference {
             changes: changes_of(&inventory)?,
             overruling: inventory.overruling(target, tables, changes_of)?,
+            selection: Default::default(),
             has_rollouts: !inventory.rollouts.is_empty(),
             revision: inventory.revision,
             records: inventory.records.len(),
