@@ -26,6 +26,7 @@ mod masked_values;
 #[path = "../support/member_control.rs"]
 mod member_control;
 mod members;
+mod one_path;
 mod openapi;
 mod own_fields;
 mod plugin_endpoints;
