@@ -55,6 +55,24 @@ const STORE_USERS: [&str; 5] = [
     "troop-simulation",
 ];
 
+/// The product code that may propose a transaction itself: the store, the cluster's own rows, and the writer.
+const PROPOSERS: [&str; 5] = [
+    "raft-store/",
+    "node/cluster/encryption/",
+    "node/cluster/members/",
+    "node/config/writer/",
+    "node/src/cluster/encryption.rs",
+];
+
+#[test]
+fn only_the_writer_and_the_cluster_hold_a_store_that_takes_transactions() {
+    for (path, text) in sources() {
+        let is_product = path.starts_with("node/") && path.contains("/src/");
+        let is_allowed = !is_product || PROPOSERS.iter().any(|allowed| path.starts_with(allowed));
+        assert!(is_allowed || !text.contains("WritableStore"), "{path} goes around the plan");
+    }
+}
+
 #[test]
 fn only_listed_crates_import_the_raft_store() {
     for member in &Workspace::read().members {
