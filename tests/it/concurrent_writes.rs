@@ -3,7 +3,10 @@
 use serde_json::json;
 use std::{
     net::SocketAddr,
-    sync::{Barrier, Mutex},
+    sync::{
+        Barrier, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     thread,
     time::{Duration, Instant},
 };
@@ -11,6 +14,7 @@ use troop_tests::{
     admin::Admin,
     cluster::{Cluster, with_cluster},
     deadline::{DEADLINE, try_within},
+    node::Node,
     wire::Request,
 };
 
@@ -177,4 +181,33 @@ fn clients_that_patch_one_entity_through_all_nodes_each_get_their_turn() {
             .collect();
         assert!(passed_over.is_empty(), "{passed_over:?} in {order:?}");
     });
+}
+
+#[test]
+fn a_tagged_file_and_its_rollback_are_applied_while_others_create_consumers_without_pause() {
+    let node = Node::single(&[]);
+    let service =
+        |n| json!({"name": format!("s{n}"), "host": "origin.test", "routes": [{"paths": [format!("/{n}")]}]});
+    let document = json!({"_format_version": "3.0", "services": Vec::from_iter((0..500).map(service))});
+    let file = node.data_dir().with_file_name("team.json");
+    std::fs::write(&file, document.to_string()).expect("a file can be written");
+    let (admin, is_done) = (node.admin(), AtomicBool::new(false));
+    let (applied, undone) = thread::scope(|scope| {
+        scope.spawn(|| {
+            let until = Instant::now() + 2 * DEADLINE;
+            for n in (0..).take_while(|_| !is_done.load(Relaxed) && Instant::now() < until) {
+                admin.post("/consumers", &json!({"username": format!("c{n}")}));
+            }
+        });
+        let file = file.display().to_string();
+        let applied = node.run_command(&["config", "apply", &file, "--select-tag", "a", "--output", "json"]);
+        let revision = applied.expecting(0).json()["revision"].clone();
+        let applied = admin.get("/services/s499").status;
+        let undone = admin.post("/troop/history/rollback", &json!({"only": revision}));
+        is_done.store(true, Relaxed);
+        (applied, undone)
+    });
+    undone.expecting(200);
+    assert_eq!((applied, admin.get("/services/s499").status), (200, 404));
+    admin.get("/consumers/c1").expecting(200);
 }
