@@ -2,7 +2,14 @@
 
 use serde_json::{Value, json};
 use std::fs;
-use troop_tests::{node::Node, origin::Origin, program::Finished, response::Response, wire::Request};
+use troop_tests::{
+    deadline::{DEADLINE, eventually},
+    node::Node,
+    origin::Origin,
+    program::Finished,
+    response::Response,
+    wire::Request,
+};
 
 /// In every secret.
 const SECRET: &str = "s3cret";
@@ -259,4 +266,59 @@ fn a_reader_finds_no_secret_of_a_plugin_anywhere() {
     assert!(refused.stderr.contains("stands for a secret"), "{refused:?}");
     let echoed = node.fetch("/p").expecting(200).text();
     assert!(echoed.contains("Bearer s3cret"), "{echoed}");
+}
+
+#[test]
+fn the_verdict_names_a_change_whose_automatic_undo_was_refused_until_an_administrator_acts() {
+    let (node, origin) = (Node::single(&[]), Origin::start("origin"));
+    let team = Member::of_team(&node, "a", &origin);
+    let changed = team.send("PATCH", "/services/a?confirm_within=5s", &json!({ "retries": 1 }));
+    let revision = changed
+        .expecting(200)
+        .header("x-troop-guard")
+        .expect("a guard")
+        .to_owned();
+    node.admin()
+        .patch("/services/a", &json!({ "tags": ["b"] }))
+        .expecting(200);
+    let verdict = crate::verdict::wait_named(&node, "undo_failed", Some(node.id())).to_string();
+    assert!(
+        verdict.contains("the role 'a' may not change services/a"),
+        "{verdict}"
+    );
+    assert_eq!(node.admin().get("/services/a").json()["retries"], 1);
+
+    node.run_command(&["config", "rollback", "--only", &revision, "--yes"])
+        .expecting(0);
+    eventually(DEADLINE, "the warning ends", || {
+        let verdict = node.admin().status()?["verdict"].to_string();
+        if verdict.contains("undo_failed") {
+            Err(verdict)
+        } else {
+            Ok(())
+        }
+    });
+}
+
+#[test]
+fn the_dry_run_of_a_file_gets_the_refusal_of_its_apply() {
+    let (node, origin) = (Node::single(&[]), Origin::start("origin"));
+    let team = Member::of_team(&node, "a", &origin);
+    let taken = json!({ "name": "taken", "host": "b.test" });
+    node.admin().post("/services", &taken).expecting(201);
+    for (name, tag) in [("foreign", "b"), ("taken", "a")] {
+        let services = json!([{ "name": name, "host": "a.test", "tags": [tag] }]);
+        let document = json!({ "_format_version": "3.0", "services": services });
+        let file = saved(&node, "team.json", &document.to_string());
+        let apply = ["config", "apply", &file, "--keep-others"];
+        let (dry, real) = (team.run(&[&apply[..], &["--dry-run"]].concat()), team.run(&apply));
+        assert_eq!((dry.code, &dry.stderr), (real.code, &real.stderr));
+        assert!(
+            real.code != Some(0) && real.stderr.contains(&format!("services/{name}")),
+            "{}",
+            real.stderr
+        );
+        let diff = team.run(&["config", "diff", &file]).stderr;
+        assert!(diff.contains("applying this would be refused"), "{diff}");
+    }
 }

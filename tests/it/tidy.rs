@@ -69,7 +69,10 @@ fn only_the_writer_and_the_cluster_hold_a_store_that_takes_transactions() {
     for (path, text) in sources() {
         let is_product = path.starts_with("node/") && path.contains("/src/");
         let is_allowed = !is_product || PROPOSERS.iter().any(|allowed| path.starts_with(allowed));
-        assert!(is_allowed || !text.contains("WritableStore"), "{path} goes around the plan");
+        assert!(
+            is_allowed || !text.contains("WritableStore"),
+            "{path} goes around the plan"
+        );
     }
 }
 

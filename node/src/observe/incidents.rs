@@ -28,6 +28,7 @@ fn code(kind: IncidentKind) -> ReasonCode {
         IncidentKind::ServiceStuck => ReasonCode::ServiceStuck,
         IncidentKind::CountersFull => ReasonCode::CountersFull,
         IncidentKind::PrivateCached => ReasonCode::PrivateCached,
+        IncidentKind::UndoFailed => ReasonCode::UndoFailed,
         IncidentKind::InternalRedirect => ReasonCode::InternalRedirect,
         IncidentKind::LogBlocked => ReasonCode::LogBlocked,
         IncidentKind::EdgeDiverged => ReasonCode::EdgeDiverged,

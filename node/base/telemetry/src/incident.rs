@@ -31,6 +31,7 @@ pub enum IncidentKind {
     ServiceStuck,
     CountersFull,
     PrivateCached,
+    UndoFailed,
     InternalRedirect,
     LogBlocked,
     EdgeDiverged,

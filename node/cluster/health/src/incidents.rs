@@ -64,6 +64,11 @@ const TEXTS: &[(Code, &str, &str)] = &[
         "Set cache_control=true for the route's cache, or disable the cache there",
     ),
     (
+        Code::UndoFailed,
+        "a guarded change stays in effect, because the role of its author may not undo it",
+        "With the role admin, undo it with `troop config rollback --only REVISION`, or write its entities again to keep it",
+    ),
+    (
         Code::InternalRedirect,
         "clients are sent to the internal address of a service",
         "Run `troop route set NAME preserve_host=true`, or tell the application its public address",

@@ -13,6 +13,7 @@ mod observation;
 mod plugin_secrets;
 mod preview;
 mod rates;
+mod refused_undos;
 mod revocations;
 mod rollout;
 mod silence;

@@ -329,6 +329,7 @@ reason_codes! {
     ServiceStuck = "service_stuck": Warning,
     CountersFull = "counters_full": Warning,
     PrivateCached = "private_cached": Warning,
+    UndoFailed = "undo_failed": Warning,
     InternalRedirect = "internal_redirect": Warning,
     NotSynchronized = "not_synchronized": Warning,
     LogBlocked = "log_blocked": Warning,

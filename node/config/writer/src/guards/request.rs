@@ -118,6 +118,7 @@ impl GuardRequest {
             committed: None,
             is_harmful: false,
             harmed_routes: None,
+            undo_refused_at_ms: None,
         };
         ops.extend([row.put_pending(), level::mark()]);
         let place = row.rollout.map(|rollout| rollout.place);

@@ -50,6 +50,9 @@ pub struct GuardRow {
     /// all routes. `None` if the revision of a request does not tell whether it has met the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub harmed_routes: Option<Vec<Uuid>>,
+    /// When the automatic undo was refused, because the author's role could not have written its result.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undo_refused_at_ms: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -18,7 +18,7 @@ use serde_json::json;
 use std::collections::HashSet;
 use tokio::time::Instant;
 use troop_api_types::guards::{GuardList, GuardState, GuardedChange, Rollout};
-use troop_store::{Store, Revision, read, store::wait_applied};
+use troop_store::{Revision, Store, read, store::wait_applied};
 use troop_writer::{
     guards::{GuardRequest, StoredGuard},
     no_change,

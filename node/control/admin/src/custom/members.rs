@@ -16,7 +16,8 @@ use crate::{
 use http::StatusCode;
 use serde_json::{Value, json};
 use troop_api_types::members::{ChangedVoters, Downgrade};
-use troop_store::{Store, 
+use troop_store::{
+    Store,
     feature_level::{CLAIMS_LEVEL, read_level},
     read,
 };

@@ -6,6 +6,7 @@ use super::{
     counts::{Counter, ForeignChanges},
     ending::{ACTOR, Undo, audit, keep, one_line, undo, write_rows},
     observation::HaveWorked,
+    refused_undos::RefusedUndos,
     rollout::{RolloutWatch, Round, check_rollout},
     silence::Silences,
     touched_routes::TouchedRoutes,
@@ -20,6 +21,7 @@ use std::{
 };
 use tokio::time::Instant;
 use troop_api_types::guards::GuardState;
+use troop_stdx::clock::now_ms;
 use troop_store::{EventBody, ReadView, Revision, read, state_machine::RESTORED_CHANNEL};
 use troop_telemetry::background;
 use troop_writer::guards::StoredGuard;
@@ -42,6 +44,7 @@ pub(crate) struct Judge {
     /// With the pending guards for which it was read. It changes only when these do.
     foreign: Mutex<(Vec<Revision>, Arc<ForeignChanges>)>,
     silences: Mutex<Silences>,
+    refused_undos: Mutex<RefusedUndos>,
 }
 
 impl Judge {
@@ -54,6 +57,9 @@ impl Judge {
                 return tracing::warn!(%error, "cannot read guarded changes");
             }
         };
+        if let Err(error) = locked(&self.refused_undos).report(api, &pending, is_leader) {
+            background::retrying("guarded changes cannot be read", &error);
+        }
         api.guard_timers.retain(&pending);
         self.silences().begin_round(&pending, running);
         let is_pending = |revision: &Revision| pending.iter().any(|guard| guard.revision == *revision);
@@ -273,7 +279,14 @@ async fn try_undo(api: &ApiContext, guard: &mut StoredGuard, reason: String) -> 
             guard.row.is_comparing = false;
             Decision::GoOn(is_new)
         }
-        Undo::Impossible(obstacle) | Undo::Forbidden(obstacle) => {
+        Undo::Forbidden(refusal) => {
+            guard.row.undo_refused_at_ms = Some(now_ms());
+            Decision::Keep(
+                GuardState::UndoFailed,
+                format!("{reason}, but the undo is refused: {refusal}"),
+            )
+        }
+        Undo::Impossible(obstacle) => {
             Decision::Keep(GuardState::UndoFailed, format!("{reason}, but {obstacle}"))
         }
     })

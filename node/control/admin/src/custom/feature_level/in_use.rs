@@ -6,7 +6,7 @@ use http::StatusCode;
 use troop_catalog::{CatalogError, PluginCode, decode, level_marks};
 use troop_declarative::record_name;
 use troop_schema::{Entity, Record, Registry, feature_level::needed_by};
-use troop_store::{Store, Key, ReadView, feature_level::CLAIMS_LEVEL, read, scan_all};
+use troop_store::{Key, ReadView, Store, feature_level::CLAIMS_LEVEL, read, scan_all};
 use troop_writer::{managed::has_controller, no_change, roles::roles};
 use uuid::Uuid;
 
