@@ -18,8 +18,11 @@ use crate::{
     },
 };
 use serde_json::Value;
-use std::collections::{BTreeMap, HashMap, HashSet};
-use troop_catalog::label;
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, HashMap, HashSet},
+};
+use troop_catalog::{decode, label};
 use troop_schema::{
     EXTERNAL_VAULTS, Entity, MASK, Record, Registry, backend_services, mirror_services, route_filters,
 };
@@ -43,6 +46,8 @@ struct Check<'a> {
     protected: ProtectedPlugins<'a>,
     registry: &'a Registry,
     view: &'a dyn ReadView,
+    /// Guards for the records that the writes newly use, such as a client certificate.
+    used: RefCell<HashMap<Key, Guard>>,
 }
 
 impl Approval {
@@ -64,6 +69,7 @@ impl Approval {
             protected: ProtectedPlugins::new(rights, requester, view),
             registry,
             view,
+            used: RefCell::default(),
         };
         let writes: Vec<Write> = ops.iter().filter_map(write).collect();
         let puts = writes.iter().filter(|(_, after)| after.is_some());
@@ -79,6 +85,7 @@ impl Approval {
         }
         let claims = self.ownership.check(role, rights, registry, view, &writes)?;
         self.consulted.scopes.extend(check.protected.compared.take());
+        guards.extend(check.used.take());
         Ok(guards.into_values().chain(claims).collect())
     }
 
@@ -112,13 +119,7 @@ impl Check<'_> {
         };
         let before = stored(self.view, key)?.record();
         if let Some(before) = &before
-            && !self.includes(
-                entity,
-                before,
-                &Approval::default(),
-                &mut HashMap::new(),
-                &mut HashSet::new(),
-            )?
+            && !self.includes_stored(entity, before, approval, guards)?
         {
             // The stored name of an entity that the role does not see is not for the role to learn.
             let id = before.get("id").and_then(Value::as_str).unwrap_or_default();
@@ -205,6 +206,31 @@ impl Check<'_> {
         includes(self.rights, self.registry, entity, record, &mut parent)
     }
 
+    /// Whether the role includes a stored record, by its stored parents. These are guarded unless the change set writes
+    /// them, in which case their own writes are.
+    fn includes_stored(
+        &self,
+        entity: &Entity,
+        record: &Record,
+        approval: &Approval,
+        guards: &mut HashMap<Key, Guard>,
+    ) -> Result<bool, ViewError> {
+        let mut parents = HashMap::new();
+        let is_included = self.includes(
+            entity,
+            record,
+            &Approval::default(),
+            &mut parents,
+            &mut HashSet::new(),
+        )?;
+        guards.extend(
+            parents
+                .into_iter()
+                .filter(|(key, _)| !approval.written.contains(key)),
+        );
+        Ok(is_included)
+    }
+
     /// What an entity newly uses, such as a client certificate, must be visible too.
     fn check_uses(
         &self,
@@ -241,20 +267,16 @@ impl Check<'_> {
         if approval.written.contains(&key) {
             return Ok(true);
         }
-        match (stored(self.view, &key)?, self.registry.entity(schema)) {
-            (Parent::Stored(record), Some(entity)) => self.includes(
-                entity,
-                &record,
-                approval,
-                &mut HashMap::new(),
-                &mut HashSet::new(),
-            ),
-            (Parent::Missing, _) => {
-                awaited.insert(key);
-                Ok(true)
-            }
-            _ => Ok(false),
-        }
+        let Some(row) = self.view.get(&key)? else {
+            awaited.insert(key);
+            return Ok(true);
+        };
+        let (Ok(record), Some(entity)) = (decode(&row.value), self.registry.entity(schema)) else {
+            return Ok(false);
+        };
+        let (mut guards, revision) = (self.used.borrow_mut(), row.modified);
+        guards.insert(key.clone(), Guard::RevisionIs { key, revision });
+        self.includes(entity, &record, approval, &mut guards, &mut HashSet::new())
     }
 
     /// A route sends requests only to services of the role. It names them by id, because a name can pass to a service

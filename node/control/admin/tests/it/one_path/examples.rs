@@ -238,3 +238,22 @@ async fn a_retry_does_not_show_secrets_to_a_role_that_has_lost_them() {
         .await;
     check(&retry().await, 403, "no longer sees");
 }
+
+#[tokio::test]
+async fn a_team_does_not_delete_the_route_of_a_service_that_it_loses_meanwhile() {
+    let cluster = shop().await;
+    let (len, copy) = (cluster.log_len(), cluster.copy(cluster.log_len()));
+    copy.must("admin", "PATCH /services/old", json!({"tags": ["b"]}))
+        .await;
+    cluster
+        .store
+        .overtaking
+        .lock()
+        .unwrap()
+        .push_back(copy.log_after(len));
+    check(
+        &cluster.send("a", "DELETE /routes/shop", &Value::Null).await,
+        403,
+        "does not include",
+    );
+}
