@@ -13,7 +13,7 @@ use troop_catalog::{CatalogError, label, parent_id};
 use troop_model::{Model, Plugin, Route, Scope, Snapshot, Traffic};
 use troop_schema::{Entity, MEMBERSHIPS, Record};
 use troop_stdx::clock::now_ms;
-use troop_store::{Op, ReadView, ViewError};
+use troop_store::{Key, Op, ReadView, ViewError};
 use uuid::Uuid;
 
 const PLUGINS: &str = "plugins";
@@ -99,7 +99,15 @@ impl<'a> ProtectedPlugins<'a> {
         if written.is_empty() {
             return Ok(None);
         }
-        let before = self.model()?;
+        // The model lacks the earlier operations of a batch, which the view has.
+        let mut stored = Vec::new();
+        for &(entity, id, _) in &written {
+            stored.push((entity, id, self.view.get(&Key::record(entity, id.as_bytes()))?));
+        }
+        let stored = stored
+            .iter()
+            .map(|(entity, id, row)| (*entity, *id, row.as_ref().map(|row| &row.value[..])));
+        let before = &self.model()?.with(stored);
         let after = before.with(written.clone());
         let subjects = written
             .iter()

@@ -257,3 +257,20 @@ async fn a_team_does_not_delete_the_route_of_a_service_that_it_loses_meanwhile()
         "does not include",
     );
 }
+
+#[tokio::test]
+async fn an_operation_of_a_batch_is_checked_against_the_earlier_ones() {
+    let cluster = shop().await;
+    cluster
+        .must("admin", "POST /services/new/plugins", json!({"name": "key-auth"}))
+        .await;
+    let to = |number| json!({"op": "update", "entity": "routes", "key": "shop", "body": {"service": {"id": id("services", number)}}});
+    let refused = cluster
+        .send("a", "POST /troop/batch", &json!({"operations": [to(1), to(0)]}))
+        .await;
+    check(
+        &refused,
+        403,
+        "operation 1: the role 'a' may not take routes/shop away",
+    );
+}
