@@ -51,8 +51,8 @@ pub enum Field {
     DestinationPort,
 }
 
-const HEADERS: &str = "http.headers.";
-const QUERIES: &str = "http.queries.";
+pub(crate) const HEADERS: &str = "http.headers.";
+pub(crate) const QUERIES: &str = "http.queries.";
 const SEGMENTS: &str = "http.path.segments.";
 
 const COMMON_FIELDS: [(&str, Type); 6] = [

@@ -15,6 +15,7 @@ mod expression;
 mod field;
 mod flavor;
 mod normalize;
+mod operands;
 mod regexes;
 mod route_regex;
 
@@ -22,5 +23,6 @@ pub use crate::error::ExpressionError;
 pub use crate::expression::Expression;
 pub use crate::field::{Field, Subsystem, field_schema};
 pub use crate::flavor::Flavor;
+pub use crate::operands::compared_values;
 pub use crate::route_regex::{RouteRegex, RouteRegexError, size::regex_bytes};
 pub use atc_router::{ast, context};

@@ -120,7 +120,7 @@ impl<'t> Reader<'t> {
 
 /// The length of the quoted string at the start, including the quotes; 0 if there is none. An unterminated
 /// string extends to the end.
-fn quoted(text: &str) -> usize {
+pub(crate) fn quoted(text: &str) -> usize {
     if let Some(raw) = text.strip_prefix("r#\"") {
         return raw.find("\"#").map_or(text.len(), |at| at + "r#\"\"#".len());
     }
