@@ -1,4 +1,4 @@
-//! Which values are hidden from readers without the right to see secrets, and in diffs, histories and events.
+//! Which values are hidden from readers without the right to see secrets, and in diffs, histories, events and errors.
 //!
 //! Kong's schemas call few fields `encrypted`, and those of other people's plugins hardly any. So more is derived:
 //! whatever may come from a vault, values of headers, fields that are named like a secret, and credentials in URLs.
@@ -7,6 +7,7 @@
 mod texts;
 
 pub use texts::names_a_secret;
+pub(crate) use texts::with_secret_operands;
 
 use crate::{
     entity::Entity,
@@ -14,7 +15,7 @@ use crate::{
     layers::Layers,
     masking_rule::{MASK, Masking},
     plugin::PluginSchema,
-    record::Record,
+    record::{Record, is_empty, value_at},
     registry::Registry,
     rule::Rule,
     vault_reference::is_vault_reference,
@@ -37,7 +38,11 @@ impl Field {
     /// Whether asterisks pass its rules, so that an export without secrets can be compared with the cluster. They are
     /// refused before they are stored ([`Registry::mask_sent_back`]).
     pub(crate) fn accepts_mask(&self) -> bool {
-        self.masking_below(Masking::Derived) == Masking::Whole
+        let masking = self.masking_below(Masking::Derived);
+        matches!(
+            masking,
+            Masking::Whole | Masking::HeaderValue | Masking::Condition
+        )
     }
 
     fn masking_by_name(&self, name: &str) -> Masking {
@@ -47,6 +52,7 @@ impl Field {
             Kind::Array(_) | Kind::Set(_) if texts::names_headers(name) => Masking::AfterName,
             // Asterisks in the place of a name would make two records the same.
             _ if self.unique => Masking::Never,
+            _ if texts::names_a_url(name) => Masking::Url,
             _ => Masking::Derived,
         }
     }
@@ -66,8 +72,17 @@ impl Field {
 impl Registry {
     /// Replaces secrets by asterisks.
     pub fn redacted(&self, entity: &Entity, mut record: Record) -> Record {
-        each_hidden(entity, &mut record, &mut |_, _, value, shown| {
-            *value = shown.into()
+        each_hidden(entity, &mut record, &mut |_, value, shown| *value = shown.into());
+        record
+    }
+
+    /// The same for the response to a write. A secret that was generated because `sent` lacks it stays, since this
+    /// response is the client's only way to learn it.
+    pub fn redacted_except_generated(&self, entity: &Entity, mut record: Record, sent: &Record) -> Record {
+        each_hidden(entity, &mut record, &mut |place, value, shown| {
+            if !(place.is_generated && is_empty(value_at(sent, place.path))) {
+                *value = shown.into();
+            }
         });
         record
     }
@@ -90,13 +105,28 @@ impl Registry {
     }
 }
 
+impl Entity {
+    /// Whether a field that identifies a record is a secret, as an API key is.
+    pub fn is_secret_key(&self, name: &str) -> bool {
+        let is_hidden = |field: &Field| {
+            field.secret || field.masking_below(field.masking_by_name(name)) == Masking::Whole
+        };
+        self.run_time_key() == Some(name) || self.field(name).is_some_and(is_hidden)
+    }
+
+    /// What nodes create is found by a secret: whoever knows the id of a session has the session.
+    fn run_time_key(&self) -> Option<&'static str> {
+        self.nested_key().filter(|_| self.is_made_at_run_time())
+    }
+}
+
 impl PluginSchema {
     /// The texts in the secret fields of a configuration. Entries of the form `name:value` and paths with a query are
     /// left out, because most of them are no secrets, and the caller can judge them by their names.
     pub fn secret_texts(&self, mut config: Record) -> Vec<String> {
         let mut values = Vec::new();
-        let mut visit = |_: &str, masking: Masking, value: &mut Value, shown: String| {
-            if masking == Masking::Whole || (masking == Masking::Derived && !shown.starts_with('/')) {
+        let mut visit = |Place { masking, .. }: Place<'_>, value: &mut Value, shown: String| {
+            if masking == Masking::Whole || (matches!(masking, Masking::Derived | Masking::Url) && !shown.starts_with('/')) {
                 values.push(value.take());
             }
         };
@@ -131,7 +161,14 @@ impl Hidden {
     fn is_mask(&self) -> bool {
         match &self.value {
             // One of several parts of a URL may be left.
-            Value::String(text) if self.masking == Masking::Derived => text.contains(MASK),
+            Value::String(text)
+                if matches!(
+                    self.masking,
+                    Masking::Derived | Masking::Url | Masking::Expression
+                ) =>
+            {
+                text.contains(MASK)
+            }
             Value::String(text) => *text == self.shown,
             other => other.to_string().contains(&format!("\"{MASK}\"")),
         }
@@ -140,10 +177,10 @@ impl Hidden {
 
 fn hidden(entity: &Entity, record: &Record) -> Vec<Hidden> {
     let mut found = Vec::new();
-    each_hidden(entity, &mut record.clone(), &mut |path, masking, value, shown| {
+    each_hidden(entity, &mut record.clone(), &mut |place, value, shown| {
         found.push(Hidden {
-            path: path.to_owned(),
-            masking,
+            path: place.path.to_owned(),
+            masking: place.masking,
             value: value.take(),
             shown,
         });
@@ -151,15 +188,30 @@ fn hidden(entity: &Entity, record: &Record) -> Vec<Hidden> {
     found
 }
 
-/// Gets the path of a hidden value, why it is hidden, the value, and what is shown instead.
-type Visit<'a> = &'a mut dyn FnMut(&str, Masking, &mut Value, String);
+/// Where a hidden value is, and why it is hidden.
+#[derive(Clone, Copy)]
+struct Place<'a> {
+    /// Without positions in lists.
+    path: &'a str,
+    masking: Masking,
+    /// The key of the map that the value is in, or the field `name` beside the value.
+    name: &'a str,
+    /// Whether the field gets a random value if a client sends none.
+    is_generated: bool,
+}
+
+/// Gets the place of a hidden value, the value, and what is shown instead.
+type Visit<'a> = &'a mut dyn FnMut(Place<'_>, &mut Value, String);
 
 fn each_hidden(entity: &Entity, record: &mut Record, visit: Visit<'_>) {
-    let mut walk = Walk {
-        path: String::new(),
-        visit,
-    };
+    let mut walk = Walk::new("", visit);
     walk.record(entity.layers(record), record);
+    if let Some(key) = entity.run_time_key()
+        && let Some(value) = record.get_mut(key).filter(|value| !value.is_null())
+    {
+        walk.enter(key);
+        walk.hide_whole(entity.field(key), value);
+    }
 }
 
 struct Walk<'a> {
@@ -167,47 +219,81 @@ struct Walk<'a> {
     visit: Visit<'a>,
 }
 
-impl Walk<'_> {
+impl<'a> Walk<'a> {
+    fn new(path: &str, visit: Visit<'a>) -> Self {
+        Walk {
+            path: path.to_owned(),
+            visit,
+        }
+    }
+
     fn record(&mut self, layers: Layers<'_>, record: &mut Record) {
         let is_nested = !self.path.is_empty();
+        let beside = record.get("name").and_then(Value::as_str).filter(|_| is_nested);
+        let beside = beside.unwrap_or_default().to_owned();
         for (name, value) in record.iter_mut().filter(|(_, value)| !value.is_null()) {
             let outer = self.enter(name);
             match field_of(layers, name) {
-                Some((name, field)) => self.value(field, field.masking_by_name(name), value),
+                Some((name, field)) => self.value(field, field.masking_by_name(name), &beside, value),
                 // The schema of its plugin has changed, and nothing says any more what it is.
-                None if is_nested => (self.visit)(&self.path, Masking::Whole, value, MASK.to_owned()),
+                None if is_nested => self.hide_whole(None, value),
                 None => {}
             }
             self.path.truncate(outer);
         }
     }
 
-    fn value(&mut self, field: &Field, outer: Masking, value: &mut Value) {
+    fn value(&mut self, field: &Field, outer: Masking, name: &str, value: &mut Value) {
         if field.secret && !value.is_null() {
-            return (self.visit)(&self.path, Masking::Whole, value, MASK.to_owned());
+            return self.hide_whole(Some(field), value);
         }
         if field.referenceable && is_vault_reference(value) {
             return;
         }
         let masking = field.masking_below(outer);
-        if let Some(shown) = value.as_str().and_then(|text| texts::shown(text, masking)) {
-            return (self.visit)(&self.path, masking, value, shown);
-        }
         match (&field.kind, value) {
             (Kind::Array(elements) | Kind::Set(elements), Value::Array(list)) => {
-                list.iter_mut().for_each(|one| self.value(elements, masking, one));
+                list.iter_mut()
+                    .for_each(|one| self.value(elements, masking, name, one));
             }
             (Kind::Map(_, values), Value::Object(map)) => {
                 for (key, one) in map {
                     let outer = self.enter(key);
-                    let is_secret = texts::names_a_secret(key) || key.eq_ignore_ascii_case("cookie");
-                    self.value(values, if is_secret { Masking::Whole } else { masking }, one);
+                    let is_secret = texts::names_a_credential(key);
+                    self.value(values, if is_secret { Masking::Whole } else { masking }, key, one);
                     self.path.truncate(outer);
                 }
             }
             (Kind::Record(shape), Value::Object(inner)) => self.record(Layers::plain(shape), inner),
-            _ => {}
+            (_, value) if may_hold_misplaced_secret(field, masking, value) => self.hide_whole(None, value),
+            (_, value) => {
+                let masking = match masking {
+                    // Asterisks pass the rules of a condition, so they must be refused under every name.
+                    Masking::Condition if texts::names_a_credential(name) || *value == MASK => Masking::Whole,
+                    Masking::Condition => Masking::Derived,
+                    other => other,
+                };
+                if let Some(shown) = value.as_str().and_then(|text| texts::shown(text, masking)) {
+                    let place = Place {
+                        path: &self.path,
+                        masking,
+                        name,
+                        is_generated: field.auto.is_some(),
+                    };
+                    (self.visit)(place, value, shown);
+                }
+            }
         }
+    }
+
+    fn hide_whole(&mut self, field: Option<&Field>, value: &mut Value) {
+        let place = Place {
+            path: &self.path,
+            masking: Masking::Whole,
+            name: "",
+            is_generated: field.is_some_and(|field| field.auto.is_some()),
+        };
+        (self.visit)(place, value, MASK.to_owned());
     }
 
     /// Adds a name to the path. Returns its length before.
@@ -218,6 +304,18 @@ impl Walk<'_> {
         }
         self.path.push_str(name);
         outer
+    }
+}
+
+/// Whether a value has another type than its field, so that the schema cannot tell which part of it is secret. Such a
+/// value is refused, and an error may show it.
+fn may_hold_misplaced_secret(field: &Field, masking: Masking, value: &Value) -> bool {
+    let is_public = matches!(masking, Masking::Derived | Masking::Never | Masking::Url);
+    match &field.kind {
+        _ if is_empty(value) => false,
+        Kind::Record(_) | Kind::Map(..) => true,
+        Kind::String | Kind::Array(_) | Kind::Set(_) => !is_public && !value.is_string(),
+        _ => false,
     }
 }
 
@@ -284,6 +382,17 @@ mod tests {
             ),
             ("login", json!("l"), Some(json!(MASK))),
             ("removed", json!(["r"]), Some(json!(MASK))),
+            ("store", json!(["misplaced"]), Some(json!(MASK))),
+            (
+                "headers",
+                json!(["a b", "c=d", "e, f"]),
+                Some(json!(["a ******", "c=******", "e, f"])),
+            ),
+            (
+                "headers",
+                json!(["Authorization Basic a:b"]),
+                Some(json!(["Authorization ******"])),
+            ),
         ] {
             let stored = plugin(&json!({ name: value }));
             let redacted = registry.redacted(entity, stored.clone());

@@ -286,7 +286,7 @@ fn paths() -> Field {
 
 fn headers() -> Field {
     typedef::headers(typedef::header_name_except_host())
-        .masked(Masking::Never)
+        .masked(Masking::Condition)
         .describe(
             "Headers that the request must have, each with one of the listed values. A value that starts \
              with `~*` is a regular expression. With `router_flavor = traditional`, a regular expression \

@@ -1,6 +1,7 @@
 //! What a name or a text tells about secrets where the schema says nothing.
 
 use crate::masking_rule::{MASK, Masking};
+use troop_expression::compared_values;
 
 /// Anywhere in a name.
 const SECRET_WORDS: [&str; 7] = [
@@ -36,6 +37,22 @@ const SECRET_ENDINGS: [&str; 17] = [
 const PLACE_ENDINGS: [&str; 6] = ["claim", "file", "header", "name", "names", "path"];
 /// At the end of a name: the word before it says what it is.
 const FORMAT_ENDINGS: [&str; 4] = ["base64", "hex", "json", "pem"];
+/// At the end of the name of a header or an argument, also without a separator, as in `accesstoken`.
+const CREDENTIAL_ENDINGS: [&str; 6] = ["cookie", "password", "secret", "sessionid", "session-id", "token"];
+/// At the end of the name of a field that takes a URL or a path.
+const URL_ENDINGS: [&str; 11] = [
+    "discovery",
+    "endpoint",
+    "iss",
+    "issuer",
+    "location",
+    "path",
+    "proxy",
+    "template",
+    "uri",
+    "uris",
+    "url",
+];
 
 /// What is shown of a text; `None` if it has nothing to hide.
 pub(super) fn shown(text: &str, masking: Masking) -> Option<String> {
@@ -46,16 +63,44 @@ pub(super) fn shown(text: &str, masking: Masking) -> Option<String> {
     }
     match masking {
         Masking::Never => None,
-        Masking::Whole => Some(MASK.to_owned()),
+        Masking::Whole | Masking::HeaderValue | Masking::Condition => Some(MASK.to_owned()),
         Masking::AfterName | Masking::AfterNameInBody => {
-            let (name, _) = text.split_once(':').filter(|(_, value)| !value.is_empty())?;
-            Some(format!("{name}:{MASK}"))
+            let start = name_with_separator(text).filter(|start| start.len() < text.len())?;
+            Some(format!("{start}{MASK}"))
         }
-        Masking::Derived => match text.strip_prefix("Bearer ") {
+        Masking::Expression => with_secret_operands(text, &|_| MASK),
+        Masking::Derived | Masking::Url => match text.strip_prefix("Bearer ") {
             Some(token) => (!token.contains(' ')).then(|| format!("Bearer {MASK}")),
-            None => url_without_credentials(text),
+            None => url_without_credentials(text, masking == Masking::Url),
         },
     }
+}
+
+/// The beginning of `name:value`. People also write `name value` and `name=value`, which are refused and quoted.
+fn name_with_separator(entry: &str) -> Option<&str> {
+    let colon = entry.find(':');
+    let name_end = entry.find(|sign: char| !sign.is_ascii_alphanumeric() && !"-_".contains(sign));
+    let mistaken = name_end.filter(|end| {
+        *end > 0
+            && entry[*end..].starts_with([' ', '='])
+            && (colon.is_none() || names_a_credential(&entry[..*end]))
+    });
+    Some(&entry[..=mistaken.or(colon)?])
+}
+
+/// Replaces each value that an expression compares a credential with. Returns `None` if the expression has no such value.
+pub(crate) fn with_secret_operands(expression: &str, replace: &dyn Fn(&str) -> &str) -> Option<String> {
+    let (mut changed, mut copied) = (String::new(), 0);
+    for (name, place) in compared_values(expression) {
+        if names_a_credential(name) && !place.is_empty() {
+            changed.extend([
+                &expression[copied..place.start],
+                replace(&expression[place.clone()]),
+            ]);
+            copied = place.end;
+        }
+    }
+    (copied > 0).then(|| changed + &expression[copied..])
 }
 
 fn is_pair(masking: Masking) -> bool {
@@ -63,19 +108,32 @@ fn is_pair(masking: Masking) -> bool {
 }
 
 /// A URL or a path without its user information and the values of its query.
-fn url_without_credentials(text: &str) -> Option<String> {
+fn url_without_credentials(text: &str, may_be_relative: bool) -> Option<String> {
     let is_scheme = |text: &str| {
         text.bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte))
     };
+    let is_relative = || {
+        let path = text.split('?').next().unwrap_or_default();
+        !path.starts_with('~') && !path.contains([' ', '"'])
+    };
     let authority_at = match text.split_once("://") {
-        Some((scheme, _)) if is_scheme(scheme) => scheme.len() + "://".len(),
-        _ if text.starts_with('/') => 0,
+        Some((scheme, _)) if is_scheme(scheme.trim_start()) => scheme.len() + "://".len(),
+        _ if text.starts_with('/') || (may_be_relative && is_relative()) => 0,
         _ => return None,
     };
     let (scheme, rest) = text.split_at(authority_at);
     let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
-    let user_end = authority.rfind('@');
+    // A password that is not percent-encoded may contain a slash. What looks like the port is then no number.
+    let port = authority
+        .rsplit([']', '@'])
+        .next()
+        .and_then(|host| host.split_once(':'));
+    let is_cut = port.is_some_and(|(_, port)| port.parse::<u16>().is_err());
+    let later_end = rest[authority.len()..].find('@').filter(|_| is_cut);
+    let user_end = later_end.map(|at| authority.len() + at).or(authority.rfind('@'));
+    // Without a scheme, only a password tells user information from a file's name.
+    let user_end = user_end.filter(|end| authority_at > 0 || rest[..*end].contains(':'));
     let mut is_hidden = user_end.is_some();
     let rest = &rest[user_end.unwrap_or_default()..];
     let (place, query) = rest.split_at(rest.find('?').map_or(rest.len(), |at| at + 1));
@@ -102,6 +160,17 @@ pub fn names_a_secret(name: &str) -> bool {
     };
     let is_secret = is_in(&SECRET_ENDINGS, last) || words(name).any(|word| is_in(&SECRET_WORDS, word));
     is_secret && !is_in(&PLACE_ENDINGS, last) && !name.to_ascii_lowercase().contains("public")
+}
+
+/// Whether a header, a query argument or a body field has the name of a credential.
+pub(super) fn names_a_credential(name: &str) -> bool {
+    let lower = name.to_ascii_lowercase().replace('_', "-");
+    names_a_secret(name) || lower == "sig" || CREDENTIAL_ENDINGS.iter().any(|end| lower.ends_with(end))
+}
+
+pub(super) fn names_a_url(name: &str) -> bool {
+    let last = words(name).last().unwrap_or_default();
+    URL_ENDINGS.iter().any(|end| end.eq_ignore_ascii_case(last))
 }
 
 /// Whether a field has the name of headers with their values.
@@ -166,7 +235,9 @@ mod tests {
             ("/v1?to=http://u@h", Some("/v1?to=******")),
             ("Bearer t", Some("Bearer ******")),
             ("-----BEGIN EC PRIVATE KEY-----", Some("******")),
+            ("http://u:p/ss@h:80/a@b", Some("http://******@h:80/a@b")),
             ("https://h/@ann", None),
+            ("https://[::1]:1/@ann", None),
             (r"https://(www\.)?(?=a)", None),
             ("ann@example.test", None),
             ("Bearer token expected", None),

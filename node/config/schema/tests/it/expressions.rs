@@ -173,3 +173,16 @@ fn expression_and_priority_exist_in_this_flavor_only() {
     let traditional = record("routes", json!({"paths": ["/"]}));
     assert!(!traditional.contains_key("expression") && !traditional.contains_key("priority"));
 }
+
+#[test]
+fn only_the_values_of_credentials_are_masked_and_the_masked_route_cannot_be_stored() {
+    let registry = registry();
+    let entity = registry.entity("routes").unwrap();
+    let text = r#"http.headers.x_a == "a" && http.headers.x_api_key ~ "^b" && http.queries.token != """#;
+    let stored = validate_by(&registry, "routes", json!({"expression": text})).unwrap();
+    let shown = registry.redacted(entity, stored.clone());
+    assert_eq!(shown["expression"], text.replace("^b", "******"));
+    check(json!({"expression": shown["expression"]}), "");
+    let refused = registry.mask_sent_back(entity, &shown, Some(&stored));
+    assert_eq!(refused.as_deref(), Some("expression"));
+}

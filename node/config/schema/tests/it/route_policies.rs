@@ -116,8 +116,7 @@ fn a_route_has_only_those_of_these_fields_that_it_uses() {
 #[test]
 fn the_values_that_filters_give_to_headers_are_secrets() {
     let lines = json!([{"name": "authorization", "value": "Bearer 1"}]);
-    let route =
-        json!({"match": {"rules": [{"headers": lines}]}, "filters": {"request_headers": {"set": lines}}});
+    let route = json!({"paths": ["/"], "filters": {"request_headers": {"set": lines}}});
     let registry = registry();
     let shown = registry.redacted(
         registry.entity("routes").unwrap(),
@@ -127,5 +126,22 @@ fn the_values_that_filters_give_to_headers_are_secrets() {
         shown["filters"]["request_headers"]["set"],
         json!([{"name": "authorization", "value": MASK}])
     );
-    assert_eq!(shown["match"]["rules"][0]["headers"][0]["value"], "Bearer 1");
+}
+
+#[test]
+fn a_condition_is_a_secret_if_its_name_is_that_of_a_credential() {
+    let registry = registry();
+    let entity = registry.entity("routes").unwrap();
+    for (name, shown) in [("x-api-key", MASK), ("Cookie", MASK), ("x-version", "a")] {
+        for (place, kind) in [("headers", "value"), ("headers", "regex"), ("query", "value")] {
+            let route = json!({"match": {"rules": [{place: [{"name": name, kind: "a"}]}]}});
+            let stored = validate("routes", route).unwrap();
+            let redacted = registry.redacted(entity, stored.clone());
+            assert_eq!(redacted["match"]["rules"][0][place][0][kind], shown, "{name}");
+            // An export without secrets can be compared with the cluster, but cannot replace the secret.
+            assert!(validate("routes", redacted.clone().into()).is_ok(), "{name}");
+            let refused = registry.mask_sent_back(entity, &redacted, Some(&stored));
+            assert_eq!(refused.is_some(), shown == MASK, "{name}");
+        }
+    }
 }

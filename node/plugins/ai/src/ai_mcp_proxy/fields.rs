@@ -1,7 +1,7 @@
 //! The fields of the configuration.
 
 use troop_plugins_shared::config::flag;
-use troop_schema::{Field, typedef};
+use troop_schema::{Field, Masking, typedef};
 
 /// An hour. A call holds two connections meanwhile.
 const TIMEOUT_MAX_MS: u32 = 3_600_000;
@@ -257,7 +257,7 @@ fn request_of_tool() -> Fields {
         ),
         (
             "query",
-            Field::map(Field::string(), values()).describe(
+            Field::map(Field::string(), values()).masked(Masking::Whole).describe(
                 "Query arguments that are added to each API request that the tool sends. Clients cannot see \
                  or replace them.",
             ),

@@ -6,6 +6,8 @@
 use crate::{
     check::{Branch, Check},
     field::Field,
+    masking::with_secret_operands,
+    masking_rule::{MASK, Masking},
     record::Record,
 };
 use serde_json::Value;
@@ -30,6 +32,7 @@ const MATCH_FIELDS: [&str; 7] = [
 
 pub(super) fn fields() -> [(&'static str, Field); 2] {
     let expression = Field::string()
+        .masked(Masking::Expression)
         .describe("Expression that the request must match, instead of `hosts`, `paths` and so on.");
     let priority = Field::integer()
         .between(0.0, PRIORITY_MAX)
@@ -103,9 +106,13 @@ fn validate(route: &Record) -> Result<(), String> {
             "cannot set 'priority' with {match_fields} simultaneously"
         )),
         None => Ok(()),
-        Some(text) => Expression::validate(text, subsystem(route))
-            .map(drop)
-            .map_err(|error| error.to_string()),
+        Some(text) => {
+            // Asterisks are no regex. They pass here as in other fields, and are refused before they are stored.
+            let unmasked = with_secret_operands(text, &|value| if value == MASK { "masked" } else { value });
+            Expression::validate(unmasked.as_deref().unwrap_or(text), subsystem(route))
+                .map(drop)
+                .map_err(|error| error.to_string())
+        }
     }
 }
 

@@ -81,7 +81,7 @@ fn headers(refused: &'static [&'static str]) -> Shape {
         Field::string()
             .len_min(0)
             .custom(header_value)
-            .masked(Masking::Whole)
+            .masked(Masking::HeaderValue)
     };
     let lines = || {
         Field::array(Field::record(vec![

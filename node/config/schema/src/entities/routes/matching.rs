@@ -117,7 +117,7 @@ fn path() -> Field {
 }
 
 fn values(name: Field) -> Field {
-    let value = Field::string().len_min(0).masked(Masking::Never);
+    let value = Field::string().len_min(0).masked(Masking::Condition);
     let wanted = Shape::new(vec![
         (
             "name",
@@ -133,7 +133,9 @@ fn values(name: Field) -> Field {
         ),
         (
             "regex",
-            regex().describe("Regular expression that must match somewhere in the value."),
+            regex()
+                .masked(Masking::Condition)
+                .describe("Regular expression that must match somewhere in the value."),
         ),
     ]);
     let one_kind = Check::custom(vec!["value", "regex"], |wanted: &Record| {
