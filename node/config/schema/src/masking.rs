@@ -4,8 +4,13 @@
 //! whatever may come from a vault, values of headers, fields that are named like a secret, and credentials in URLs.
 //! Names and references to vaults stay readable. `/schemas` reports none of this.
 
+mod messages;
+mod parts;
 mod texts;
 
+pub use messages::MessageMask;
+pub(crate) use messages::masked_errors;
+pub use parts::{HiddenPart, hidden_parts};
 pub use texts::names_a_secret;
 pub(crate) use texts::with_secret_operands;
 
@@ -114,6 +119,17 @@ impl Entity {
         self.run_time_key() == Some(name) || self.field(name).is_some_and(is_hidden)
     }
 
+    /// The value of such a field, as an error about a duplicate quotes it.
+    pub fn quoted_key(&self, name: &str, value: &Value) -> Value {
+        let is_long = value
+            .as_str()
+            .is_some_and(|text| text.len() >= messages::SECRET_MIN_BYTES);
+        match is_long && self.is_secret_key(name) {
+            true => MASK.into(),
+            false => value.clone(),
+        }
+    }
+
     /// What nodes create is found by a secret: whoever knows the id of a session has the session.
     fn run_time_key(&self) -> Option<&'static str> {
         self.nested_key().filter(|_| self.is_made_at_run_time())
@@ -212,6 +228,10 @@ fn each_hidden(entity: &Entity, record: &mut Record, visit: Visit<'_>) {
         walk.enter(key);
         walk.hide_whole(entity.field(key), value);
     }
+}
+
+fn redact(layers: Layers<'_>, record: &mut Record) {
+    Walk::new("", &mut |_, value, shown| *value = shown.into()).record(layers, record);
 }
 
 struct Walk<'a> {

@@ -12,6 +12,7 @@ use crate::{
     field_errors::{FieldError, FieldErrors},
     infer,
     layers::Layers,
+    masking::masked_errors,
     newer_fields::Owner,
     record::{Record, tidy, value_at},
     registry::Registry,
@@ -96,7 +97,8 @@ impl Registry {
             context: &mut *context,
             input_kind,
         }
-        .shape(layers, &mut change)?;
+        .shape(layers, &mut change)
+        .map_err(|errors| masked_errors(layers, &change, errors))?;
         let layers = entity.layers_after(&change, stored);
         let mut record = merge(layers, change, &as_read(layers, stored));
         self.fill_defaults(entity, &mut record, context, InputKind::Merged)?;
@@ -199,7 +201,9 @@ impl Registry {
         if let Err(error) = written {
             errors.add_entity_error(error);
         }
-        errors.into_result()
+        errors
+            .into_result()
+            .map_err(|errors| masked_errors(entity.layers(record), record, errors))
     }
 
     /// Computes a field of a complete record that is derived from others. Idempotent.
@@ -229,6 +233,11 @@ impl Registry {
 
     fn validate(&self, entity: &Entity, record: &Record, updating: bool) -> Result<(), ValidationError> {
         let record = &*websocket::as_http(entity.name(), record);
+        self.validate_unmasked(entity, record, updating)
+            .map_err(|errors| masked_errors(entity.layers(record), record, errors).into())
+    }
+
+    fn validate_unmasked(&self, entity: &Entity, record: &Record, updating: bool) -> Result<(), FieldErrors> {
         entity.subschema_error(record)?;
         let validated = Validator::new(self, updating).shape(entity.layers(record), record);
         validated.map_err(|errors| match Owner::of(entity.name(), &[record]) {
@@ -327,6 +336,7 @@ impl Registry {
             input_kind,
         }
         .shape(entity.layers(record), record)
+        .map_err(|errors| masked_errors(entity.layers(record), record, errors))
     }
 }
 
