@@ -82,7 +82,7 @@ fn the_command_prints_the_edits_of_bodies_and_masks_a_secret_field() {
     let origin = Origin::start("origin");
     let node = node_with(&[], origin.address());
     add_plugin(&node, "session", json!({"secret": "zq7field"}));
-    let add = json!({"body": ["a:1"], "headers": ["x-a:is-zq7field"]});
+    let add = json!({"body": ["a:1"], "headers": ["x-forwarded-a:is-zq7field"]});
     add_plugin(&node, "request-transformer", json!({"add": add}));
     add_plugin(&node, "response-transformer", json!({"add": {"json": ["b:2"]}}));
     let command = "route explain POST http://a.test/x?y=1 --send --data {} -H content-type:application/json";
@@ -91,7 +91,7 @@ fn the_command_prints_the_edits_of_bodies_and_masks_a_secret_field() {
         .expecting(0)
         .stdout;
     for line in [
-        "set request header x-a: is-******",
+        "set request header x-forwarded-a: is-******",
         "changed request body",
         "changed response body",
         "POST /x?y=1 HTTP/1.1",

@@ -20,7 +20,7 @@ mod oauth2_authorization_codes;
 mod oauth2_credentials;
 mod oauth2_tokens;
 mod plugins;
-mod routes;
+pub(crate) mod routes;
 mod services;
 mod sessions;
 mod snis;

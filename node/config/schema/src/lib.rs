@@ -67,7 +67,7 @@ pub use entity::{Child, Entity, Foreign, NamedChildren, Prepare};
 pub use field::{Auto, Field, Kind, OnDelete, Shape, Shorthand};
 pub use field_errors::{ENTITY, FieldError, FieldErrors};
 pub use function::Function;
-pub use masking::{HiddenPart, MessageMask, hidden_parts, names_a_secret};
+pub use masking::{HiddenPart, MessageMask, hidden_parts, names_a_secret, traced_route_secrets};
 pub use masking_rule::{MASK, Masking};
 pub use named_services::{backend_services, mirror_services, route_filters};
 pub use null_defaults::fill_nulls;

@@ -7,19 +7,20 @@
 mod messages;
 mod parts;
 mod texts;
+mod traced;
 
 pub use messages::MessageMask;
 pub(crate) use messages::masked_errors;
 pub use parts::{HiddenPart, hidden_parts};
 pub use texts::names_a_secret;
 pub(crate) use texts::with_secret_operands;
+pub use traced::traced_route_secrets;
 
 use crate::{
     entity::Entity,
     field::{Field, Kind},
     layers::Layers,
     masking_rule::{MASK, Masking},
-    plugin::PluginSchema,
     record::{Record, is_empty, value_at},
     registry::Registry,
     rule::Rule,
@@ -133,34 +134,6 @@ impl Entity {
     /// What nodes create is found by a secret: whoever knows the id of a session has the session.
     fn run_time_key(&self) -> Option<&'static str> {
         self.nested_key().filter(|_| self.is_made_at_run_time())
-    }
-}
-
-impl PluginSchema {
-    /// The texts in the secret fields of a configuration. Entries of the form `name:value` and paths with a query are
-    /// left out, because most of them are no secrets, and the caller can judge them by their names.
-    pub fn secret_texts(&self, mut config: Record) -> Vec<String> {
-        let mut values = Vec::new();
-        let mut visit = |Place { masking, .. }: Place<'_>, value: &mut Value, shown: String| {
-            if masking == Masking::Whole || (matches!(masking, Masking::Derived | Masking::Url) && !shown.starts_with('/')) {
-                values.push(value.take());
-            }
-        };
-        let mut walk = Walk {
-            path: "config".to_owned(),
-            visit: &mut visit,
-        };
-        walk.record(Layers::plain(self.config()), &mut config);
-        let mut texts = Vec::new();
-        while let Some(value) = values.pop() {
-            match value {
-                Value::String(text) => texts.push(text),
-                Value::Array(elements) => values.extend(elements),
-                Value::Object(members) => values.extend(members.into_iter().map(|(_, member)| member)),
-                _ => {}
-            }
-        }
-        texts
     }
 }
 
@@ -354,6 +327,7 @@ fn field_of<'a>(layers: Layers<'a>, name: &'a str) -> Option<(&'a str, &'a Field
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::PluginSchema;
     use serde_json::json;
 
     /// A plugin whose author marked little.

@@ -23,6 +23,7 @@ use http::{HeaderName, HeaderValue, Method, Request, Uri, header};
 use http_body_util::{BodyExt as _, Full};
 use hyper::{body::Incoming, client::conn::http1::handshake};
 use hyper_util::rt::TokioIo;
+use serde_json::Value;
 use std::{
     net::Ipv4Addr,
     rc::Rc,
@@ -39,6 +40,7 @@ use troop_api_types::routing::{Step, StepResult, TriedRequest, TriedResponse};
 use troop_plugin_api::Attempt;
 use troop_router::ExplainRequest;
 use troop_runtime::Socket;
+use troop_schema::traced_route_secrets;
 use troop_traffic::{Cause, ErrorKind};
 use troop_vault::script_values;
 
@@ -183,6 +185,15 @@ impl Trial {
             for value in config.instances.secrets_of(id, &config.model) {
                 secrets.add_value(&value);
             }
+        }
+        let route = end
+            .route
+            .as_ref()
+            .map(|route| config.model.record(("routes", route.id)));
+        if let Some(Value::Object(route)) = route {
+            traced_route_secrets(route)
+                .iter()
+                .for_each(|value| secrets.add_value(value));
         }
         for (at, attempt) in end.attempts.iter().enumerate() {
             let cause = causes.of_attempt(&end.attempts, at);

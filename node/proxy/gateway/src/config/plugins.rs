@@ -28,7 +28,7 @@ use troop_client::Egress;
 use troop_expression::Flavor;
 use troop_model::{Model, Protocols, Scope as InstanceScope, Traffic};
 use troop_plugin_api::{BackgroundTasks, Handler, Phases, Plugin, Scope, Setup, gateway::Offer, runs_before};
-use troop_schema::{PluginSchema, Record, managed::EXTERNAL_ONLY_TAG};
+use troop_schema::{MessageMask, PluginSchema, Record, managed::EXTERNAL_ONLY_TAG};
 use troop_vault::Secrets;
 use uuid::Uuid;
 
@@ -270,7 +270,7 @@ impl PluginRegistry {
         })
     }
 
-    /// The error has no value of a reference.
+    /// The error has no secret and no value of a reference.
     fn configure(
         &self,
         (plugin, schema): &(Arc<dyn Plugin>, Arc<PluginSchema>),
@@ -310,11 +310,11 @@ impl PluginRegistry {
         let (references, values): (Vec<String>, Vec<String>) = resolved.into_iter().unzip();
         let handler = configured.map_err(|error| {
             let hide = |reason: String, value: &String| reason.replace(value.trim(), "******");
-            let reason = format!(
-                "config.{}: {}",
-                error.field,
-                values.iter().fold(error.reason, hide)
-            );
+            let reason = values.iter().fold(error.reason, hide);
+            // The reason may also quote a part of such a value, or a secret that the configuration itself has.
+            let secrets = schema.traced_secrets(config.clone());
+            let mask = MessageMask::new(secrets.iter().map(String::as_str)).without_plain_words();
+            let reason = format!("config.{}: {}", error.field, mask.apply(&reason));
             if references.is_empty() {
                 reason
             } else {
@@ -496,7 +496,7 @@ impl PluginInstances {
         };
         let (mut secrets, record) = (instance.vault_values.to_vec(), model.record(("plugins", id)));
         if let (Some(schema), Some(config)) = (&instance.schema, record["config"].as_object()) {
-            secrets.extend(schema.secret_texts(config.clone()));
+            secrets.extend(schema.traced_secrets(config.clone()));
         }
         secrets
     }
