@@ -228,10 +228,8 @@ impl HeaderValue {
         };
         match RouteRegex::new(&pattern, flavor) {
             Ok(regex) => Ok(HeaderValue::Regex(regex)),
-            Err(source) => Err(RouteError::HeaderRegex {
+            Err(_) => Err(RouteError::HeaderRegex {
                 header: header.into(),
-                pattern,
-                source,
             }),
         }
     }

@@ -40,13 +40,9 @@ pub enum RouteError {
         pattern: String,
         source: RouteRegexError,
     },
-    #[error("value `~*{pattern}` of header `{header}` is not a valid regex")]
-    HeaderRegex {
-        header: String,
-        /// In lower case, without `~*`.
-        pattern: String,
-        source: RouteRegexError,
-    },
+    /// The value may be a credential, so the error has neither the value nor the parser's message, which quotes it.
+    #[error("a value of header `{header}` begins with `~*`, but is not a valid regex")]
+    HeaderRegex { header: String },
     #[error("`{pattern}` in `match` is not a valid regex")]
     RuleRegex {
         pattern: String,
