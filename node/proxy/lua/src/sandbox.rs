@@ -61,9 +61,14 @@ impl Sandbox {
         if let Some(code) = self.codes.raw_get(text)? {
             return Ok(code);
         }
+        // Errors quote the name and reach the log, so it ends before the first string or comment, which may be a secret.
+        let name = match text.find(['"', '\'', '[', '-']) {
+            Some(end) => format!("{}...", &text[..end]),
+            None => text.to_owned(),
+        };
         let load = |source: &str| {
             lua.load(source)
-                .set_name(text)
+                .set_name(&name)
                 .set_mode(ChunkMode::Text)
                 .into_function()
         };

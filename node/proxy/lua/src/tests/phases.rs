@@ -259,7 +259,7 @@ fn an_error_names_plugin_script_and_line() {
     let error = |script: &str| access(&request(), script).action.unwrap_err().to_string();
     assert_eq!(
         error("error('boom')"),
-        "pre-function: [string \"error('boom')\"]:1: boom"
+        "pre-function: [string \"error(...\"]:1: boom"
     );
     assert_eq!(
         error("\nlocal x = nil\nx.y = 1").split_once("]:").unwrap().1,
