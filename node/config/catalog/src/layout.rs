@@ -147,7 +147,7 @@ pub fn id_of(record: &Record) -> Option<Uuid> {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum IndexRow {
-    /// Holds the id of the record with these values; must be absent before.
+    /// Holds the id of the record with these values; must be absent before. The values are for errors, so secrets are masked.
     UniqueKey(Record),
     Listing,
 }
@@ -183,7 +183,7 @@ fn unique_keys_together(entity: &Entity, record: &Record, index_rows: &mut Vec<(
         let values: Vec<_> = fields.iter().map(|field| &record[*field]).collect();
         let key = fields
             .iter()
-            .map(|field| ((*field).to_owned(), record[*field].clone()))
+            .map(|field| ((*field).to_owned(), entity.quoted_key(field, &record[*field])))
             .collect();
         index_rows.push((together(entity.name(), &values), IndexRow::UniqueKey(key)));
     }
@@ -195,7 +195,7 @@ fn unique_keys_alone(entity: &Entity, record: &Record, index_rows: &mut Vec<(Key
             .get(field)
             .and_then(|value| Some((value, unique_text(value)?)))
         {
-            let key = crate::error::one(field, value.clone());
+            let key = crate::error::one(field, entity.quoted_key(field, value));
             index_rows.push((unique(entity.name(), field, &text), IndexRow::UniqueKey(key)));
         }
     }
