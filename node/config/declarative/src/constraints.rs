@@ -7,15 +7,15 @@
 use crate::{limits::INVALID_RECORDS_MAX, load_errors::LoadErrors, path::PathSegment, validate::Validated};
 use serde_json::Value;
 use std::collections::{BTreeMap, HashSet};
-use troop_schema::{Entity, FieldError, FieldErrors, MASK, Record, Registry};
+use troop_schema::{Entity, FieldError, FieldErrors, MASK, Record};
 
 /// Reports records that share an id, a unique field or a compound key.
 ///
 /// Kong: the place of the error depends on the key, see [`place`]. A record that is nested in another is listed with its
 /// entity only if its id is the duplicate.
 ///
-/// Kong: the error contains the value, also that of a key. For people, who may read it in a log, a secret is masked.
-pub(crate) fn duplicates(registry: &Registry, validated: &[Validated<'_>], load_errors: &mut LoadErrors) {
+/// Kong: the error contains the value. A secret is masked, and in the lines for people also a very short one.
+pub(crate) fn duplicates(validated: &[Validated<'_>], load_errors: &mut LoadErrors) {
     // Most records have an id and one other key. Growing would read each key again, at a random place in memory.
     let mut seen = HashSet::with_capacity(2 * validated.len());
     let mut all = Collections::new();
@@ -24,11 +24,12 @@ pub(crate) fn duplicates(registry: &Registry, validated: &[Validated<'_>], load_
         .iter()
         .filter_map(|one| Some((one, duplicate(one, &mut seen)?)));
     for (one, (fields, value)) in found.take(INVALID_RECORDS_MAX) {
-        let text = duplicate_text(one, &fields, &value);
-        let record = one.record.unpack();
-        let redacted = registry.redacted(one.entity, record.clone());
-        let is_secret = record.get(&fields) != redacted.get(&fields);
-        let masked = duplicate_text(one, &fields, if is_secret { MASK } else { &value });
+        let secret = fields.split(", ").find(|field| one.entity.is_secret_key(field));
+        let quoted = one
+            .entity
+            .quoted_key(secret.unwrap_or(&fields), &value.as_str().into());
+        let text = duplicate_text(one, &fields, quoted.as_str().unwrap_or(MASK));
+        let masked = duplicate_text(one, &fields, if secret.is_some() { MASK } else { &value });
         let (collection, place) = place(one, &fields);
         let error = with_error(all.remove(&collection), &place, &text);
         all.insert(collection.clone(), error);

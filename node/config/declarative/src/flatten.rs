@@ -7,7 +7,7 @@
 
 use crate::deck::singular;
 use serde_json::{Value, json};
-use troop_schema::{ENTITY, Entity, FieldError, FieldErrors, Record};
+use troop_schema::{ENTITY, Entity, FieldError, FieldErrors, MASK, Record, Registry};
 use uuid::Uuid;
 
 /// One entity with its errors.
@@ -52,6 +52,23 @@ impl FlatError {
             given,
             errors,
         })
+    }
+
+    /// Masks the secrets of the entity, and the values of unknown fields, whose names may be misspelled.
+    pub(crate) fn mask_secrets(&mut self, registry: &Registry) {
+        let Some(entity) = registry.entity(self.entity) else {
+            return;
+        };
+        self.given = registry.redacted(entity, std::mem::take(&mut self.given));
+        for field in self.errors.iter().filter_map(|error| error["field"].as_str()) {
+            if let Some(value) = self
+                .given
+                .get_mut(field)
+                .filter(|_| entity.field(field).is_none())
+            {
+                *value = MASK.into();
+            }
+        }
     }
 
     /// An element of `flattened_errors`.
@@ -144,7 +161,6 @@ fn is_tags(value: &Value) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use troop_schema::Registry;
 
     #[track_caller]
     fn check(entity: &str, given: Value, field_errors: FieldErrors, wanted: Value) {

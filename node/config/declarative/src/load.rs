@@ -378,7 +378,7 @@ impl<'r> Loader<'r> {
         let validated = validator.document(items.collections, &mut unpacker);
         let select_tags = &items.deck_options.select_tags;
         if load_errors.is_empty() {
-            constraints::duplicates(self.registry, &validated, load_errors);
+            constraints::duplicates(&validated, load_errors);
         }
         let may_dangle = matches!(self.outside, Outside::Unknown) && !select_tags.is_empty();
         if load_errors.is_empty() && !may_dangle {

@@ -50,6 +50,22 @@ impl LoadError {
         }
     }
 
+    /// The same error for a reader who does not see secrets. No message has a secret, but the errors by entity repeat
+    /// each entity as it was sent.
+    pub fn without_secrets(&self, registry: &Registry) -> LoadError {
+        match self {
+            LoadError::Unreadable(error) => LoadError::Unreadable(error.clone()),
+            LoadError::Invalid(load_errors) => {
+                let mut masked = load_errors.clone();
+                masked
+                    .flat
+                    .iter_mut()
+                    .for_each(|flat| flat.mask_secrets(registry));
+                LoadError::Invalid(masked)
+            }
+        }
+    }
+
     /// All errors as text for people: one line, or a line for each.
     pub fn report(&self) -> String {
         match self {

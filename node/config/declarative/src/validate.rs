@@ -27,7 +27,7 @@ pub(crate) struct Validated<'r> {
     pub(crate) entity: &'r Entity,
     pub(crate) path: Path,
     pub(crate) id: Uuid,
-    /// Value of the field that it is found by besides its id.
+    /// Value of the field that it is found by besides its id. Errors quote it, so a secret is left out.
     pub(crate) name: Option<String>,
     pub(crate) record: PackedRecord,
     /// As it was sent, with the id that was computed for it.
@@ -128,7 +128,7 @@ impl<'r> Validator<'r, '_, '_> {
             entity: item.entity,
             path: item.path.clone(),
             id: id_of(&record)?,
-            name: reference::name(item.entity, &record).map(str::to_owned),
+            name: quotable_name(item.entity, &record),
             record: PackedRecord::new(&record),
             given: PackedRecord::new(&as_listed(item)),
             auto_filled,
@@ -165,6 +165,11 @@ impl<'r> Validator<'r, '_, '_> {
             }
         }
     }
+}
+
+fn quotable_name(entity: &Entity, record: &Record) -> Option<String> {
+    let (field, name) = (entity.endpoint_key()?, reference::name(entity, record)?);
+    (entity.quoted_key(field, &record[field]) == name).then(|| name.to_owned())
 }
 
 fn auto_filled(entity: &Entity, body: &Record) -> Vec<&'static str> {

@@ -21,7 +21,7 @@ pub(super) fn plain(word: &str) -> Value {
 /// A scalar with a tag of YAML's core schema: `!!str 5`. `None` for other tags.
 ///
 /// # Errors
-/// The scalar does not have the type of its tag.
+/// The scalar does not have the type of its tag. The error does not quote the scalar, which may be a secret.
 pub(super) fn tagged(tag: &str, word: &str) -> Option<Result<Value, String>> {
     let value = match tag {
         "str" => Some(Value::from(word)),
@@ -31,7 +31,7 @@ pub(super) fn tagged(tag: &str, word: &str) -> Option<Result<Value, String>> {
         "float" => number(word),
         _ => return None,
     };
-    Some(value.ok_or_else(|| format!("'{word}' is not a valid {tag}")))
+    Some(value.ok_or_else(|| format!("the value is not a valid {tag}")))
 }
 
 fn is_null(word: &str) -> bool {
@@ -189,7 +189,10 @@ mod tests {
     fn an_explicit_tag_decides_the_type() {
         assert_eq!(tagged("str", "5"), Some(Ok(json!("5"))));
         assert_eq!(tagged("int", "5"), Some(Ok(json!(5))));
-        assert_eq!(tagged("int", "x"), Some(Err("'x' is not a valid int".into())));
+        assert_eq!(
+            tagged("int", "x"),
+            Some(Err("the value is not a valid int".into()))
+        );
         assert_eq!(tagged("other", "5"), None);
     }
 }

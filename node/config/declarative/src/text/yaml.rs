@@ -498,7 +498,7 @@ mod tests {
         );
         check_refused("a:\n  <<: 5\n", "line 2, column 3: only mappings can be merged");
         check_refused("? [a]\n: b\n", "line 1, column 3: a key must be a scalar");
-        check_refused("a: !!int x\n", "line 1, column 4: 'x' is not a valid int");
+        check_refused("a: !!int x\n", "line 1, column 4: the value is not a valid int");
     }
 
     #[test]
