@@ -227,7 +227,12 @@ fn refused(api: &ApiContext, request: &ApiRequest, error: &LoadError) -> ApiResu
     {
         return Err(ApiError::bad(WITH_A_DATABASE));
     }
-    let document = error.to_json(is_on(request, "flatten_errors"));
+    let hides_secrets = api.role.limits().is_some_and(|rights| !rights.secrets);
+    let masked = hides_secrets.then(|| error.without_secrets(api.registry()));
+    let document = masked
+        .as_ref()
+        .unwrap_or(error)
+        .to_json(is_on(request, "flatten_errors"));
     Ok(response::json(StatusCode::BAD_REQUEST, &document))
 }
 
