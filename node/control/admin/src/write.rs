@@ -212,15 +212,21 @@ impl ApiContext {
         }
     }
 
-    /// Leaves in the record for the response only what the role may see, or what the client sent. Returns the warnings
+    /// Leaves in the record for the response only what the role may see, or what was generated for it. Returns the warnings
     /// about that record.
     fn shown(&self, request: &ApiRequest, prepared: &mut PreparedWrite) -> Warnings {
         let is_sent =
             matches!(request.method, Method::POST | Method::PUT) && prepared.unnamed != Unnamed::Kept;
-        if !is_sent && self.role.limits().is_some_and(|rights| !rights.secrets) {
-            masked_write(self.registry(), prepared);
+        // A warning may quote what the client has sent, but not a stored secret.
+        let of_sent = is_sent.then(|| Warnings::of_write(self, prepared));
+        if self.role.limits().is_some_and(|rights| !rights.secrets) {
+            masked_write(
+                self.registry(),
+                prepared,
+                is_sent.then(|| request.payload.fields()),
+            );
         }
-        Warnings::of_write(self, prepared)
+        of_sent.unwrap_or_else(|| Warnings::of_write(self, prepared))
     }
 
     /// Aborts the roll-outs that would create what the client wants deleted. Returns whether there were any.

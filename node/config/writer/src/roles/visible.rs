@@ -12,7 +12,7 @@ use std::{
 };
 use tokio::sync::watch;
 use troop_catalog::{Catalog, PLUGIN_CODE, PreparedWrite};
-use troop_schema::{Entity, Foreign, MASK, OnDelete, Record, Registry};
+use troop_schema::{Entity, Foreign, OnDelete, Record, Registry};
 use troop_store::{
     EventPage, EventsError, History, Key, Op, ReadError, ReadView, Revision, Row, Store, ViewError,
     state::{MemoryState, StateSummary},
@@ -124,17 +124,12 @@ pub fn masked(registry: &Registry, entity: &Entity, record: Record) -> Record {
         // Nothing says which of its fields are secrets.
         record.insert("config".to_owned(), Value::Null);
     }
-    if entity.is_made_at_run_time()
-        && let Some(key) = entity.nested_key().and_then(|key| record.get_mut(key))
-    {
-        // Who knows the id of a session has the session.
-        *key = MASK.into();
-    }
     record
 }
 
-/// Masks the record that the response to a write shows.
-pub fn masked_write(registry: &Registry, prepared: &mut PreparedWrite) {
+/// Masks the record that the response to a write shows. `sent` has the fields of a request that made the whole record;
+/// the secrets that were generated for such a request stay readable.
+pub fn masked_write(registry: &Registry, prepared: &mut PreparedWrite, sent: Option<&Record>) {
     let written = prepared.ops.iter().find_map(|op| {
         let (Op::Put { key, .. } | Op::Delete { key }) = op else {
             return None;
@@ -144,7 +139,10 @@ pub fn masked_write(registry: &Registry, prepared: &mut PreparedWrite) {
     });
     let record = std::mem::take(&mut prepared.record);
     if let Some(entity) = written {
-        prepared.record = masked(registry, entity, record);
+        prepared.record = match sent {
+            Some(sent) => registry.redacted_except_generated(entity, record, sent),
+            None => masked(registry, entity, record),
+        };
     }
 }
 
