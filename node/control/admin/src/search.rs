@@ -10,11 +10,11 @@ use std::{
 };
 use troop_api_types::search::{Hit, SearchResults};
 use troop_catalog::{Catalog, Selector, decode};
-use troop_schema::{Entity, Record};
+use troop_schema::{Entity, Record, Registry};
 use troop_store::{EventBody, EventsError, Revision, Store, read};
 use uuid::Uuid;
 
-/// None of them is a secret.
+/// Secrets in them, such as an API key in an expression, are masked before they are indexed.
 const FIELDS: [&str; 14] = [
     "name",
     "username",
@@ -136,7 +136,7 @@ impl Index {
                 .filter(|entity| !entity.is_made_at_run_time())
             {
                 catalog.each(view, entity.name(), now_ms, &mut |id, record| {
-                    index.put(Line::new(entity, id, &record));
+                    index.put(Line::new(catalog.registry(), entity, id, record));
                     Ok(())
                 })?;
             }
@@ -166,7 +166,7 @@ impl Index {
                 };
                 match bytes {
                     Some(_) if entity.is_made_at_run_time() => {}
-                    Some(bytes) => self.put(Line::new(entity, id, &decode(bytes)?)),
+                    Some(bytes) => self.put(Line::new(catalog.registry(), entity, id, decode(bytes)?)),
                     None => self.remove((entity.name(), id)),
                 }
             }
@@ -219,7 +219,8 @@ impl Index {
 }
 
 impl Line {
-    fn new(entity: &Entity, id: Uuid, record: &Record) -> Self {
+    fn new(registry: &Registry, entity: &Entity, id: Uuid, record: Record) -> Self {
+        let record = registry.redacted(entity, record);
         let values = FIELDS.iter().filter_map(|field| record.get(*field));
         let rules = record.get("match").and_then(|own| own["rules"].as_array());
         let paths = rules
