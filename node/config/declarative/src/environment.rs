@@ -38,7 +38,7 @@ pub enum EnvironmentErrorKind {
     #[error("{0}: the value is not {1}")]
     InvalidValue(&'static str, &'static str),
     #[error(
-        "expected {OPEN} env \"{PREFIX}NAME\" {CLOSE}, optionally with | toInt, toFloat, toBool, escape or indent N"
+        "expected {OPEN} env \"{PREFIX}NAME\" {CLOSE}, optionally with | toInt, toFloat, toBool, escape, element N or indent N"
     )]
     Syntax,
 }
@@ -258,6 +258,19 @@ impl Placeholder<'_> {
                     escaped_for_quotes(text)
                 })
             }
+            // decK has no such function either. Exports use it for secrets that share a variable.
+            ("element", [number, text]) => {
+                let at = number
+                    .parse::<usize>()
+                    .ok()
+                    .and_then(|number| number.checked_sub(1));
+                let at = at.ok_or(ErrorKind::Syntax)?;
+                let list = serde_json::from_str::<Vec<String>>(text).unwrap_or_default();
+                let expected = "a JSON array of strings that has this element";
+                list.into_iter()
+                    .nth(at)
+                    .ok_or(ErrorKind::InvalidValue("element", expected))
+            }
             ("indent", [blanks, text]) => {
                 let blanks = blanks.parse().ok().filter(|blanks| *blanks <= INDENT_MAX);
                 let blanks = " ".repeat(blanks.ok_or(ErrorKind::Syntax)?);
@@ -344,6 +357,7 @@ mod tests {
             let value = match name {
                 "DECK_X" => "42",
                 "DECK_T" => "T",
+                "DECK_LIST" => r#"["a", "b"]"#,
                 "DECK_EMPTY" => "",
                 "DECK_LINES" => "one\ntwo",
                 "DECK_QUOTES" => r#"x"y\"z\"#,
@@ -394,6 +408,11 @@ mod tests {
         check(r#"a: ${{ env "DECK_X" | toInt }}"#, Ok("a: 42"));
         check(r#"a: ${{ toFloat (env "DECK_X") }}"#, Ok("a: 42"));
         check(r#"a: ${{ env "DECK_T" | toBool }}"#, Ok("a: true"));
+        check("a: ${{ env `DECK_LIST` | element 2 }}", Ok("a: b"));
+        check(
+            "${{ env `DECK_LIST` | element 3 }}",
+            Err("line 1, column 1: element: the value is not a JSON array of strings that has this element"),
+        );
         check(
             "a: |\n  ${{ env `DECK_LINES` | indent 2 }}\n",
             Ok("a: |\n  one\n  two\n"),
@@ -484,7 +503,7 @@ mod tests {
             check(
                 invalid,
                 Err(
-                    "line 1, column 1: expected ${{ env \"DECK_NAME\" }}, optionally with | toInt, toFloat, toBool, escape or indent N",
+                    "line 1, column 1: expected ${{ env \"DECK_NAME\" }}, optionally with | toInt, toFloat, toBool, escape, element N or indent N",
                 ),
             );
         }

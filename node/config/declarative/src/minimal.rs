@@ -5,11 +5,14 @@
 //! Unlike an [`Export`](crate::Export), the whole document is held in memory, because it has to be sorted.
 
 mod defaults;
+mod label;
 mod layout;
 mod node;
 mod secrets;
+mod variables;
 
 use self::{
+    label::Label,
     layout::{Layout, RecordId},
     node::Node,
     secrets::SecretFinder,
@@ -26,6 +29,7 @@ use crate::{
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use troop_schema::{Auto, Entity, MEMBERSHIPS, Record, Registry};
+use uuid::Uuid;
 
 pub struct MinimalExport {
     document: Node,
@@ -43,17 +47,19 @@ impl MinimalExport {
         if has_stored_forms(registry, &selected) {
             header.push((TRANSFORM, json!(false)));
         }
+        let mut layout = Layout::new(registry, records, &selected);
+        layout.keep_ids(registry, ids_in_labels(registry, &layout, &selected));
         let builder = Builder {
             registry,
             order: parents_first(registry),
-            layout: Layout::new(registry, records, &selected),
+            layout,
             select_tags,
         };
         let header = header
             .iter()
             .map(|(name, value)| ((*name).to_owned(), Node::from(value)));
         let mut document = Node::Map(header.chain(builder.collections(None)).collect());
-        let secrets = secrets::assign_variables(&mut document);
+        let secrets = variables::assign(&mut document);
         MinimalExport { document, secrets }
     }
 
@@ -69,6 +75,19 @@ impl MinimalExport {
     pub fn secrets(&self) -> &BTreeMap<String, String> {
         &self.secrets
     }
+}
+
+/// The ids that the names of variables depend on.
+fn ids_in_labels(registry: &Registry, layout: &Layout<'_>, selected: &Records) -> Vec<Uuid> {
+    let mut ids = Vec::new();
+    for entity in registry.entities() {
+        for (id, record) in selected.of(entity.name()) {
+            if SecretFinder::new(registry, entity, &record).needs_variables(&record) {
+                Label::of_record(registry, layout, (entity.name(), *id), &mut ids);
+            }
+        }
+    }
+    ids
 }
 
 struct Builder<'a> {
@@ -87,8 +106,8 @@ impl Builder<'_> {
             let mut list: Vec<Node> = children
                 .map(|(id, record)| self.record(entity, id, &record))
                 .collect();
-            // The text of a record begins with its name. Secrets decide only between records that look the same.
-            list.sort_by_cached_key(|node| (node.to_json(), node.secret_values()));
+            // The text of a record begins with its name. Its variables have no names yet.
+            list.sort_by_cached_key(Node::to_json);
             let are_groups = entity.name() == MEMBERSHIPS && parent.is_some();
             if !list.is_empty() {
                 let name = if are_groups { GROUPS } else { entity.name() };
@@ -103,8 +122,11 @@ impl Builder<'_> {
         if entity.name() == MEMBERSHIPS && !fields.contains_key("consumer") {
             return Node::from(&json!({ "name": fields.get("consumer_group") }));
         }
-        let finder = SecretFinder::new(self.registry, &self.layout, entity, id, record);
-        let mut members = finder.members(&fields);
+        let finder = SecretFinder::new(self.registry, entity, record);
+        let label = finder
+            .hides_any(record)
+            .then(|| Label::of_record(self.registry, &self.layout, id, &mut Vec::new()));
+        let mut members = finder.members(&fields, &label.unwrap_or_default());
         let first = ["name"]
             .into_iter()
             .chain(entity.endpoint_key())

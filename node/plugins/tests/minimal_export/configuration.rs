@@ -61,6 +61,7 @@ impl<'a> Configuration<'a> {
         scopes.extend(new.add_routing());
         scopes.extend(new.add_consumers());
         new.add_certificates();
+        new.add_similar_secrets();
         new.add_plugins(&scopes);
         new
     }
@@ -185,6 +186,49 @@ impl<'a> Configuration<'a> {
             "keys",
             json!({"kid": "a", "set": set, "pem": {"private_key": PRIVATE_KEY}}),
         );
+    }
+
+    /// Secrets that differ from their neighbours in little or nothing but their values.
+    fn add_similar_secrets(&mut self) {
+        let [a, b] = ["a", "b"].map(|end| format!("{SECRET}-{end}"));
+        let header = |secret: &str| json!([{"name": "x-api-key", "value": secret}]);
+        let rule = |path: &str, secret: &str| json!({"path": {"prefix": path}, "headers": header(secret)});
+        let set = self.store("key_sets", json!({"name": "similar"}));
+        for (kid, secret) in [("a", &a), ("b", &b)] {
+            self.store("routes", json!({"headers": {"x-api-key": [secret]}}));
+            let jwk = json!({"kty": "RSA", "kid": kid, "n": "AQAB", "e": "AQAB", "note": secret}).to_string();
+            self.store("keys", json!({"kid": kid, "set": set, "jwk": jwk}));
+        }
+        self.store(
+            "routes",
+            json!({"name": "list", "headers": {"x-api-key": [a, b]}}),
+        );
+        self.store(
+            "routes",
+            json!({"name": "rules", "match": {"rules": [rule("/a", &a), rule("/b", &b)]}}),
+        );
+        let expression = format!(r#"http.headers.x_api_key == "{a}" || http.headers.x_api_key ~ "{b}""#);
+        let route = self.store("routes", json!({"name": "expression", "expression": expression}));
+        let target = |model: &str, secret: &str| {
+            let auth = json!({"header_name": "a", "header_value": secret});
+            json!({"route_type": "llm/v1/chat", "auth": auth, "model": {"provider": "openai", "name": model}})
+        };
+        for (name, config) in [
+            (
+                "ai-proxy-advanced",
+                json!({"targets": [target("a", &a), target("b", &b)]}),
+            ),
+            (
+                "openid-connect",
+                json!({"issuer": "http://a.test/", "client_id": ["a", "b"], "client_secret": [a, b]}),
+            ),
+            (
+                "request-transformer",
+                json!({"add": {"querystring": [format!("a-b:{a}"), format!("A_B:{b}")]}}),
+            ),
+        ] {
+            self.store("plugins", json!({"name": name, "route": route, "config": config}));
+        }
     }
 
     fn add_plugins(&mut self, scopes: &[Value]) {

@@ -9,6 +9,7 @@ mod rounds;
 #[path = "../properties/values.rs"]
 #[allow(dead_code, reason = "the other properties use the rest")]
 mod values;
+mod variables;
 
 use configuration::{Configuration, NOW_MS, SECRET, schema};
 use rand::{Rng, rngs::StdRng};
@@ -17,20 +18,28 @@ use std::collections::HashMap;
 use troop_declarative::{
     ChangeSet, Dialect, Format, Loader, MinimalExport, Outside, Records, environment, from_yaml,
 };
-use troop_schema::{Registry, WriteContext, password};
+use troop_schema::{Flavor, Registry, WriteContext, password};
 use uuid::Uuid;
+
+fn registry() -> Registry {
+    let schemas = troop_plugins::bundled()
+        .iter()
+        .map(|plugin| plugin.schema())
+        .collect();
+    Registry::of_flavor(Flavor::Expressions, schemas).expect("a registry")
+}
 
 #[test]
 fn a_minimal_export_says_the_whole_configuration_and_nothing_else() {
-    let plugins = troop_plugins::bundled();
-    let registry =
-        &Registry::new(plugins.iter().map(|plugin| plugin.schema()).collect()).expect("a registry");
+    let registry = &registry();
     let (mut texts, mut entities) = (String::new(), Vec::new());
     for mut round in rounds::rounds(6) {
         println!("{}", round.replay);
         let random = &mut round.random;
         let Configuration {
-            records, needed_ids, ..
+            records,
+            mut needed_ids,
+            ..
         } = Configuration::generate(registry, random);
         let export = MinimalExport::new(registry, &records, &[]);
         let yaml = export.to_yaml();
@@ -63,6 +72,20 @@ fn a_minimal_export_says_the_whole_configuration_and_nothing_else() {
         );
         assert_no_defaults(registry, &Value::Null, &from_yaml(&yaml).expect("YAML"));
 
+        // The variables for the secrets of an entity without a name are named after its id.
+        let nameless = records.iter().filter(|(entity, _, record)| {
+            [
+                "keyauth_credentials",
+                "routes",
+                "services",
+                "keys",
+                "certificates",
+            ]
+            .contains(entity)
+                && record.get("name").is_none_or(Value::is_null)
+        });
+        let ids = nameless.map(|(_, id, _)| id.to_string());
+        needed_ids.extend(ids.filter(|id| yaml.contains(id)).map(Value::from));
         let other = MinimalExport::new(
             registry,
             &created_again(registry, &records, &needed_ids, random),
@@ -88,7 +111,7 @@ fn a_minimal_export_says_the_whole_configuration_and_nothing_else() {
         "_transform",
         "\\u0024{{",
         ": |",
-        "__2",
+        "__2_VALUES",
         "_PASSWORD'",
     ] {
         assert!(texts.matches(case).count() >= 2, "too few cases of {case}");

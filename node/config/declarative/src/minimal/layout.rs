@@ -40,9 +40,16 @@ impl<'a> Layout<'a> {
         }
         for entity in registry.entities() {
             layout.keep_ids_of_duplicates(entity);
-            layout.keep_ids_of_reused_names(entity);
         }
         layout
+    }
+
+    /// Adds ids that have to be written for other reasons than those of the layout, and what follows from all of them.
+    pub(super) fn keep_ids(&mut self, registry: &Registry, ids: Vec<Uuid>) {
+        self.needed_ids.extend(ids);
+        for entity in registry.entities() {
+            self.keep_ids_of_reused_names(entity);
+        }
     }
 
     pub(super) fn record(&self, (entity, id): RecordId) -> Option<Record> {

@@ -1,6 +1,7 @@
 //! The tree of a minimal export, and its text. Unlike a JSON value, the tree keeps the order of its members, and tells
 //! a placeholder from a text that only looks like a placeholder.
 
+use super::label::Label;
 use crate::text::write::{escaped_for_quotes, inline, line, quoted, write_key};
 use serde_json::Value;
 use troop_text::UNDECODABLE;
@@ -10,16 +11,20 @@ const FLOW_LIST_MAX_BYTES: usize = 60;
 
 pub(super) enum Node {
     Scalar(Value),
-    Secret(Secret),
+    /// A number that is a secret.
+    Number(Secret),
+    /// A text with secrets: each secret with the public text before it, and the public text after the last secret.
+    Text(Vec<(String, Secret)>, String),
     List(Vec<Node>),
     Map(Vec<(String, Node)>),
 }
 
 pub(super) struct Secret {
-    pub(super) variable: String,
+    pub(super) label: Label,
     pub(super) value: String,
-    /// The public text before and after the secret, or `None` if the secret is a number.
-    pub(super) around: Option<(String, String)>,
+    pub(super) variable: String,
+    /// If the variable holds several secrets, which of them this is, counted from one.
+    pub(super) element: Option<usize>,
 }
 
 impl From<&Value> for Node {
@@ -45,18 +50,10 @@ impl Node {
     pub(super) fn each_secret(&mut self, visit: &mut dyn FnMut(&mut Secret)) {
         match self {
             Node::Scalar(_) => {}
-            Node::Secret(secret) => visit(secret),
+            Node::Number(secret) => visit(secret),
+            Node::Text(parts, _) => parts.iter_mut().for_each(|(_, secret)| visit(secret)),
             Node::List(list) => list.iter_mut().for_each(|node| node.each_secret(visit)),
             Node::Map(map) => map.iter_mut().for_each(|(_, node)| node.each_secret(visit)),
-        }
-    }
-
-    pub(super) fn secret_values(&self) -> Vec<String> {
-        match self {
-            Node::Scalar(_) => Vec::new(),
-            Node::Secret(secret) => vec![secret.value.clone()],
-            Node::List(list) => list.iter().flat_map(Node::secret_values).collect(),
-            Node::Map(map) => map.iter().flat_map(|(_, node)| node.secret_values()).collect(),
         }
     }
 
@@ -103,7 +100,7 @@ impl Node {
             Node::Scalar(Value::String(lines)) if fits_block(lines) => write_block(out, lines, depth),
             Node::Scalar(Value::String(url)) if is_plain_url(url) => out.extend([" ", url.as_str()]),
             Node::Scalar(value) => out.extend([" ", inline(value).as_str()]),
-            Node::Secret(secret) => out.extend([" ", secret.placeholder().as_str()]),
+            Node::Number(_) | Node::Text(..) => out.extend([" ", self.json(0).as_str()]),
         }
     }
 
@@ -111,7 +108,13 @@ impl Node {
         let (open, parts, close): (char, Vec<String>, char) = match self {
             Node::Scalar(Value::String(word)) => return quoted(word),
             Node::Scalar(value) => return value.to_string(),
-            Node::Secret(secret) => return secret.placeholder(),
+            Node::Number(secret) => return secret.placeholder(),
+            Node::Text(parts, after) => {
+                let parts = parts
+                    .iter()
+                    .map(|(before, secret)| escaped_for_quotes(before) + &secret.placeholder());
+                return format!("\"{}{}\"", String::from_iter(parts), escaped_for_quotes(after));
+            }
             Node::List(list) => ('[', list.iter().map(|node| node.json(depth + 1)).collect(), ']'),
             Node::Map(map) => {
                 let members = map
@@ -130,16 +133,24 @@ impl Node {
 }
 
 impl Secret {
+    /// A secret that has no variable yet.
+    pub(super) fn new(label: Label, value: String) -> Self {
+        Secret {
+            label,
+            value,
+            variable: String::new(),
+            element: None,
+        }
+    }
+
     /// The single quotes keep the file valid YAML or JSON for editors, which do not replace placeholders.
     fn placeholder(&self) -> String {
-        let variable = &self.variable;
-        match &self.around {
-            Some((before, after)) => {
-                let (before, after) = (escaped_for_quotes(before), escaped_for_quotes(after));
-                format!("\"{before}${{{{ env '{variable}' | escape }}}}{after}\"")
-            }
-            None => format!("${{{{ env '{variable}' | escape }}}}"),
-        }
+        let element = self.element.map(|number| format!(" | element {number}"));
+        format!(
+            "${{{{ env '{}'{} | escape }}}}",
+            self.variable,
+            element.unwrap_or_default()
+        )
     }
 }
 
