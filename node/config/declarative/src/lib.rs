@@ -72,5 +72,5 @@ pub use path::{Path, PathSegment, Position};
 pub use records::{NoId, Records};
 pub use render::{FieldChange, field_changes, record_name};
 pub use scope::ForeignRecord;
-pub use text::{Format, ReadError, from_yaml, to_yaml};
+pub use text::{Format, ReadError, from_yaml, to_yaml, top_level_keys};
 pub use warnings::{Lint, ValidDocument};

@@ -16,6 +16,7 @@ mod yaml;
 use crate::limits::DOCUMENT_MAX_BYTES;
 use troop_text::{NotText, Syntax, UNDECODABLE};
 
+pub use positions::top_level_keys;
 pub use reading::ReadError;
 pub(crate) use reading::{Reading, is_about_dropped_content};
 pub use write::to_yaml;
@@ -71,7 +72,7 @@ fn read_with(text: &str, format: Format, packs: bool) -> Result<Reading, ReadErr
 /// The value of a text in JSON or YAML that is not a declarative document.
 ///
 /// # Errors
-/// Why it cannot be parsed; the reason may quote the text.
+/// Why it cannot be parsed.
 pub fn from_yaml(text: &str) -> Result<serde_json::Value, ReadError> {
     read(text, Format::Either).map(|reading| reading.value)
 }

@@ -6,7 +6,7 @@
 use super::yaml;
 use crate::{
     diagnostic::Diagnostic,
-    path::{Path, Position},
+    path::{Path, PathSegment, Position},
 };
 
 /// Adds the missing positions.
@@ -22,6 +22,27 @@ pub(crate) fn add_positions(diagnostics: &mut [Diagnostic], text: &str) {
     for (diagnostic, position) in lost.into_iter().zip(locate(text, &paths)) {
         diagnostic.position = position;
     }
+}
+
+/// The keys of the outermost mapping of a text, in their order and with those that are repeated.
+pub fn top_level_keys(text: &str) -> Vec<(String, Position)> {
+    let mut keys: Vec<(String, Position)> = Vec::new();
+    let mut observe = |path: &Path, position: Position| {
+        if let [PathSegment::Key(key)] = path.segments() {
+            // If the first parser fails, a second one begins again.
+            if keys
+                .last()
+                .is_some_and(|(_, last)| (position.line, position.column) <= (last.line, last.column))
+            {
+                keys.clear();
+            }
+            keys.push((key.clone(), position));
+        }
+    };
+    if let Ok(text) = troop_text::clean(text, troop_text::Syntax::Yaml) {
+        let _read_as_far_as_it_goes = yaml::read(&text, false, &mut observe);
+    }
+    keys
 }
 
 /// The position of each path, or of the deepest part of it that the text contains.

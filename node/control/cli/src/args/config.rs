@@ -139,7 +139,7 @@ pub(crate) struct DocumentArgs {
     /// a warning. Symbolic links are followed. Use `-` to read from standard input.
     #[arg(value_name = "FILE", required = true)]
     pub(crate) paths: Vec<PathBuf>,
-    /// A YAML or JSON file with the values for placeholders such as `${{ env "DECK_KEY" }}` in the configuration.
+    /// A YAML, JSON or `NAME=value` file with the values for placeholders such as `${{ env "DECK_KEY" }}` in the configuration.
     /// `config export --minimal --secrets-file` writes such a file. Environment variables take precedence over the
     /// file.
     #[arg(long, value_name = "FILE")]

@@ -475,7 +475,8 @@ fn a_minimal_export_applies_only_with_its_secrets() {
 consumers:
 - username: c
   keyauth_credentials:
-  - key: "${{ env 'DECK_CONSUMER_C_KEYAUTH_KEY' | escape }}"
+  - key: "${{ env 'DECK_CONSUMER_C_KEYAUTH_A3431AB3_KEY' | escape }}"
+    id: 00000002-1111-4111-8111-111111111111
 "#;
     assert_eq!((result.output.as_str(), result.errors.as_str()), (expected, ""));
     assert_eq!(secrets.0.metadata().unwrap().permissions().mode() & 0o777, 0o600);
@@ -491,6 +492,72 @@ consumers:
         "{}",
         result.errors
     );
+}
+
+#[test]
+fn a_file_that_an_older_release_exported_still_applies() {
+    let file = TempFile::new(
+        "numbered.yaml",
+        r#"_format_version: "3.0"
+consumers:
+- username: c
+  keyauth_credentials:
+  - key: "${{ env 'DECK_CONSUMER_C_KEYAUTH_KEY__2' | escape }}"
+"#,
+    );
+    let secrets = TempFile::new(
+        "numbered-secrets.yaml",
+        r#"DECK_CONSUMER_C_KEYAUTH_KEY__2: "se\\same\"""#,
+    );
+    let (result, _) = run(
+        &["diff", file.path(), "--secrets-file", secrets.path()],
+        vec![(200, WITH_KEY)],
+    );
+    assert_eq!(result.code, 0, "{}{}", result.output, result.errors);
+}
+
+#[test]
+fn a_secret_that_breaks_out_of_its_field_is_not_printed() {
+    let text = "_format_version: '3.0'\nconsumers:\n- username: c\n  keyauth_credentials:\n  - {key: ${{ env `DECK_A` }}}\n";
+    let file = TempFile::new("unquoted.yaml", text);
+    let secrets = TempFile::new("unquoted.env", "DECK_A=a,Sesame7");
+    let result = run_command(&[
+        "config",
+        "validate",
+        file.path(),
+        "--secrets-file",
+        secrets.path(),
+    ]);
+    assert!(
+        result.errors.contains("******: unknown field"),
+        "{}",
+        result.errors
+    );
+}
+
+#[test]
+fn a_name_that_a_secrets_file_repeats_is_a_warning() {
+    let file = TempFile::new("repeated.yaml", ONE_SERVICE);
+    let secrets = TempFile::new("repeated-secrets.yaml", "DECK_A: sesame\nDECK_A: sesame2\n");
+    for (flags, is_valid) in [(&[][..], true), (&["--fail-on-warnings"][..], false)] {
+        let command = [
+            "config",
+            "validate",
+            file.path(),
+            "--secrets-file",
+            secrets.path(),
+        ];
+        let result = run_command(&[&command[..], flags].concat());
+        assert_eq!(result.code == 0, is_valid, "{}", result.errors);
+        assert!(
+            result
+                .errors
+                .contains("DECK_A is set on line 1 and again on line 2")
+                && !result.errors.contains("sesame"),
+            "{}",
+            result.errors
+        );
+    }
 }
 
 #[test]
@@ -520,10 +587,10 @@ fn a_minimal_export_says_when_it_is_not_enough_to_restore_the_cluster() {
 fn errors_about_a_secrets_file_do_not_quote_it() {
     let file = TempFile::new("without-secrets.yaml", ONE_SERVICE);
     for text in [
-        "DECK_A=sesame",
+        "DECK_A=sesame # a",
         "DECK_A: *sesame",
         "DECK_A: [sesame]",
-        "DECK_A=sesame:",
+        "DECK_A = sesame:",
         "DECK_A: 010",
         "",
     ] {

@@ -1,5 +1,7 @@
 //! Reads declarative files and folders of them, fills in environment variables, and validates them together.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, Read, Write};
 use std::path::Path;
@@ -9,12 +11,12 @@ use troop_declarative::{
     environment::{self, EnvironmentErrorKind},
     limits,
 };
-use troop_schema::{Registry, WriteContext};
+use troop_schema::{MessageMask, Registry, WriteContext, names_a_secret};
 use troop_stdx::clock::now_ms;
 
 use super::folder::Found;
 use super::messages::{unusable, warn};
-use super::secrets_file;
+use super::secrets_file::{self, SecretsFile};
 use crate::args::DocumentArgs;
 use crate::error::CommandError;
 
@@ -24,14 +26,18 @@ pub(super) struct Texts<'a> {
     files: Vec<DocumentFile>,
     /// Variables that are not set. In the files, their names stand for the values.
     missing: Vec<String>,
+    secrets_file: SecretsFile,
+    /// The values that were filled in from the secrets file, or from variables that are named like a secret. A value can
+    /// break out of its place in the YAML, and then the schema cannot tell that it is a secret.
+    secrets: RefCell<BTreeSet<String>>,
 }
 
 impl<'a> Texts<'a> {
     pub(super) fn read(args: &'a DocumentArgs, errors: &mut dyn Write) -> Result<Self, CommandError> {
         let mut texts = Texts::read_raw(args, errors)?;
-        let variable = variables(args)?;
-        for file in &mut texts.files {
-            let filled = environment::fill(&file.text, &variable);
+        let mut files = std::mem::take(&mut texts.files);
+        for file in &mut files {
+            let filled = environment::fill(&file.text, &|name| texts.variable(name));
             file.text = filled.map_err(|error| {
                 let hint = match error.kind {
                     EnvironmentErrorKind::Missing(_) => {
@@ -42,6 +48,7 @@ impl<'a> Texts<'a> {
                 unusable(Path::new(&file.name), &format!("{error}{hint}"))
             })?;
         }
+        texts.files = files;
         Ok(texts)
     }
 
@@ -51,10 +58,9 @@ impl<'a> Texts<'a> {
         errors: &mut dyn Write,
     ) -> Result<(Self, Vec<String>), CommandError> {
         let mut texts = Texts::read_raw(args, errors)?;
-        let variable = variables(args)?;
-        let mut warnings = Vec::new();
-        for file in &mut texts.files {
-            let filled = environment::fill_known(&file.text, &variable);
+        let (mut files, mut warnings) = (std::mem::take(&mut texts.files), Vec::new());
+        for file in &mut files {
+            let filled = environment::fill_known(&file.text, &|name| texts.variable(name));
             let (text, missing) =
                 filled.map_err(|error| unusable(Path::new(&file.name), &error.to_string()))?;
             file.text = text;
@@ -65,6 +71,7 @@ impl<'a> Texts<'a> {
                 }
             }
         }
+        texts.files = files;
         texts.missing.sort();
         texts.missing.dedup();
         Ok((texts, warnings))
@@ -91,11 +98,24 @@ impl<'a> Texts<'a> {
             left = left.saturating_sub(file.text.len());
             files.push(file);
         }
+        let secrets_file = args.secrets_file.as_deref().map(secrets_file::read).transpose()?;
         Ok(Texts {
             args,
             files,
             missing: Vec::new(),
+            secrets_file: secrets_file.unwrap_or_default(),
+            secrets: RefCell::default(),
         })
+    }
+
+    /// Looks a variable up in the environment, and then in the secrets file.
+    fn variable(&self, name: &str) -> Option<String> {
+        let in_file = self.secrets_file.values.get(name);
+        let value = std::env::var(name).ok().or_else(|| in_file.cloned())?;
+        if in_file.is_some() || names_a_secret(name) {
+            self.secrets.borrow_mut().insert(value.clone());
+        }
+        Some(value)
     }
 
     pub(super) fn load(
@@ -154,18 +174,25 @@ impl<'a> Texts<'a> {
             .lint(troop_lint::of_document)
             .select_tags(&self.args.select_tags)
             .unknown(&self.missing);
-        with_context(|context| loader.load_files(&self.files, context))
+        let mut loaded = with_context(|context| loader.load_files(&self.files, context));
+        match &mut loaded {
+            Ok(LoadedFiles { warnings, .. }) | Err(FilesError::Unknown(warnings)) => {
+                self.mask(warnings);
+                warnings.extend_from_slice(&self.secrets_file.warnings);
+            }
+            Err(FilesError::Invalid(errors)) => self.mask(errors),
+            Err(_) => {}
+        }
+        loaded
     }
-}
 
-/// Looks variables up in the environment, and then in the secrets file.
-fn variables(args: &DocumentArgs) -> Result<impl Fn(&str) -> Option<String>, CommandError> {
-    let secrets = args.secrets_file.as_deref().map(secrets_file::read).transpose()?;
-    Ok(move |name: &str| {
-        std::env::var(name)
-            .ok()
-            .or_else(|| secrets.as_ref()?.get(name).cloned())
-    })
+    fn mask(&self, lines: &mut [String]) {
+        if !lines.is_empty() {
+            let mask =
+                MessageMask::new(self.secrets.borrow().iter().map(String::as_str)).without_plain_words();
+            lines.iter_mut().for_each(|line| *line = mask.apply(line));
+        }
+    }
 }
 
 fn command_error(error: FilesError) -> CommandError {
