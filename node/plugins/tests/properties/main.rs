@@ -8,4 +8,6 @@ mod changes;
 mod following;
 mod node;
 mod rounds;
+mod secret_fields;
+mod traces;
 mod values;

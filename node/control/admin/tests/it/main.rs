@@ -40,6 +40,7 @@ mod route_backends;
 mod routes;
 mod safe_writes;
 mod search;
+mod secrets;
 #[path = "../support/single_node.rs"]
 mod single_node;
 mod sockets;
