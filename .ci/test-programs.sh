@@ -50,7 +50,7 @@ test_targets_of() { # PACKAGE...
     done
 }
 
-# Runs the programs on standard input, and writes the output of each into a file in LOGS.
+# Runs the programs on standard input, and writes the output of each into a file in LOGS. LOGS/times gets their durations.
 run_test_programs() { # LOGS THREADS_FOR_EACH_CORE
     local programs
     local -x RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc) * $2))}
@@ -66,7 +66,7 @@ run_test_programs() { # LOGS THREADS_FOR_EACH_CORE
 }
 
 run_test_program() { # LOGS summary|progress PROGRAM
-    local words=() log name status=0
+    local words=() log name status=0 began=$SECONDS
     eval "words=($3)"
     # Cargo sets them, and tests of vaults read them.
     local -x CARGO_PKG_NAME=${words[0]} CARGO_MANIFEST_DIR=${words[1]}
@@ -81,6 +81,8 @@ run_test_program() { # LOGS summary|progress PROGRAM
         status=$?
         grep -v ' \.\.\. ok$' "$log"
     fi
+    [[ $3 != *' --ignored '* ]] || name+=', tests that need other programs'
+    echo "$((SECONDS - began)) $name" >>"$1/times"
     if [ "$status" -ne 0 ] && ! grep -q '^test result: FAILED' "$log"; then
         printf '\ntest %s, which crashed ... FAILED\ntest result: FAILED. 1 failed;\n' "$name" >>"$log"
     fi

@@ -37,6 +37,7 @@ run_tests() { # [--all|--rest|--old-releases] [ARGUMENTS OF CARGO TEST]
         [ $# -gt 0 ] || [ "$tier" = old-releases ] || count_as_test 'the fault test' fault_test
         [ $# -gt 0 ] || [ "$tier" = old-releases ] || count_as_test 'the isolation test' isolation_fault_test
     fi
+    [ $# -gt 0 ] || report_times
     report_tests
 }
 
@@ -80,7 +81,7 @@ run_ignored_tests() {
             continue
         elif [ "$tier" != old-releases ] && [ "$need" = "$old_releases" ]; then
             notes+=("$count more tests need $need: ./ci test --old-releases")
-        elif provide "$need"; then
+        elif timed "providing $need" provide "$need"; then
             runnable+=$tests$'\n'
         else
             notes+=("NOT RUN: $count tests that need $need")
@@ -94,11 +95,17 @@ run_ignored_tests() {
 
 count_as_test() { # NAME COMMAND
     [ $(($(total passed) + $(total failed))) -gt 0 ] || die "FAILED: no test ran before $1"
-    if "$2"; then
+    if timed "$1" "$2"; then
         echo 'test result: ok. 1 passed;' >"$logs/$2.log"
     else
         printf 'test %s ... FAILED\ntest result: FAILED. 1 failed;\n' "$1" >"$logs/$2.log"
     fi
+}
+
+report_times() {
+    print_stage_times
+    print_step_times 'minutes of installations and fault tests, within these stages:'
+    [ ! -f "$logs/times" ] || sort -rn "$logs/times" | sed -n 1,10p | print_times 'minutes of the slowest test programs:'
 }
 
 report_tests() {
