@@ -46,7 +46,10 @@ install_from_debian() (
         printf '#!/bin/sh\nexit 101\n' >"$policy"
         chmod +x "$policy"
     fi
-    DEBIAN_FRONTEND=noninteractive bash -c "apt-get update -qq && apt-get install -y -qq --no-install-recommends $*" >&2
+    export DEBIAN_FRONTEND=noninteractive
+    install=(apt-get install -y -qq --no-install-recommends "$@")
+    # A run installs packages a dozen times, so the lists are fetched only if they are missing or outdated.
+    "${install[@]}" >&2 2>/dev/null || { apt-get update -qq && "${install[@]}"; } >&2
 )
 
 install_toolchain() {
