@@ -5,14 +5,15 @@
 # The quick tier needs no other program. A test that does is marked #[ignore = "needs NAME"], so that cargo never calls
 # it "ok" unless it ran, and belongs to the rest: `provide` installs NAME. With CI=true, it is a failure if it cannot.
 # So do the tests over real processes that tests/quick-tier.txt does not list, unless arguments select them.
+# The tests that tests/release-tier.txt lists are a third tier, which runs before a release and not in CI.
 : "${target:?}" "${with_nodes:?}"
 
-# Each release takes minutes to build, so the tests with this need are a tier of their own.
-old_releases='the older releases'
-
-run_tests() { # [--all|--rest|--old-releases] [ARGUMENTS OF CARGO TEST]
+run_tests() { # [--all|--rest|--before-release] [ARGUMENTS OF CARGO TEST]
     local tier=quick logs=$target/test-logs notes=() unprovided=0 programs began=$SECONDS
-    case ${1:-} in --all | --rest | --old-releases) tier=${1#--} && shift ;; esac
+    case ${1:-} in
+        --all | --rest | --before-release) tier=${1#--} && shift ;;
+        --old-releases) tier=before-release && shift ;;
+    esac
     # A later tier does not delete what an earlier one failed with.
     logs+=/$tier
     install_test_tools
@@ -20,7 +21,7 @@ run_tests() { # [--all|--rest|--old-releases] [ARGUMENTS OF CARGO TEST]
         run_tests_with_cargo "$@"
         return
     fi
-    case $tier in quick | old-releases) plan_stages 3 ;; *) plan_stages 4 ;; esac
+    case $tier in quick | before-release) plan_stages 3 ;; *) plan_stages 4 ;; esac
     if [ "$tier" = quick ] && [ $# -eq 0 ]; then setup_for_trial; else setup --debug; fi
     next_stage 'compiling the tests'
     programs=$(list_test_programs "$@") || die "FAILED: the tests do not compile"
@@ -30,14 +31,18 @@ run_tests() { # [--all|--rest|--old-releases] [ARGUMENTS OF CARGO TEST]
     mkdir -p "$logs"
     say "built in $((SECONDS - began)) s; the output of the tests is kept in $logs"
 
-    [ "$tier" = old-releases ] || run_own_tests "$@"
+    [ "$tier" = before-release ] || run_own_tests "$@"
     if [ "$tier" != quick ]; then
         next_stage 'running the tests that need other programs'
-        run_ignored_tests
-        [ $# -gt 0 ] || [ "$tier" = old-releases ] || count_as_test 'the fault test' fault_test
-        [ $# -gt 0 ] || [ "$tier" = old-releases ] || count_as_test 'the isolation test' isolation_fault_test
+        run_ignored_tests "$@"
     fi
-    [ $# -gt 0 ] || report_times
+    if [ $# -eq 0 ]; then
+        case $tier in
+            all | rest) count_as_test 'the fault test' fault_test ;;
+            before-release) count_as_test 'the isolation test' isolation_fault_test ;;
+        esac
+        report_times
+    fi
     report_tests
 }
 
@@ -70,18 +75,20 @@ run_tests_with_cargo() { # ARGUMENTS OF CARGO TEST
     cargo test --locked "${selection[@]}" "$@"
 }
 
-run_ignored_tests() {
+run_ignored_tests() { # [ARGUMENTS OF CARGO TEST]
     local ignored needs need tests count runnable=
     ignored=$(list_ignored_tests <<<"$programs")
+    tests=$(select_ignored_tests "$@" <<<"$ignored")
+    count=$(($(grep -c . <<<"$ignored" || true) - $(grep -c . <<<"$tests" || true)))
+    if [ "$tier" != before-release ] && [ "$count" -gt 0 ]; then
+        notes+=("$count more tests run before a release: ./ci test --before-release")
+    fi
+    ignored=$tests
     mapfile -t needs < <(printf '%s' "$ignored" | cut -f 2 | sort -u)
     for need in "${needs[@]}"; do
         tests=$(grep -F $'\t'"$need"$'\t' <<<"$ignored")
         count=$(wc -l <<<"$tests")
-        if [ "$tier" = old-releases ] && [ "$need" != "$old_releases" ]; then
-            continue
-        elif [ "$tier" != old-releases ] && [ "$need" = "$old_releases" ]; then
-            notes+=("$count more tests need $need: ./ci test --old-releases")
-        elif timed "providing $need" provide "$need"; then
+        if timed "providing $need" provide "$need"; then
             runnable+=$tests$'\n'
         else
             notes+=("NOT RUN: $count tests that need $need")
@@ -91,6 +98,27 @@ run_ignored_tests() {
     # Browsers, containers and control planes are heavier than nodes, and take no permits.
     awk -F '\t' 'NF { names[$1] = names[$1] " " $3 } END { for (key in names) print key "--ignored --exact" names[key] }' \
         <<<"$runnable" | run_test_programs "$logs" 1
+}
+
+# Prints those lines of `list_ignored_tests` that belong to this tier. With --all or --rest, arguments also select tests of
+# the tier before a release, unless these need the older releases, each of which takes minutes to build.
+select_ignored_tests() { # [ARGUMENTS OF CARGO TEST]
+    awk -F '\t' -v tier="$tier" -v has_arguments=$(($# > 0)) '
+        NR == FNR { if (/^[^#]/) listed[$0] = 0; next }
+        NF {
+            is_listed = 0
+            for (entry in listed) {
+                if (entry != "needs " $2 && entry != $3 && !(entry ~ /::$/ && index($3, entry) == 1)) continue
+                listed[entry]++; is_listed = 1
+            }
+            if (tier == "before-release") is_selected = is_listed
+            else is_selected = has_arguments ? $2 != "the older releases" : !is_listed
+            if (is_selected) print
+        }
+        END {
+            for (entry in listed) if (!listed[entry] && !has_arguments) faults = faults "\n  no ignored test matches " entry
+            if (faults) { print "ci: FAILED: " ARGV[1] " is outdated:" faults >"/dev/stderr"; exit 1 }
+        }' tests/release-tier.txt -
 }
 
 count_as_test() { # NAME COMMAND

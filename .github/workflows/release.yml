@@ -12,6 +12,9 @@ jobs:
   test:
     uses: ./.github/workflows/ci.yml
     with: { command: test --all, artifact: test-logs }
+  before-release:
+    uses: ./.github/workflows/ci.yml
+    with: { command: test --before-release, artifact: before-release-logs }
   dependencies:
     strategy:
       matrix:
@@ -24,7 +27,7 @@ jobs:
     with: { command: release, artifact: package, results: target/package }
   # The only job that may sign and write. It runs no code of troop or of its dependencies.
   draft:
-    needs: [test, dependencies, build]
+    needs: [test, before-release, dependencies, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:

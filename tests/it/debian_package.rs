@@ -1,7 +1,7 @@
 //! The Debian package, installed in containers with systemd as their first process.
 //!
-//! The tests are ignored by default because they need root, podman and cargo-deb. `./ci test --all` installs these and runs
-//! the tests, or reports that they were not run.
+//! The tests are ignored by default because they need root, podman and cargo-deb. `./ci test --before-release` installs
+//! these and runs the tests, or reports that they were not run.
 
 use std::{
     fs,

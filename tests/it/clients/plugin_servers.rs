@@ -18,7 +18,7 @@ use troop_tests::{
 
 const SECRET: &str = "0123456789abcdef0123456789abcdef";
 
-/// The directory into which `./ci test --all` installs the SDKs.
+/// The directory into which `./ci test --before-release` installs the SDKs.
 fn sdks() -> String {
     let usual = || {
         format!(

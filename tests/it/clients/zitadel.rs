@@ -41,7 +41,7 @@ impl Provider {
             .arg(file)
             .spawn();
         let provider = Provider {
-            process: process.expect("a provider; `./ci test --all` builds it"),
+            process: process.expect("a provider; `./ci test --before-release` builds it"),
             address,
             _home: home,
         };

@@ -84,7 +84,7 @@ fn secrets_are_read_with_a_role_and_rotate() {
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .spawn();
-    let _process = Process(process.expect("moto; `./ci test --all` installs it"));
+    let _process = Process(process.expect("moto; `./ci test --before-release` installs it"));
     eventually(DEADLINE, "moto listens", || {
         wire::send(moto, &Request::get("/moto-api/"))
     });
