@@ -8,7 +8,7 @@ use troop_tests::{
     node::Node,
     permits::ProcessPermits,
     program,
-    release::{self, data, interface, plugin_api},
+    release::{self, data, interface, plugin_api, voter_change},
 };
 
 /// The second release renamed these fields. With both names, its own struct literals would not compile.
@@ -87,12 +87,27 @@ fn the_snapshot_of_every_release_is_restored_whole() {
     }
 }
 
+#[test]
+fn a_change_of_the_voters_that_a_release_began_is_understood_in_a_copy_of_its_directory() {
+    let _permits = ProcessPermits::take(1);
+    let folders = release::folders().into_iter();
+    let mut archives: Vec<_> = folders
+        .map(|folder| folder.join(voter_change::FILE_NAME))
+        .collect();
+    archives.retain(|archive| archive.exists());
+    assert!(!archives.is_empty(), "no change of the voters is recorded");
+    for archive in archives {
+        voter_change::check(&archive);
+    }
+}
+
 /// The files of all releases with this ending, each with the file that lists its contents.
 fn recorded(ending: &str) -> Vec<(PathBuf, PathBuf)> {
     let files = release::folders()
         .into_iter()
         .flat_map(|folder| release::files_in(&folder));
     let found: Vec<_> = files
+        .filter(|path| !path.ends_with(voter_change::FILE_NAME))
         .filter_map(|path| {
             let contents = format!("{}.json", path.to_str()?.strip_suffix(ending)?);
             Some((path, PathBuf::from(contents)))

@@ -189,7 +189,17 @@ fn a_rolling_upgrade_and_the_way_back_keep_every_change() {
 #[test]
 #[ignore = "needs the latest release"]
 fn voters_are_replaced_in_the_middle_of_an_upgrade_whichever_version_leads() {
-    with_cluster_of(release::latest_binary(), 3, |cluster| {
+    replace_voters_during_upgrade(release::latest_binary());
+}
+
+#[test]
+#[ignore = "needs the older releases"]
+fn voters_are_replaced_beside_the_last_release_that_stores_no_intent() {
+    replace_voters_during_upgrade(release::binary("7ee875c"));
+}
+
+fn replace_voters_during_upgrade(release: PathBuf) {
+    with_cluster_of(release, 3, |cluster| {
         let upgraded = cluster.node_mut(1);
         upgraded.stop();
         upgraded.set_program(None);
@@ -418,7 +428,7 @@ fn an_uploaded_plugin_with_entities_prevents_a_downgrade() {
 }
 
 #[test]
-#[ignore = "needs the latest release"]
+#[ignore = "needs the older releases"]
 fn a_node_still_starts_with_the_file_that_it_had_although_a_plugin_in_it_cannot_work() {
     let text = r#"{"_format_version": "3.0", "routes": [
         {"name": "works", "paths": ["/works"], "plugins": [{"name": "request-termination", "config": {"status_code": 418}}]},
@@ -429,7 +439,8 @@ fn a_node_still_starts_with_the_file_that_it_had_although_a_plugin_in_it_cannot_
         "alone",
         &[("declarative_config_string", &text), ("database", "off")],
     );
-    node.set_program(Some(release::latest_binary()));
+    // Release 0.2.0 was the last one that accepted such a plugin.
+    node.set_program(Some(release::binary("7ee875c")));
     node.start();
     node.wait_healthy();
     node.fetch("/works").expecting(418);

@@ -8,7 +8,9 @@ pub mod data;
 pub mod interface;
 pub mod level_4;
 pub mod level_5;
+pub mod level_6;
 pub mod plugin_api;
+pub mod voter_change;
 
 use std::{
     env, fs,
@@ -58,7 +60,7 @@ pub fn binary(commit: &str) -> PathBuf {
     let path = directory.join(format!("troop-{commit}"));
     fs::canonicalize(&path).unwrap_or_else(|error| {
         panic!(
-            "{}: {error}; `./ci test --all` or `--old-releases` builds it",
+            "{}: {error}; `./ci test --all` or `--before-release` builds it",
             path.display()
         )
     })

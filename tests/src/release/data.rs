@@ -1,7 +1,7 @@
 //! A small configuration with every kind of entity: how a release stores it, and how a later version is checked to
 //! have all of it.
 
-use super::{level_4, level_5, read};
+use super::{level_4, level_5, level_6, read};
 use crate::{
     deadline::{DEADLINE, eventually},
     node::Node,
@@ -67,6 +67,7 @@ pub fn record(binary: &Path, settings: &[(&str, &str)], folder: &Path, name: &st
     let token = fill_further(&node);
     let guard = (name == level_4::NAME).then(|| level_4::fill(&node));
     let rollout = (name == level_5::NAME).then(|| level_5::fill(&node));
+    let route = (name == level_6::NAME).then(|| level_6::fill(&node));
 
     let admin = node.admin();
     let responses = LISTS.map(|path| (path, admin.get(path)));
@@ -74,7 +75,7 @@ pub fn record(binary: &Path, settings: &[(&str, &str)], folder: &Path, name: &st
     let lists: Map<_, _> = responses
         .map(|(path, response)| ((*path).to_owned(), response.json()))
         .collect();
-    let contents = json!({"lists": lists, "admin_token": token, "guard": guard, "rollout": rollout});
+    let contents = json!({"lists": lists, "admin_token": token, "guard": guard, "rollout": rollout, "route_with_defaults": route});
     let text = serde_json::to_string_pretty(&contents).expect("JSON") + "\n";
     fs::write(folder.join(format!("{name}.json")), text).expect("a file");
     let snapshot = admin.get("/troop/snapshot");
@@ -82,11 +83,15 @@ pub fn record(binary: &Path, settings: &[(&str, &str)], folder: &Path, name: &st
         fs::write(folder.join(format!("{name}.snapshot")), snapshot.body).expect("a file");
     }
     assert_eq!(node.stop(), Some(0));
-    let archive = folder.join(format!("{name}.tar.gz"));
+    pack(&node, &folder.join(format!("{name}.tar.gz")));
+}
+
+/// Archives the data directory of a node that does not run.
+pub(super) fn pack(node: &Node, archive: &Path) {
     // RocksDB's own log names the paths of the machine.
     tar(
         &["--create", "--exclude=LOG*", "--exclude=access.log", "."],
-        &archive,
+        archive,
         &node.data_dir(),
     );
 }
@@ -250,6 +255,9 @@ pub fn check(node: &Node, contents: &Path, is_restored: bool) {
     }
     if let Some(rollout) = contents["rollout"].as_str() {
         level_5::check(node, rollout, is_restored);
+    }
+    if let Some(route) = contents["route_with_defaults"].as_str() {
+        level_6::check(node, route);
     }
 
     // The indexes of unique names and of references are whole, too.
