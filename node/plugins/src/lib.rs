@@ -6,6 +6,8 @@
 #[cfg(test)]
 mod descriptor_tests;
 #[cfg(test)]
+mod feature_level_tests;
+#[cfg(test)]
 mod malformed_requests;
 #[cfg(test)]
 mod typed_configurations;

@@ -98,8 +98,9 @@ fn fields() -> Vec<(&'static str, Field)> {
             "https_redirect_port",
             Field::integer()
                 .between(1, 65535)
+                .default(443)
                 .unlisted()
-                .describe("Port to use in redirects to HTTPS; null means 443."),
+                .describe("Port to use in redirects to HTTPS."),
         ),
         (
             "https_redirect_status_code",
@@ -127,8 +128,8 @@ fn fields() -> Vec<(&'static str, Field)> {
                 .default(false)
                 .describe("Whether the request is forwarded with the client's `Host` header."),
         ),
-        ("preserve_port", preserve_port()),
-        ("preserve_path", preserve_path()),
+        ("preserve_port", preserve_port().default(false)),
+        ("preserve_path", preserve_path().default(false)),
         (
             "request_buffering",
             Field::boolean()
