@@ -2,8 +2,11 @@
 
 use serde_json::{Value, json};
 use troop_tests::{
+    cluster::with_cluster_of,
     deadline::{DEADLINE, eventually},
     node::Node,
+    permits::ProcessPermits,
+    release,
 };
 
 #[track_caller]
@@ -23,6 +26,8 @@ fn the_level_follows_the_fields_of_routes() {
         (json!({"preserve_port": true}), 6),
         (json!({"timeouts": {"read": 5}}), 4),
         (json!({"preserve_port": true}), 6),
+        (json!({"preserve_path": false, "https_redirect_port": 443}), 3),
+        (json!({"preserve_path": true}), 6),
         (json!({}), 3),
     ] {
         route["paths"] = json!(["/a"]);
@@ -33,6 +38,28 @@ fn the_level_follows_the_fields_of_routes() {
             node.run_command(&["downgrade", "--level", "5"]).expecting(1);
         }
     }
+}
+
+#[test]
+#[ignore = "needs the older releases"]
+fn a_field_waits_for_the_last_node_with_level_5() {
+    with_cluster_of(release::binary("7ee875c"), 2, |cluster| {
+        let route = json!({"paths": ["/a"], "preserve_path": true});
+        for (n, expected) in [(1, 409), (2, 200)] {
+            let node = cluster.node_mut(n);
+            assert_eq!(node.stop(), Some(0));
+            node.set_program(None);
+            node.start();
+            node.wait_healthy();
+            let status = eventually(DEADLINE, "the other node responds", || {
+                match node.admin().put("/routes/a", &route).status {
+                    503 => Err("its version is unknown"),
+                    status => Ok(status),
+                }
+            });
+            assert_eq!(status, expected);
+        }
+    });
 }
 
 #[test]
@@ -61,6 +88,51 @@ fn a_refused_downgrade_names_the_entities_and_fields_that_prevent_it() {
             );
         }
     }
+}
+
+/// The data set has a route in which release 0.3.0 stored fields of the levels 5 and 6 at their defaults.
+fn downgrade_the_data_of_0_3_0(level: u64) -> Node {
+    let mut node = Node::new("released", &[]);
+    release::data::unpack(&release::folder("941f111").join("level-6.tar.gz"), &node);
+    node.start();
+    node.wait_healthy();
+    let (admin, downgrade) = (node.admin(), ["downgrade", "--level", &level.to_string()]);
+    let refused = node.run_command(&downgrade).expecting(1);
+    assert!(!refused.stderr.contains("route defaults"), "{refused:?}");
+    assert_eq!(admin.get("/routes/defaults").json()["preserve_path"], false);
+    for (path, field, _) in release::level_6::fields() {
+        admin.patch(path, &json!({ field: null })).expecting(200);
+    }
+    node.run_command(&downgrade).expecting(0);
+    let stored = admin.get("/routes/defaults").expecting(200).text();
+    assert!(!stored.contains("preserve_p"), "{stored}");
+    assert!(!stored.contains("https_redirect_port"), "{stored}");
+    wait_for_level(&node, level.min(3));
+    node
+}
+
+#[test]
+fn a_downgrade_drops_the_defaults_that_0_3_0_stored() {
+    let _permits = ProcessPermits::take(1);
+    for level in [5, 4, 1] {
+        downgrade_the_data_of_0_3_0(level)
+            .fetch("/defaults")
+            .expecting(200);
+    }
+}
+
+#[test]
+#[ignore = "needs the older releases"]
+fn release_0_2_0_serves_and_changes_a_route_whose_defaults_were_dropped() {
+    let _permits = ProcessPermits::take(1);
+    let mut node = downgrade_the_data_of_0_3_0(5);
+    assert_eq!(node.stop(), Some(0));
+    node.set_program(Some(release::binary("7ee875c")));
+    node.start();
+    node.wait_healthy();
+    node.fetch("/defaults").expecting(200);
+    let change = json!({"strip_path": false});
+    node.admin().patch("/routes/defaults", &change).expecting(200);
 }
 
 #[test]

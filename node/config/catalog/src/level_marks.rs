@@ -10,7 +10,7 @@ use troop_schema::{
 };
 use troop_store::{
     Ensure, Key, Op, ReadView, ViewError,
-    feature_level::{CLAIMS_LEVEL, PROTECTION_LEVEL},
+    feature_level::{AUTOMATIC_LEVEL, CLAIMS_LEVEL, PROTECTION_LEVEL},
 };
 use uuid::Uuid;
 
@@ -44,6 +44,20 @@ pub fn key_of_level_5(kind: &str, id: Uuid) -> Key {
 /// The third mark of something that needs level 6.
 pub fn key_of_level_6(kind: &str, id: Uuid) -> Key {
     key(&PREFIX_6, kind, id)
+}
+
+/// The level of the highest mark that a record gets when it is written.
+pub fn level_of(entity: &Entity, record: &Record) -> u32 {
+    let (name, plugins, is_scripted) = (entity.name(), entity.descriptors(), entity.is_scripted(record));
+    if level_6_needed_by(name, record).is_some() {
+        LEVEL_6
+    } else if level_5_needed_by(name, record, plugins, is_scripted).is_some() {
+        PROTECTION_LEVEL
+    } else if needed_by(name, record, plugins, is_scripted).is_some() {
+        CLAIMS_LEVEL
+    } else {
+        AUTOMATIC_LEVEL
+    }
 }
 
 /// What a write of a record does to its marks.

@@ -3,6 +3,7 @@
 //! it raise and lower it by themselves ([`troop_writer::feature_level`]).
 
 pub(super) mod in_use;
+pub(super) mod stored_defaults;
 
 use crate::{
     context::ApiContext,

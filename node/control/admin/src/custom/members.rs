@@ -5,7 +5,7 @@ use crate::{
     access::Needs,
     context::ApiContext,
     custom::{
-        feature_level::in_use::refuse_if_in_use,
+        feature_level::{in_use::refuse_if_in_use, stored_defaults::drop_stored_defaults},
         row::{Content, EndpointDef, handler},
     },
     endpoint::ApiRequest,
@@ -125,11 +125,13 @@ async fn allow_downgrade(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let level = match wanted {
         Some(1) => {
             refuse_if_in_use(api, CLAIMS_LEVEL).await?;
+            drop_stored_defaults(api, request, CLAIMS_LEVEL).await?;
             release_level(&api.whole_store, &request.actor, within).await?;
             api.cluster.allow_downgrade(true).await?
         }
         Some(level @ (4 | 5)) => {
             refuse_if_in_use(api, level + 1).await?;
+            drop_stored_defaults(api, request, level + 1).await?;
             leave_level(&api.whole_store, level + 1, &request.actor, within).await?;
             api.whole_store.linearize(within).await.map_err(no_change)?;
             read(&*api.whole_store, read_level)?.level

@@ -1,25 +1,26 @@
 //! Names the entities, roles and uploaded plugins that prevent a downgrade. The writes that lower the feature level
 //! have conditions of their own, so something that is created after this check still prevents the downgrade.
 
+use super::stored_defaults::{marked_entities, rewritten};
 use crate::{context::ApiContext, error::ApiError};
 use http::StatusCode;
 use troop_catalog::{CatalogError, PluginCode, decode, level_marks};
 use troop_declarative::record_name;
 use troop_schema::{Entity, Record, Registry, feature_level::needed_by};
-use troop_store::{Key, ReadView, Store, feature_level::CLAIMS_LEVEL, read, scan_all};
+use troop_store::{Key, ReadView, Store, feature_level::CLAIMS_LEVEL, read};
 use troop_writer::{managed::has_controller, no_change, roles::roles};
 use uuid::Uuid;
 
 /// An error names this many entities. A cluster may have many thousands that use the same field.
 const NAMED_MAX: usize = 10;
 
-/// Refuses a downgrade while something needs `level` or a higher level.
+/// Refuses a downgrade while something needs `level` or a higher level. A field that is stored at its default does not count.
 pub(crate) async fn refuse_if_in_use(api: &ApiContext, level: u32) -> Result<(), ApiError> {
     let within = api.options.write_timeout;
     api.whole_store.linearize(within).await.map_err(no_change)?;
     let registry = api.registry();
     let reasons = read(&*api.whole_store, |view| {
-        let mut reasons = Vec::from_iter(of_entities(view, registry, level)?);
+        let mut reasons = Vec::from_iter(of_entities(api, view, level)?);
         if level == CLAIMS_LEVEL {
             reasons.extend(of_others(view, registry)?);
         }
@@ -31,21 +32,23 @@ pub(crate) async fn refuse_if_in_use(api: &ApiContext, level: u32) -> Result<(),
     }
 }
 
-fn of_entities(view: &dyn ReadView, registry: &Registry, level: u32) -> Result<Option<String>, CatalogError> {
+fn of_entities(api: &ApiContext, view: &dyn ReadView, level: u32) -> Result<Option<String>, CatalogError> {
     let mut named = Vec::new();
-    for mark in scan_all(view, level_marks::prefix(level), NAMED_MAX) {
-        let (key, _) = mark?;
-        // Guards and the Kubernetes controller have marks too, but they are not entities.
-        if let Some((_, kind, id)) = level_marks::marked(&key)
-            && let Some(entity) = registry.entity(kind)
-            && let Some(row) = view.get(&Key::record(kind, id.as_bytes()))?
-        {
-            if named.len() == NAMED_MAX {
-                named.push("and more".to_owned());
-                break;
-            }
-            named.push(described(registry, entity, id, &decode(&row.value)?));
+    for marked in marked_entities(api, view, level) {
+        let (entity, id) = marked?;
+        let Some(row) = view.get(&Key::record(entity.name(), id.as_bytes()))? else {
+            continue;
+        };
+        let record = match rewritten(api, view, entity, id) {
+            Some(write) if level_marks::level_of(entity, &write.record) < level => continue,
+            Some(write) => write.record,
+            None => decode(&row.value)?,
+        };
+        if named.len() == NAMED_MAX {
+            named.push("and more".to_owned());
+            break;
         }
+        named.push(described(api.registry(), entity, id, &record));
     }
     let text = "entities use features that the older version lacks, so change or delete them first";
     Ok((!named.is_empty()).then(|| format!("{text}: {}", named.join("; "))))
