@@ -2,4 +2,5 @@
 
 pub mod incidents;
 pub mod listeners;
+pub mod lost_fields;
 pub mod metrics;

@@ -80,6 +80,7 @@ mod loading_snapshots;
 mod log_level;
 mod log_records;
 mod lost_and_copied_directories;
+mod lost_fields;
 mod lua;
 mod mcp;
 mod membership;

@@ -25,6 +25,7 @@ fn code(kind: IncidentKind) -> ReasonCode {
         IncidentKind::ConnectionsShort => ReasonCode::ConnectionsShort,
         IncidentKind::MemoryShort => ReasonCode::MemoryShort,
         IncidentKind::RouteLost => ReasonCode::RouteLost,
+        IncidentKind::FieldsLost => ReasonCode::FieldsLost,
         IncidentKind::ServiceStuck => ReasonCode::ServiceStuck,
         IncidentKind::CountersFull => ReasonCode::CountersFull,
         IncidentKind::PrivateCached => ReasonCode::PrivateCached,

@@ -4,6 +4,7 @@ use super::{installed_plugins::InstalledPlugins, member::Member, process::Proces
 use crate::{
     admin::admin_node::effective,
     cluster::{backups::BackupNode, kubernetes, leadership::leads},
+    observe::lost_fields,
     options::part_options,
 };
 use anyhow::Result;
@@ -22,6 +23,8 @@ pub fn start_upkeep(process: &Process<'_>, member: &Member, plugins: &InstalledP
     let catalog = plugins.all.catalog().clone();
     // An edge never leads.
     if !member.cluster.is_edge() {
+        let watching = lost_fields::watch(cluster(), member.records.clone(), catalog.clone());
+        process.spawn("watch for lost fields", watching);
         let (own, store, catalog) = (cluster(), member.records.clone(), catalog.clone());
         process.spawn("expiry", async move {
             let node = (|| leads(&own), || agreed_time_ms(&own));

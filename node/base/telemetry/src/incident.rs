@@ -28,6 +28,7 @@ pub enum IncidentKind {
     ConnectionsShort,
     MemoryShort,
     RouteLost,
+    FieldsLost,
     ServiceStuck,
     CountersFull,
     PrivateCached,

@@ -49,6 +49,11 @@ const TEXTS: &[(Code, &str, &str)] = &[
         "If that is not intended, correct the route, or undo the change with `troop config rollback`",
     ),
     (
+        Code::FieldsLost,
+        "a restriction or setting was lost when an entity was deleted and created again",
+        "If that is not intended, set the fields again, or undo the change with `troop config rollback`",
+    ),
+    (
         Code::ServiceStuck,
         "requests pile up for a service that answers none",
         "Check its targets, or limit it with max_concurrent_requests",

@@ -8,6 +8,7 @@ pub mod clocks;
 mod endpoints;
 mod incidents;
 mod kubernetes;
+pub mod lost_fields;
 mod network;
 mod observations;
 mod own;

@@ -39,6 +39,42 @@ impl Entity {
         keeper.kept.dedup();
         keeper.kept
     }
+
+    /// Whether the entity has own fields beside those in a plugin's `config`.
+    pub fn has_own_fields(&self) -> bool {
+        self.shape()
+            .fields()
+            .any(|(_, field)| field.is_own || has_own(field))
+    }
+
+    /// Removes all own fields from a stored record. Returns the paths and values of those that differ from their defaults.
+    pub fn take_own_fields(&self, record: &mut Record) -> Vec<(String, Value)> {
+        let mut taken = Vec::new();
+        take_own(self.layers(record), record, "", &mut taken);
+        taken
+    }
+}
+
+fn take_own(layers: Layers<'_>, record: &mut Record, prefix: &str, taken: &mut Vec<(String, Value)>) {
+    for (name, field) in layers.fields() {
+        if field.is_own {
+            let value = record.remove(name);
+            let value = value.filter(|value| !is_blank(value) && field.default.as_ref() != Some(value));
+            taken.extend(value.map(|value| (format!("{prefix}{name}"), value)));
+            continue;
+        }
+        let (kind, values) = match (&field.kind, record.get_mut(name)) {
+            (Kind::Array(element) | Kind::Set(element), Some(Value::Array(list))) => {
+                (&element.kind, &mut list[..])
+            }
+            (kind, Some(value)) => (kind, std::slice::from_mut(value)),
+            (_, None) => continue,
+        };
+        let Kind::Record(shape) = kind else { continue };
+        for members in values.iter_mut().filter_map(Value::as_object_mut) {
+            take_own(Layers::plain(shape), members, &format!("{prefix}{name}."), taken);
+        }
+    }
 }
 
 struct Keeper<'a> {

@@ -326,6 +326,7 @@ reason_codes! {
     LoadingSnapshot = "loading_snapshot": Warning,
     TargetDown = "target_down": Warning,
     RouteLost = "route_lost": Warning,
+    FieldsLost = "fields_lost": Warning,
     ServiceStuck = "service_stuck": Warning,
     CountersFull = "counters_full": Warning,
     PrivateCached = "private_cached": Warning,

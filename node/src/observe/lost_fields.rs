@@ -1,0 +1,152 @@
+//! Gives [`LostFields`] the deletions and creations in the history, and reports its losses as incidents. Every member follows
+//! the history, and only the leader reports, so that the verdict names each loss once.
+
+use crate::cluster::leadership::leads;
+use std::{sync::Arc, time::Duration};
+use tokio::{task::spawn_blocking, time::sleep};
+use troop_catalog::{CurrentCatalog, decode};
+use troop_cluster::cluster::Cluster;
+use troop_health::lost_fields::{Loss, LostFields, Stored};
+use troop_schema::{Record, Registry};
+use troop_stdx::clock::now_ms;
+use troop_store::{Event, EventBody, EventsError, Key, ReadView, Revision, Store, ViewError, read};
+use troop_telemetry::{
+    background,
+    incident::{self, IncidentKind::FieldsLost},
+};
+use uuid::Uuid;
+
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// How far back a node reads when it starts, so that a restart does not end a warning.
+const REPLAYED_REVISIONS: u64 = 10_000;
+/// Without a change, only time can end a loss.
+const RECHECK_AFTER_MS: u64 = 60_000;
+const EVENTS_PER_READ: usize = 256;
+const FAILURE: &str = "lost fields cannot be found";
+
+pub async fn watch(cluster: Arc<Cluster>, store: Arc<dyn Store>, catalog: CurrentCatalog) {
+    let (mut follower, mut reported) = (None::<Follower>, Vec::<Loss>::new());
+    while let Some(is_leader) = leads(&cluster) {
+        let (store, catalog, known) = (Arc::clone(&store), catalog.load(), follower.take());
+        let looking = spawn_blocking(move || look(known, &*store, catalog.registry()));
+        match looking.await {
+            Ok(Ok(next)) => follower = Some(next),
+            // The next look replays what is left of the history.
+            Ok(Err(EventsError::Compacted { .. })) => {}
+            Ok(Err(error)) => background::retrying(FAILURE, &error),
+            Err(error) => background::retrying(FAILURE, &error),
+        }
+        let reporting = follower.as_ref().filter(|_| is_leader);
+        let losses = reporting.map(|own| own.losses.clone()).unwrap_or_default();
+        for ended in reported
+            .iter()
+            .filter(|old| losses.iter().all(|new| new.id != old.id))
+        {
+            incident::resolve(FieldsLost, ended.id);
+        }
+        for loss in &losses {
+            incident::report(FieldsLost, loss.id, || loss.detail.clone());
+        }
+        reported = losses;
+        sleep(LOOK_INTERVAL).await;
+    }
+}
+
+fn look(follower: Option<Follower>, store: &dyn Store, registry: &Registry) -> Result<Follower, EventsError> {
+    let mut follower = match follower {
+        Some(follower) => follower,
+        None => Follower::replaying(store, registry)?,
+    };
+    let applied = *store.applied().borrow();
+    while follower.position < applied {
+        let page = store.events(follower.position, EVENTS_PER_READ)?;
+        page.events
+            .iter()
+            .for_each(|event| follower.note(event, registry));
+        if std::mem::replace(&mut follower.position, page.upto) >= page.upto {
+            break;
+        }
+    }
+    let now_ms = now_ms();
+    if follower
+        .checked_at_ms
+        .is_none_or(|at_ms| now_ms.abs_diff(at_ms) >= RECHECK_AFTER_MS)
+    {
+        follower.losses = read(store, |view| follower.lost.losses(registry, &View(view), now_ms));
+        follower.checked_at_ms = Some(now_ms);
+    }
+    Ok(follower)
+}
+
+#[derive(Default)]
+struct Follower {
+    lost: LostFields,
+    /// All events up to this revision have been noted.
+    position: Revision,
+    losses: Vec<Loss>,
+    /// When `losses` were found; `None` if an entity that can have own fields has changed since.
+    checked_at_ms: Option<u64>,
+}
+
+impl Follower {
+    /// Reads a few events at a time, because [`Store::events`] would load a large import as a whole.
+    fn replaying(store: &dyn Store, registry: &Registry) -> Result<Self, ViewError> {
+        let mut follower = Follower {
+            position: read(store, |view| view.revision()),
+            ..Follower::default()
+        };
+        let first = follower.position.get().saturating_sub(REPLAYED_REVISIONS);
+        let floor = read(store, |view| view.history().floor())?;
+        let (mut revision, mut ordinal) = (Revision::new(first).max(floor), 0);
+        loop {
+            let mut events = read(store, |view| {
+                view.history().from(revision, ordinal, EVENTS_PER_READ)
+            })?;
+            events.retain(|event| event.revision <= follower.position);
+            let Some(last) = events.last() else {
+                return Ok(follower);
+            };
+            (revision, ordinal) = (last.revision, last.ordinal + 1);
+            events.iter().for_each(|event| follower.note(event, registry));
+        }
+    }
+
+    fn note(&mut self, event: &Event, registry: &Registry) {
+        let EventBody::Crud {
+            schema,
+            id,
+            entity: after,
+            old_entity: before,
+            ..
+        } = &event.body
+        else {
+            return;
+        };
+        let entity = registry.entity(schema).filter(|entity| entity.has_own_fields());
+        let (Some(entity), Ok(id), revision) = (entity, Uuid::from_slice(id), event.revision.get()) else {
+            return;
+        };
+        self.checked_at_ms = None;
+        if before.is_none() {
+            self.lost.note_creation(entity, id, revision);
+        } else if let (Some(before), None) = (before, after)
+            && let Ok(record) = decode(before)
+        {
+            self.lost.note_deletion(entity, id, record, revision);
+        }
+    }
+}
+
+/// What cannot be read counts as missing. The store reports a failing disk itself.
+struct View<'v>(&'v dyn ReadView);
+
+impl Stored for View<'_> {
+    fn record(&self, entity: &str, id: Uuid) -> Option<Record> {
+        let row = self.0.get(&Key::record(entity, id.as_bytes())).ok()??;
+        decode(&row.value).ok()
+    }
+
+    fn written_at_ms(&self, revision: u64) -> Option<u64> {
+        Some(self.0.history().note(Revision::new(revision)).ok()??.at_ms)
+    }
+}
