@@ -8,6 +8,7 @@ use crate::{
     diagnostic::{self, Diagnostic},
     migrate::{SHARED_CONFIGS, shared_config},
     path::Path,
+    selection::Selection,
     workspace::{self, WORKSPACE},
 };
 use serde_json::Value;
@@ -20,6 +21,9 @@ pub(crate) const INFO: &str = "_info";
 
 /// The member of `_info` with the tags of the records that the document manages.
 pub(crate) const SELECT_TAGS: &str = "select_tags";
+
+/// The member of `_info` with the tags of the records that others manage. decK does not have it.
+pub(crate) const IGNORE_TAGS: &str = "ignore_tags";
 
 /// The member of `_info` that says that passwords are hashes.
 const KEEPS_HASHES: &str = "skip_hash_for_basic_auth";
@@ -56,8 +60,8 @@ impl Dialect {
 /// Options in decK's header members.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct DeckOptions {
-    pub(crate) select_tags: Vec<String>,
-    /// The one among them that stands for a workspace.
+    pub(crate) selection: Selection,
+    /// The select tag that stands for a workspace.
     pub(crate) workspace_tag: Option<String>,
     /// Passwords that are hashes stay as they are.
     pub(crate) keeps_hashes: bool,
@@ -84,7 +88,10 @@ pub(crate) fn take(
     }
     deck_options.plugin_configs = table(document.remove(SHARED_CONFIGS), SHARED_CONFIGS, errors);
     let mut info = table(document.remove(INFO), INFO, errors);
-    deck_options.select_tags = tags(info.remove(SELECT_TAGS), errors);
+    deck_options.selection = Selection {
+        select_tags: tags(&mut info, SELECT_TAGS, errors),
+        ignore_tags: tags(&mut info, IGNORE_TAGS, errors),
+    };
     if let Some(tag) = deck_options.workspace_tag.clone() {
         diagnostic::warn(
             warnings,
@@ -117,9 +124,11 @@ pub(crate) fn remove_anchor_holders(document: &mut Record) {
 impl DeckOptions {
     /// Adds select tags.
     pub(crate) fn select(&mut self, tags: &[String]) {
-        let more = tags.iter().filter(|tag| !self.select_tags.contains(tag));
+        let more = tags
+            .iter()
+            .filter(|tag| !self.selection.select_tags.contains(tag));
         let more: Vec<_> = more.cloned().collect();
-        self.select_tags.extend(more);
+        self.selection.select_tags.extend(more);
     }
 
     /// Applies tags, defaults and shared configurations to a record.
@@ -131,7 +140,7 @@ impl DeckOptions {
             add_missing(record, defaults);
             entity.expand_shorthands_under(record);
         }
-        if entity.has_tags() && !self.select_tags.is_empty() {
+        if entity.has_tags() && !self.selection.select_tags.is_empty() {
             self.tag(record);
         }
     }
@@ -158,7 +167,7 @@ impl DeckOptions {
             *own = Value::Array(Vec::new());
         }
         if let Value::Array(own) = own {
-            for tag in &self.select_tags {
+            for tag in &self.selection.select_tags {
                 if !own.iter().any(|own| own == tag) {
                     own.push(tag.as_str().into());
                 }
@@ -234,14 +243,14 @@ fn flag(value: Option<Value>, errors: &mut FieldErrors) -> bool {
     }
 }
 
-fn tags(value: Option<Value>, errors: &mut FieldErrors) -> Vec<String> {
-    let tags: Option<Vec<_>> = match value {
+fn tags(info: &mut Record, member: &str, errors: &mut FieldErrors) -> Vec<String> {
+    let tags: Option<Vec<_>> = match info.remove(member) {
         None | Some(Value::Null) => return Vec::new(),
         Some(Value::Array(list)) => list.iter().map(|tag| tag.as_str().map(str::to_owned)).collect(),
         Some(_) => None,
     };
     tags.unwrap_or_else(|| {
-        errors.set(INFO, FieldErrors::of(SELECT_TAGS, "expected a set of strings"));
+        errors.set(INFO, FieldErrors::of(member, "expected a set of strings"));
         Vec::new()
     })
 }

@@ -26,6 +26,7 @@ pub fn file_schema(registry: &Registry) -> Value {
         "_transform": {"description": "False if passwords and secrets are hashes already."},
         "_info": {"properties": {
             "select_tags": {"description": "The file manages only the entities with these tags."},
+            "ignore_tags": {"description": "The file leaves the entities alone that have one of these tags, such as `team-*`."},
             "defaults": {"description": "Fields for each `service`, `route`, `upstream` or `target`."},
         }},
         "_plugin_configs": {"description": "Configurations by name, which plugins name in `_config`."},

@@ -14,8 +14,9 @@ use crate::{
     packed::PackedLists,
     packed_document::PackedDocument,
     partials::Partials,
-    records::{Records, has_tags},
+    records::Records,
     reference::Index,
+    selection::Selection,
     text::{self, Format, ReadError, positions},
     validate::{Validated, Validator},
     warnings::{Lint, ValidDocument},
@@ -44,7 +45,7 @@ pub enum Outside<'r> {
     #[default]
     Nothing,
     /// Records of the cluster that stay when the document is applied: with `keeps_others` all, otherwise those
-    /// without the select tags of the document.
+    /// that the document does not select by their tags.
     Cluster {
         records: &'r Records,
         keeps_others: bool,
@@ -59,7 +60,11 @@ pub struct Document {
     pub(crate) records: Records,
     pub(crate) origins: RecordOrigins,
     pub(crate) transform: bool,
-    select_tags: Vec<String>,
+    pub(crate) selection: Selection,
+    /// Whether it is applied without its deletions.
+    pub(crate) keeps_others: bool,
+    /// Whether it takes over records that exist outside its selection.
+    pub(crate) adopts: bool,
     warnings: Vec<Diagnostic>,
 }
 
@@ -114,7 +119,7 @@ impl Document {
     /// decK: tags that every record of the document gets. If there are any, the document manages only records
     /// with these tags: see [`Records::tagged`].
     pub fn select_tags(&self) -> &[String] {
-        &self.select_tags
+        &self.selection.select_tags
     }
 
     pub fn warnings(&self) -> &[Diagnostic] {
@@ -246,6 +251,11 @@ impl<'r> Loader<'r> {
             Dialect::Deck => deck::take(&mut document, &mut errors, &mut warnings),
         };
         deck_options.select(self.select_tags);
+        // A node that loads a file replaces the whole configuration, so it would delete the ignored records.
+        if self.dialect == Dialect::Detected && !deck_options.selection.ignore_tags.is_empty() {
+            let text = "only `troop config` leaves these entities alone; apply the file with it";
+            errors.set(deck::INFO, FieldErrors::of(deck::IGNORE_TAGS, text));
+        }
         header.transform &= !deck_options.keeps_hashes;
         enterprise::drop_unused(self.registry, &mut document, &mut warnings);
         memberships::list_in_consumers(&mut document);
@@ -287,7 +297,7 @@ impl<'r> Loader<'r> {
                 records,
                 keeps_others,
             } => (Some(records), keeps_others, !self.is_partial),
-            Outside::Unknown => (None, false, deck_options.select_tags.is_empty()),
+            Outside::Unknown => (None, false, deck_options.selection.is_everything()),
         };
         let valid = ValidDocument {
             registry: self.registry,
@@ -295,10 +305,13 @@ impl<'r> Loader<'r> {
             validated: &validated,
             cluster,
             keeps_others,
-            select_tags: &deck_options.select_tags,
+            selection: &deck_options.selection,
         };
         valid.warn(self.lint, header.transform, &mut warnings);
-        Ok(finished(validated, header, deck_options, warnings))
+        Ok(Document {
+            keeps_others,
+            ..finished(validated, header, deck_options, warnings)
+        })
     }
 
     /// Unpacks every item to learn its name and id, and what is wrong with the form of the document.
@@ -336,7 +349,7 @@ impl<'r> Loader<'r> {
             keeps_others,
         } = self.outside
         {
-            let stays = |record: &Record| keeps_others || !has_tags(record, &items.deck_options.select_tags);
+            let stays = |record: &Record| keeps_others || !items.deck_options.selection.contains(record);
             index.add_existing(self.registry, records, stays);
         }
         index
@@ -376,11 +389,11 @@ impl<'r> Loader<'r> {
             invalid: 0,
         };
         let validated = validator.document(items.collections, &mut unpacker);
-        let select_tags = &items.deck_options.select_tags;
+        let selection = &items.deck_options.selection;
         if load_errors.is_empty() {
             constraints::duplicates(&validated, load_errors);
         }
-        let may_dangle = matches!(self.outside, Outside::Unknown) && !select_tags.is_empty();
+        let may_dangle = matches!(self.outside, Outside::Unknown) && !selection.is_everything();
         if load_errors.is_empty() && !may_dangle {
             constraints::dangling(&validated, load_errors);
         }
@@ -443,7 +456,9 @@ fn finished(
         records,
         origins,
         transform: header.transform,
-        select_tags: deck_options.select_tags,
+        selection: deck_options.selection,
+        keeps_others: false,
+        adopts: false,
         warnings,
     }
 }

@@ -1,6 +1,6 @@
 //! Records of all entities, by schema and id: the current state of a cluster, or the content of a document.
 
-use crate::packed::PackedRecord;
+use crate::{packed::PackedRecord, selection::Selection};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use thiserror::Error;
@@ -67,11 +67,21 @@ impl Records {
     /// Records that have all of these tags. decK: a document with select tags is compared with these only, so
     /// that it does not touch records that others manage. Memberships have no tags and go with their consumer.
     pub fn tagged(&self, tags: &[String]) -> Records {
-        if tags.is_empty() {
+        self.selected(&Selection {
+            select_tags: tags.to_vec(),
+            ignore_tags: Vec::new(),
+        })
+    }
+
+    pub(crate) fn selected(&self, selection: &Selection) -> Records {
+        if selection.is_everything() {
             return self.clone();
         }
         let mut chosen = Records::new();
-        for (entity, id, record) in self.iter().filter(|(_, _, record)| has_tags(record, tags)) {
+        let found = self
+            .iter()
+            .filter(|(entity, _, record)| *entity != MEMBERSHIPS && selection.contains(record));
+        for (entity, id, record) in found {
             chosen.put(entity, *id, &record);
         }
         for (id, membership) in self.of(MEMBERSHIPS) {
@@ -186,12 +196,6 @@ pub(crate) fn referred_id(reference: &Value) -> Option<Uuid> {
 
 fn as_id(value: &Value) -> Option<Uuid> {
     Uuid::try_parse(value.as_str()?).ok()
-}
-
-pub(crate) fn has_tags(record: &Record, tags: &[String]) -> bool {
-    let own = record.get("tags").and_then(Value::as_array);
-    tags.iter()
-        .all(|tag| own.is_some_and(|own| own.iter().any(|own| own.as_str() == Some(tag))))
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! The records that a document manages: all, or with select tags only those that carry all of the tags. Consumers and
-//! what belongs to them can be left out.
+//! The records that a document manages: all, or those that its selection by tags contains. Consumers and what belongs to them
+//! can be left out.
 //!
-//! A document with tags that names an existing record without them is refused. Otherwise two documents would
-//! overwrite each other's records at every apply.
+//! A document that has an existing record outside its selection is refused, unless it adopts that record. Otherwise two
+//! documents would overwrite each other's records at every apply.
 
 use crate::{
     change::{ChangeSet, ChangeStep, diff},
@@ -10,43 +10,33 @@ use crate::{
     match_ids::names,
     order::parents_first,
     records::{Records, referred_id},
+    scope_error::{ScopeError, ScopeErrors},
+    selection::{Selection, tags_of},
 };
+use serde_json::Value;
 use std::collections::{HashMap, HashSet};
-use thiserror::Error;
-use troop_schema::{MASK, Record, Registry, WriteContext};
+use troop_schema::{Entity, MASK, Record, Registry, WriteContext};
 use uuid::Uuid;
 
-/// A record of a document with select tags that exists without the tags.
-#[derive(Clone, Debug, Error, PartialEq, Eq)]
-#[error("{entity} {id} exists but does not have the select tags of the document; it is managed elsewhere")]
-pub struct ForeignRecord {
-    /// Name of the schema.
-    pub entity: &'static str,
-    pub id: Uuid,
-}
-
 impl Document {
+    /// Lets the document take over those of its records that exist outside its selection. They get its tags.
+    #[must_use]
+    pub fn adopting(mut self, adopts: bool) -> Self {
+        self.adopts = adopts;
+        self
+    }
+
     /// The changes that the document makes to `current`.
     ///
     /// # Errors
-    /// The first record of the document that exists without its select tags.
+    /// The first conflict with a record that others manage.
     pub fn changes(
         self,
         registry: &Registry,
         current: &Records,
         context: &mut WriteContext<'_>,
-    ) -> Result<ChangeSet, ForeignRecord> {
-        if self.select_tags().is_empty() {
-            let wanted = self.matching_ids(registry, current, context).into_records();
-            return Ok(diff(registry, current, &wanted));
-        }
-        let mut own = current.tagged(self.select_tags());
-        own.add_runtime_children(registry, current);
-        let wanted = self.matching_ids(registry, &own, context).into_records();
-        match foreign(registry, current, &own, &wanted) {
-            Some(foreign) => Err(foreign),
-            None => Ok(diff(registry, &own, &wanted)),
-        }
+    ) -> Result<ChangeSet, ScopeError> {
+        self.filtered_changes(registry, current, context, |changes| changes)
     }
 
     /// The same, but consumers and what belongs to them stay as they are, also those in the document. Only a plugin for
@@ -59,19 +49,68 @@ impl Document {
         registry: &Registry,
         current: &Records,
         context: &mut WriteContext<'_>,
-    ) -> Result<ChangeSet, ForeignRecord> {
+    ) -> Result<ChangeSet, ScopeError> {
         self.records.drop_consumers(registry);
-        let changes = self.changes(registry, current, context)?;
-        let deletions = changes.changes().iter();
-        let deletions = deletions.filter(|change| matches!(change.step, ChangeStep::Delete { .. }));
-        let deleted: HashSet<_> = deletions.map(|change| (change.entity, change.id)).collect();
-        let consumers = ConsumerRecords::new(registry);
-        Ok(changes.retain(|change| match &change.step {
-            ChangeStep::Delete { before } if consumers.contain(change.entity, before) => {
-                consumers.loses_other_parent(change.entity, before, &deleted)
+        self.filtered_changes(registry, current, context, |changes| {
+            let (deleted, consumers) = (deleted_by(&changes), ConsumerRecords::new(registry));
+            changes.retain(|change| match &change.step {
+                ChangeStep::Delete { before } if consumers.contain(change.entity, before) => {
+                    consumers.loses_other_parent(change.entity, before, &deleted)
+                }
+                _ => true,
+            })
+        })
+    }
+
+    fn filtered_changes(
+        self,
+        registry: &Registry,
+        current: &Records,
+        context: &mut WriteContext<'_>,
+        filter: impl FnOnce(ChangeSet) -> ChangeSet,
+    ) -> Result<ChangeSet, ScopeError> {
+        if self.selection.is_everything() {
+            let wanted = self.matching_ids(registry, current, context).into_records();
+            return Ok(filter(diff(registry, current, &wanted)));
+        }
+        let (selection, keeps_others) = (self.selection.clone(), self.keeps_others);
+        let errors = ScopeErrors {
+            registry,
+            selection: &selection,
+            records: current,
+        };
+        refuse_ignored(ScopeErrors {
+            records: &self.records,
+            ..errors
+        })?;
+        let mut own = current.selected(&selection);
+        if self.adopts {
+            let candidates = with_selected_tags(registry, current, &selection);
+            let adopted = self
+                .clone()
+                .matching_ids(registry, &candidates, context)
+                .into_records();
+            for (entity, id, _) in adopted.iter() {
+                if let Some(record) = current.get(entity, id) {
+                    own.put(entity, *id, &record);
+                }
             }
-            _ => true,
-        }))
+        }
+        own.add_runtime_children(registry, current);
+        // A record without a name is found by its content, which includes the tags.
+        let retagged = self
+            .adopts
+            .then(|| with_selected_tags(registry, &own, &selection));
+        let wanted = self.matching_ids(registry, retagged.as_ref().unwrap_or(&own), context);
+        let wanted = wanted.into_records();
+        if let Some((entity, id)) = foreign(registry, current, &own, &wanted) {
+            return Err(errors.foreign(entity, id));
+        }
+        let changes = filter(diff(registry, &own, &wanted));
+        if !keeps_others {
+            refuse_orphans(errors, &own, &changes)?;
+        }
+        Ok(changes)
     }
 }
 
@@ -136,8 +175,78 @@ impl<'r> ConsumerRecords<'r> {
     }
 }
 
+fn deleted_by(changes: &ChangeSet) -> HashSet<(&'static str, Uuid)> {
+    let deletions = changes.changes().iter();
+    let deletions = deletions.filter(|change| matches!(change.step, ChangeStep::Delete { .. }));
+    deletions.map(|change| (change.entity, change.id)).collect()
+}
+
+/// The records with the tags that they would have in the document: with its select tags, and without the ignored ones.
+fn with_selected_tags(registry: &Registry, records: &Records, selection: &Selection) -> Records {
+    let mut retagged = Records::new();
+    for (entity, id, mut record) in records.iter() {
+        if !selection.contains(&record) && registry.entity(entity).is_some_and(Entity::has_tags) {
+            let mut tags: Vec<&str> = tags_of(&record).filter(|tag| !selection.ignores(tag)).collect();
+            let missing = selection.select_tags.iter().map(String::as_str);
+            let missing: Vec<_> = missing.filter(|tag| !tags.contains(tag)).collect();
+            tags.extend(missing);
+            let tags = if tags.is_empty() { Value::Null } else { tags.into() };
+            record.insert("tags".to_owned(), tags);
+        }
+        retagged.put(entity, *id, &record);
+    }
+    retagged
+}
+
+/// Refuses a record of the document that has an ignored tag: the next apply would take it for that of others.
+fn refuse_ignored(errors: ScopeErrors<'_>) -> Result<(), ScopeError> {
+    if errors.selection.ignore_tags.is_empty() {
+        return Ok(());
+    }
+    for table in errors.registry.entities() {
+        for (id, record) in errors.records.of(table.name()) {
+            if let Some(tag) = errors.selection.ignored_tag(&record) {
+                return Err(errors.ignored(table, *id, tag));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Refuses to delete a record to which one of others refers. The node would refuse it too, but knows nothing of the tags.
+fn refuse_orphans(errors: ScopeErrors<'_>, own: &Records, changes: &ChangeSet) -> Result<(), ScopeError> {
+    let (registry, deleted) = (errors.registry, deleted_by(changes));
+    let kinds: HashSet<_> = deleted.iter().map(|(entity, _)| *entity).collect();
+    for table in registry.entities().filter(|table| !table.is_made_at_run_time()) {
+        for foreign in table
+            .foreigns()
+            .filter(|foreign| kinds.contains(foreign.reference))
+        {
+            let mut others = errors
+                .records
+                .of(table.name())
+                .filter(|(id, _)| !own.has(table.name(), id));
+            let orphan = others.find_map(|(id, record)| {
+                let parent = record.get(foreign.field).and_then(referred_id)?;
+                deleted
+                    .contains(&(foreign.reference, parent))
+                    .then_some((parent, *id))
+            });
+            if let (Some((parent, id)), Some(parents)) = (orphan, registry.entity(foreign.reference)) {
+                return Err(errors.in_use((parents, parent), (table, id)));
+            }
+        }
+    }
+    Ok(())
+}
+
 /// A record that others manage and the document has too, under the same id or under the same name.
-fn foreign(registry: &Registry, current: &Records, own: &Records, wanted: &Records) -> Option<ForeignRecord> {
+fn foreign<'r>(
+    registry: &'r Registry,
+    current: &Records,
+    own: &Records,
+    wanted: &Records,
+) -> Option<(&'r Entity, Uuid)> {
     // Who sees no secrets sees the same in place of all of them.
     let is_hidden = |name: &String| name.ends_with(&format!("={MASK}"));
     registry.entities().find_map(|table| {
@@ -154,6 +263,6 @@ fn foreign(registry: &Registry, current: &Records, own: &Records, wanted: &Recor
             let names = names(table, &record, &[]);
             names.iter().find_map(|name| by_name.get(name).copied())
         })?;
-        Some(ForeignRecord { entity, id })
+        Some((table, id))
     })
 }

@@ -4,7 +4,8 @@ use crate::{
     diagnostic::{self, Diagnostic},
     limits::WARNINGS_MAX,
     path::Path,
-    records::{Records, has_tags},
+    records::Records,
+    selection::Selection,
     validate::Validated,
 };
 use troop_schema::{Code, Record, Registry};
@@ -23,7 +24,7 @@ pub struct ValidDocument<'a> {
     pub(crate) validated: &'a [Validated<'a>],
     pub(crate) cluster: Option<&'a Records>,
     pub(crate) keeps_others: bool,
-    pub(crate) select_tags: &'a [String],
+    pub(crate) selection: &'a Selection,
 }
 
 impl ValidDocument<'_> {
@@ -42,7 +43,7 @@ impl ValidDocument<'_> {
             .flat_map(move |records| records.of(entity));
         all.map(move |(id, record)| {
             let is_kept = self.keeps_others && record.get("name").is_some_and(|name| name.is_string());
-            let stays = is_kept || entity == "consumers" || !has_tags(&record, self.select_tags);
+            let stays = is_kept || entity == "consumers" || !self.selection.contains(&record);
             (*id, record, stays)
         })
     }

@@ -14,3 +14,4 @@ mod openapi;
 mod packed;
 mod properties;
 mod scopes;
+mod shared_clusters;

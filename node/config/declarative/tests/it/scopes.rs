@@ -135,31 +135,23 @@ fn a_hidden_secret_is_not_taken_for_that_of_others() {
 }
 
 #[test]
-fn an_existing_record_without_the_tags_is_refused() {
+fn an_existing_record_without_the_tags_is_refused_by_its_name_and_with_a_remedy() {
     let registry = registry();
-    let current = of(&registry, &services(&["theirs"]), &[]);
-    let document = load(&registry, &services(&["theirs"]), &["mine"]);
-    let error = with_context(NOW_MS, |context| document.changes(&registry, &current, context))
-        .unwrap_err()
-        .to_string();
-    assert!(
-        error.starts_with("services ") && error.contains("it is managed elsewhere"),
-        "{error}"
-    );
-}
-
-#[test]
-fn a_name_of_an_existing_record_without_the_tags_is_refused() {
-    let registry = registry();
-    let mut theirs = services(&["theirs"]);
-    theirs["services"][0]["id"] = json!(ID_1);
-    let current = of(&registry, &theirs, &[]);
-    let document = load(&registry, &services(&["mine", "theirs"]), &["mine"]);
-    let error = with_context(NOW_MS, |context| document.changes(&registry, &current, context)).unwrap_err();
-    assert_eq!(
-        (error.entity, error.id.to_string()),
-        ("services", ID_1.to_owned())
-    );
+    // The first has the id that follows from its name.
+    for id in [Value::Null, json!(ID_1)] {
+        let mut theirs = services(&["theirs"]);
+        theirs["services"][0]["id"] = id;
+        let current = of(&registry, &theirs, &["platform"]);
+        let (id, _) = current.of("services").next().unwrap();
+        let document = load(&registry, &services(&["mine", "theirs"]), &["mine"]);
+        let error = with_context(NOW_MS, |context| document.changes(&registry, &current, context));
+        let expected = format!(
+            "services theirs ({id}) is managed elsewhere: it has the tags [platform], and the file selects [mine]. Remove it \
+             from the file (entities at the top of the file can refer to it with `service: theirs`), or let the file take it \
+             over with --adopt"
+        );
+        assert_eq!(error.unwrap_err().to_string(), expected);
+    }
 }
 
 #[test]
