@@ -154,6 +154,10 @@ pub(crate) struct DocumentArgs {
     /// only entities that have the tag. May be repeated.
     #[arg(long = "select-tag", value_name = "TAG")]
     pub(crate) select_tags: Vec<String>,
+    /// Take over the entities in the files that already exist without the selected tags, or with an ignored tag. Without
+    /// this flag, such files are refused.
+    #[arg(long)]
+    pub(crate) adopt: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

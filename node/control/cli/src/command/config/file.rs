@@ -128,7 +128,8 @@ impl<'a> Texts<'a> {
             .load_files(registry, outside, is_partial)
             .map_err(command_error)?;
         self.check(&loaded.warnings)?;
-        Ok(loaded)
+        let document = loaded.document.adopting(self.args.adopt);
+        Ok(LoadedFiles { document, ..loaded })
     }
 
     /// Without a node. There is no document if it cannot be completed without missing variables; then the warnings say
