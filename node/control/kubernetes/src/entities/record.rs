@@ -41,7 +41,7 @@ pub fn closed_route(text: &str) -> String {
     for field in ["name", "service", "filters", "timeouts", "retry"] {
         route.remove(field);
     }
-    route.insert("backends".to_owned(), json!([{}]));
+    route.insert("backends".to_owned(), json!([{ "status": 500 }]));
     Value::Object(route).to_string()
 }
 

@@ -68,7 +68,7 @@ pub fn action<'a>(
 pub fn failing(kind: RouteKind) -> Value {
     match kind {
         RouteKind::Grpc => json!({ "status": 503 }),
-        _ => json!({}),
+        _ => json!({ "status": 500 }),
     }
 }
 

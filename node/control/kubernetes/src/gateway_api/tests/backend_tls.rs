@@ -119,7 +119,7 @@ fn a_policy_that_is_not_valid_never_leaves_the_backend_in_plain_text() {
         );
         assert_eq!(
             column(&cluster, "routes", "backends"),
-            json!([[{ "weight": 1 }]]),
+            json!([[{ "status": 500, "weight": 1 }]]),
             "{validation}"
         );
     }
@@ -177,6 +177,6 @@ fn only_the_gateway_that_names_a_certificate_presents_it() {
     assert!(summary(&gateway_status(&cluster)).ends_with("ResolvedRefs=False/InvalidClientCertificateRef"));
     assert_eq!(
         column(&cluster, "routes", "backends"),
-        json!([null, [{ "weight": 1 }]])
+        json!([null, [{ "status": 500, "weight": 1 }]])
     );
 }

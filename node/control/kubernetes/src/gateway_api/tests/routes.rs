@@ -216,5 +216,8 @@ fn a_stream_without_a_valid_backend_keeps_its_route() {
         route_summary(&cluster, "TCPRoute"),
         "ResolvedRefs=False/BackendNotFound"
     );
-    assert_eq!(column(&cluster, "routes", "backends"), json!([[{ "weight": 1 }]]));
+    assert_eq!(
+        column(&cluster, "routes", "backends"),
+        json!([[{ "status": 500, "weight": 1 }]])
+    );
 }

@@ -202,7 +202,7 @@ fn a_backend_that_is_not_valid_keeps_its_share() {
             "{reference}"
         );
         let service = &cluster.entities("services")[0]["id"];
-        let expected = json!([[{ "weight": 3, "service": service }, { "weight": 1 }]]);
+        let expected = json!([[{ "weight": 3, "service": service }, { "status": 500, "weight": 1 }]]);
         assert_eq!(column(&cluster, "routes", "backends"), expected, "{reference}");
     }
 }
@@ -223,7 +223,7 @@ fn only_a_single_plain_backend_becomes_the_service_of_the_route() {
     }
     assert_eq!(
         column(&serve("HTTPRoute", "{}"), "routes", "backends"),
-        json!([[{}]])
+        json!([[{ "status": 500 }]])
     );
 }
 
@@ -302,7 +302,7 @@ fn a_rule_that_is_not_understood_answers_500_and_the_others_are_served() {
             "{rule}"
         );
         let routes = cluster.entities("routes");
-        assert_eq!(routes[0]["backends"], json!([{}]), "{rule}");
+        assert_eq!(routes[0]["backends"], json!([{ "status": 500 }]), "{rule}");
         assert_eq!(routes[0]["match"]["rules"], json!([{}]), "{rule}");
         assert!(
             routes[0]["filters"].is_null() && routes[1]["service"].is_object(),
@@ -315,7 +315,11 @@ fn a_rule_that_is_not_understood_answers_500_and_the_others_are_served() {
             format!("Accepted=False/{reason}"),
             "{rule}"
         );
-        assert_eq!(column(&alone, "routes", "backends"), json!([[{}]]), "{rule}");
+        assert_eq!(
+            column(&alone, "routes", "backends"),
+            json!([[{ "status": 500 }]]),
+            "{rule}"
+        );
     }
 }
 
@@ -345,14 +349,20 @@ fn an_extension_is_a_plugin_of_its_rule_and_closes_it_while_it_is_missing() {
         route_summary(&cluster, "HTTPRoute"),
         "ResolvedRefs=False/InvalidPlugin"
     );
-    assert_eq!(column(&cluster, "routes", "backends"), json!([[{}], null]));
+    assert_eq!(
+        column(&cluster, "routes", "backends"),
+        json!([[{ "status": 500 }], null])
+    );
 
     let cluster = serve("HTTPRoute", &rules(extension("Middleware", "auth")));
     assert_eq!(
         route_summary(&cluster, "HTTPRoute"),
         "ResolvedRefs=False/InvalidKind"
     );
-    assert_eq!(column(&cluster, "routes", "backends"), json!([[{}], null]));
+    assert_eq!(
+        column(&cluster, "routes", "backends"),
+        json!([[{ "status": 500 }], null])
+    );
 }
 
 #[test]
@@ -385,7 +395,10 @@ spec: {{parentRefs: [{{name: gw}}], rules: [{{{WEB}}}]}}"
         route_summary(&cluster, "HTTPRoute"),
         "Accepted=False/UnsupportedValue"
     );
-    assert_eq!(column(&cluster, "routes", "backends"), json!([[{}]]));
+    assert_eq!(
+        column(&cluster, "routes", "backends"),
+        json!([[{ "status": 500 }]])
+    );
 }
 
 #[test]
