@@ -91,8 +91,10 @@ impl Defaults<'_, '_> {
             return Ok(());
         }
         if !record.contains_key(name) {
+            let has_default = field.default_if.is_none_or(|condition| condition(record));
             match self.missing(field) {
-                Some(value) => record.insert(name.to_owned(), value),
+                Some(value) if has_default => record.insert(name.to_owned(), value),
+                Some(_) => record.insert(name.to_owned(), Value::Null),
                 None => return Ok(()),
             };
         }

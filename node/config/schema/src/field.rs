@@ -69,6 +69,8 @@ pub struct Field {
     pub(crate) rules: Vec<Rule>,
     pub(crate) required: bool,
     pub(crate) default: Option<Value>,
+    /// The default is filled in only if the record that has the field satisfies this condition.
+    pub(crate) default_if: Option<fn(&Record) -> bool>,
     pub(crate) auto: Option<Auto>,
     pub(crate) unique: bool,
     /// `/schemas` prints `"unique": false`.
@@ -101,6 +103,7 @@ impl Field {
             rules: Vec::new(),
             required: false,
             default: None,
+            default_if: None,
             auto: None,
             unique: false,
             reported_not_unique: false,
@@ -197,6 +200,12 @@ impl Field {
     /// Value if the field is not sent.
     pub fn default(mut self, value: impl Into<Value>) -> Self {
         self.default = Some(value.into());
+        self
+    }
+
+    /// A record that does not satisfy the condition gets null instead of the default.
+    pub(crate) fn default_if(mut self, condition: fn(&Record) -> bool) -> Self {
+        self.default_if = Some(condition);
         self
     }
 

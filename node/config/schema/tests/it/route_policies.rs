@@ -80,7 +80,10 @@ fn a_filter_that_could_not_have_its_effect_is_refused() {
         ),
     ] {
         check(json!({"filters": filters}), message);
-        check(json!({"backends": [{"filters": filters}]}), message);
+        check(
+            json!({"backends": [{"service": "a", "filters": filters}]}),
+            message,
+        );
     }
 }
 
@@ -89,7 +92,10 @@ fn a_stream_route_has_backends_and_nothing_of_http() {
     let rewrite = json!({"rewrite": {"host": "a"}});
     for (mut fields, message) in [
         (json!({"backends": [{"service": "a"}]}), ""),
-        (json!({"backends": [{"filters": rewrite}]}), "'backends.filters'"),
+        (
+            json!({"backends": [{"service": "a", "filters": rewrite}]}),
+            "'backends.filters'",
+        ),
         (json!({"filters": rewrite}), "'filters'"),
         (json!({"retry": {"attempts": 1}}), "'retry'"),
         (json!({"timeouts": {"request": 1}}), "'timeouts'"),
@@ -99,7 +105,32 @@ fn a_stream_route_has_backends_and_nothing_of_http() {
         check(fields, message);
     }
     let service = json!({"id": "0855b320-0dd2-547d-891d-601e9b38647f"});
-    check(json!({"service": service, "backends": [{}]}), "only one");
+    check(
+        json!({"service": service, "backends": [{"service": "a"}]}),
+        "only one",
+    );
+}
+
+#[test]
+fn a_backend_needs_a_service_unless_it_says_how_to_respond() {
+    for (backend, message) in [
+        (json!({}), "set 'status'"),
+        (json!({"weight": 5}), "set 'status'"),
+        (json!({"service": null, "weight": 0}), "set 'status'"),
+        (json!({"filters": {"rewrite": {"host": "a"}}}), "set 'status'"),
+        (json!({"service": "a", "status": null}), "required field missing"),
+        (json!({"status": 503}), ""),
+        (json!({"filters": {"redirect": {"host": "a"}}}), ""),
+        // This is how every release stores and exports a backend without a service.
+        (
+            json!({"service": null, "weight": 5, "status": 500, "filters": null}),
+            "",
+        ),
+    ] {
+        check(json!({"backends": [{"service": "a"}, backend]}), message);
+    }
+    let route = validate("routes", json!({"paths": ["/"], "backends": [{"service": "a"}]})).unwrap();
+    assert_eq!(route["backends"][0]["status"], 500);
 }
 
 #[test]

@@ -31,7 +31,7 @@ async fn a_team_sends_requests_and_copies_only_to_its_own_services() {
         for fields in [
             json!({"backends": [{"service": service}]}),
             json!({"filters": mirrors}),
-            json!({"backends": [{"filters": mirrors}]}),
+            json!({"backends": [{"status": 503, "filters": mirrors}]}),
         ] {
             teams
                 .check(&teams.a, "POST /routes", route(fields), status, part)

@@ -4,8 +4,10 @@ use super::filters;
 use crate::{
     check::Check,
     field::Field,
+    field_errors::{FieldError, FieldErrors},
     record::{Record, is_empty, value_at},
     typedef,
+    validation_error::text,
 };
 use serde_json::Value;
 use troop_expression::Subsystem;
@@ -49,13 +51,16 @@ pub(super) fn checks() -> [Check; 2] {
 
 fn backends() -> Field {
     let weight = Field::integer().between(0, WEIGHT_MAX).required().default(1);
-    let status = Field::integer().between(400, 599).required().default(500);
+    let status = Field::integer()
+        .between(400, 599)
+        .default(500)
+        .default_if(has_destination);
     let backend = Field::record(vec![
         (
             "service",
             filters::service().describe(
-                "Name or id of the service that gets this backend's share of the traffic. If null, the \
-                 requests in that share get an error response with the code in the field `status`.",
+                "Name or id of the service that gets this backend's share of the traffic. It is required, \
+                 unless the backend has a redirect filter, or sets `status` to fail its share on purpose.",
             ),
         ),
         (
@@ -77,9 +82,29 @@ fn backends() -> Field {
             ),
         ),
     ]);
-    typedef::short_list(backend, BACKENDS_MAX).unlisted().describe(
+    typedef::short_list(backend.custom(fails_only_on_purpose), BACKENDS_MAX).unlisted().describe(
         "Services among which the route's traffic is split by weight. This is an alternative to `service`.",
     )
+}
+
+fn has_destination(backend: &Record) -> bool {
+    ["service", "filters.redirect"]
+        .into_iter()
+        .any(|path| !value_at(backend, path).is_null())
+}
+
+/// A backend without a destination gets no default `status`, so it has one only if its author wrote it. Every stored
+/// backend has a `status`, so data and exports of earlier releases stay valid.
+fn fails_only_on_purpose(backend: &Value) -> Result<(), FieldError> {
+    if !backend["status"].is_null() {
+        return Ok(());
+    }
+    Err(if backend.as_object().is_some_and(has_destination) {
+        FieldErrors::of("status", text::REQUIRED).into()
+    } else {
+        let hint = "to fail this share of the requests on purpose, set 'status'";
+        FieldErrors::of("service", format!("{}; {hint}", text::REQUIRED)).into()
+    })
 }
 
 fn timeouts() -> Field {
