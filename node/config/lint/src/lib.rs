@@ -4,8 +4,10 @@
 //! `values` checks one entity, `relations` what follows from several in a model.
 //! `document` makes that model from files, and `stored` gets that of the store. The codes are [`troop_schema::Code`].
 
+mod counted_path;
 mod document;
 mod expression;
+mod origins;
 mod overlap;
 mod partial;
 mod plugins;

@@ -1,6 +1,7 @@
 //! What follows from several entities: routes that hide others, names that lead nowhere, plugins that cannot work.
 
 use crate::{
+    counted_path,
     overlap::{lacks_route, rivals, siblings, within},
     partial::partly_hidden,
     plugins::{PluginCheck, chain, may_name_caller, protections},
@@ -107,6 +108,7 @@ impl<'a> Check<'a> {
             for plugin in model.plugins_on_route(id).filter(|plugin| plugin.enabled) {
                 found.extend(self.one(("plugins", plugin.id)));
             }
+            found.extend(self.wider_limits(id, route));
         } else if entity == "plugins"
             && let Some(plugin) = model
                 .plugin(id)
@@ -173,6 +175,30 @@ impl<'a> Check<'a> {
         found
     }
 
+    /// The route may have given other paths to a limit of its service, or to a global limit, that counts by one path.
+    fn wider_limits(&self, id: Uuid, route: &Route) -> Vec<Warning> {
+        let model = self.model;
+        let services = model.services_of(route).into_iter();
+        let plugins = services.flat_map(|service| chain(model, id, route, service).into_values());
+        let limits = plugins.filter(|own| own.effect == Effect::Limits && own.scope.route.is_none());
+        let about = |plugin: &Plugin| {
+            let subject = ("plugins", plugin.id);
+            let record = model.record(subject);
+            let path = plugin.descriptor.linted(&record).counted_path?;
+            let label = label(subject, &record);
+            counted_path::has_other_paths(&model.record(("routes", id)), &path).then(|| {
+                Warning::new(
+                    Code::OtherPaths,
+                    subject,
+                    &label,
+                    "config.path",
+                    counted_path::MESSAGE,
+                )
+            })
+        };
+        limits.filter_map(about).collect()
+    }
+
     fn about_plugin(&self, plugin: &Plugin, record: &Value) -> Vec<Finding> {
         let (model, own) = (self.model, plugin.descriptor.linted(record));
         let needs_preflight = plugin.descriptor.paths(Meaning::Origins).next().is_some();
@@ -189,6 +215,12 @@ impl<'a> Check<'a> {
         {
             let message = "has a path that no route matches, so browsers cannot finish a login here";
             found.push((Code::MissingEntity, "config.redirect_uri", message.to_owned()));
+        }
+        if own
+            .counted_path
+            .is_some_and(|path| counted_path::meets_other_paths(model, plugin, &path))
+        {
+            found.push((Code::OtherPaths, "config.path", counted_path::MESSAGE.to_owned()));
         }
         found
     }

@@ -1,10 +1,13 @@
 //! What can be seen in one entity alone.
 
-use crate::warning::{Warning, label};
+use crate::{
+    origins::{about_literal_origin, about_origin},
+    warning::{Warning, label},
+};
 use serde_json::Value;
 use troop_model::Subject;
 use troop_schema::{
-    Code, Descriptor, Flavor, Meaning, Registry,
+    Code, Descriptor, Flavor, Meaning, Registry, managed,
     pattern::{BODY_STEPS_MAX, Pattern},
 };
 
@@ -163,6 +166,22 @@ fn forwarding(route: &Value, warn: Warn<'_>) {
             "all have the weight 0, so no request is forwarded",
         );
     }
+    for (at, backend) in backends.iter().enumerate() {
+        // Any other status shows an intention. The Kubernetes controller reports its own backends in the resource's status.
+        if backend["service"].is_null()
+            && backend["status"] == 500
+            && backend["weight"] != 0
+            && [route, backend]
+                .iter()
+                .all(|own| own["filters"]["redirect"].is_null())
+            && !route
+                .as_object()
+                .is_some_and(|route| managed::is_managed("routes", route))
+        {
+            let message = "is not set, so the requests in this backend's share get a 500";
+            warn(Code::AlwaysFails, &format!("backends.{at}.service"), message);
+        }
+    }
     for (field, own) in filters(route) {
         let cors = &own["cors"];
         if cors["credentials"] == true && texts(&cors["origins"]).any(|origin| origin == "*") {
@@ -276,12 +295,22 @@ fn patterns(plugin: Descriptor, config: &Value, warn: Warn<'_>) {
     for &(field, meaning) in plugin.fields {
         let (code, about) = match meaning {
             Meaning::Origins => (Code::CorsOrigin, about_origin as fn(&str) -> Option<String>),
+            Meaning::LiteralOrigins => (
+                Code::CorsOrigin,
+                about_literal_origin as fn(&str) -> Option<String>,
+            ),
             Meaning::UncheckedPattern => (Code::AlwaysFails, about_pattern as fn(&str) -> Option<String>),
             _ => continue,
         };
+        let is_single = config[field].is_string();
         for (at, value) in troop_schema::values_at(config, field).into_iter().enumerate() {
             if let Some(message) = value.as_str().and_then(about) {
-                warn(code, &format!("config.{field}.{at}"), &message);
+                let place = if is_single {
+                    format!("config.{field}")
+                } else {
+                    format!("config.{field}.{at}")
+                };
+                warn(code, &place, &message);
             }
         }
     }
@@ -290,23 +319,4 @@ fn patterns(plugin: Descriptor, config: &Value, warn: Warn<'_>) {
 fn about_pattern(text: &str) -> Option<String> {
     let is_invalid = Pattern::new(text, BODY_STEPS_MAX).is_err();
     is_invalid.then(|| "is not a regular expression, so every request gets a 500".to_owned())
-}
-
-/// Kong: an origin with a `*` is a regular expression, so `https://*.a.test` matches `xa.test` and not `x.a.test`.
-fn about_origin(origin: &str) -> Option<String> {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".:-_/*".contains(&byte);
-    if matches!(origin, "*" | "null") || !origin.bytes().all(is_plain) {
-        return None;
-    }
-    let host = origin.trim_end_matches("/*");
-    if !host.replace(".*", "").contains('*') {
-        // Regular expressions may mean a host.
-        return (!origin.contains(['/', '*', '_']))
-            .then(|| "is the origin of no page: it lacks a scheme".to_owned());
-    }
-    let escaped = host.trim_end_matches('/').replace('.', "[.]");
-    let pattern = escaped.replace(":*", ":[0-9]+").replace('*', "[^.]+");
-    Some(format!(
-        "is a regular expression, in which * is no wildcard, and matches other origins than it seems to; write {pattern}"
-    ))
 }

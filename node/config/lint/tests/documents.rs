@@ -390,3 +390,14 @@ fn a_plugin_or_filter_that_lacks_its_counterpart_is_a_warning() {
     check(text, &["[cors-preflight]"]);
     check(&text.replace("PUT", "PUT, OPTIONS"), &[]);
 }
+
+#[test]
+fn a_backend_that_only_fails_with_the_default_status_is_a_warning() {
+    let text = "routes: [{paths: [/], backends: [{status: 500}]}]";
+    check(text, &["routes[0].backends[0].service: is not set"]);
+    check(&text.replace("500", "503"), &[]);
+    check(
+        &text.replace("status: 500", "filters: {redirect: {host: a.test}}"),
+        &[],
+    );
+}

@@ -74,6 +74,8 @@ pub enum Meaning {
     UncheckedPattern,
     /// Origins of pages whose preflight requests the plugin has to get.
     Origins,
+    /// Origins that are compared as whole texts with what a browser sends. `*` stands for all.
+    LiteralOrigins,
     /// A name under which instances share counters.
     Counters,
     /// A name under which instances share their spending.

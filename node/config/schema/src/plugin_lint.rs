@@ -17,6 +17,8 @@ pub struct InstanceLint {
     pub unpriced_providers: Vec<String>,
     /// The URLs in `config.redirect_uri`, if browsers come back to them after a login.
     pub redirect_uris: Vec<String>,
+    /// The path in `config.path`, if its requests share one counter. Other requests are counted by client address.
+    pub counted_path: Option<String>,
     pub serves_tools: bool,
     /// It accepts tokens that were issued for other applications.
     pub takes_any_audience: bool,
@@ -29,6 +31,21 @@ impl InstanceLint {
         InstanceLint {
             warning: is_mistake.then_some((code, field, message)),
             ..InstanceLint::default()
+        }
+    }
+
+    /// For a plugin that limits rates and has `config.path`.
+    pub fn of_limit(instance: &Value, counts_by_path: bool) -> Self {
+        let path = instance["config"]["path"].as_str();
+        let message = "does not narrow the limit to this path, because requests are not counted by `path`";
+        InstanceLint {
+            counted_path: path.filter(|_| counts_by_path).map(str::to_owned),
+            ..InstanceLint::warning_if(
+                path.is_some() && !counts_by_path,
+                Code::NoEffect,
+                "config.path",
+                message,
+            )
         }
     }
 

@@ -33,6 +33,7 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Unknown
     .level(4)
     .fields(&[
         ("allowed_origins", Meaning::Level5),
+        ("allowed_origins", Meaning::LiteralOrigins),
         ("forward_client_token", Meaning::Level5),
     ])
     .privilege(Privilege::SharesTools)

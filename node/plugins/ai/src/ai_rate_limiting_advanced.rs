@@ -180,6 +180,6 @@ fn lint(instance: &Value) -> InstanceLint {
     };
     InstanceLint {
         limited_providers,
-        ..InstanceLint::default()
+        ..window_fields::lint(instance)
     }
 }

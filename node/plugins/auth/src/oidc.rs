@@ -395,12 +395,22 @@ fn headers() -> Fields {
 
 fn lint(instance: &Value) -> InstanceLint {
     let config = &instance["config"];
-    let takes_any_audience = config["use_jwks"] == "yes" && config["bearer_jwt_auth_enable"] != "yes";
+    let verifies_any = config["use_jwks"] == "yes" && config["bearer_jwt_auth_enable"] != "yes";
+    // `bearer_jwt_auth_allowed_auds` applies only to the tokens that are verified without the provider.
+    let introspects = config["introspection_endpoint"].is_string();
+    let mut scopes = config["scope"].as_str().unwrap_or_default().split_whitespace();
+    let needs_own_scope = config["validate_scope"] == "yes"
+        && scopes.any(|scope| !matches!(scope, "openid" | "profile" | "email"));
+    let field = if verifies_any {
+        Some("config.use_jwks")
+    } else {
+        (introspects && !needs_own_scope).then_some("config.introspection_endpoint")
+    };
     let message = "also accepts tokens that the provider has issued for other applications";
     let logs_in = config["unauth_action"] == "auth" && config["bearer_only"] == "no";
     InstanceLint {
-        warning: takes_any_audience.then_some((Code::AnyAudience, "config.use_jwks", message)),
-        takes_any_audience,
+        warning: field.map(|field| (Code::AnyAudience, field, message)),
+        takes_any_audience: verifies_any || introspects,
         ..InstanceLint::of_login(instance, logs_in)
     }
 }

@@ -197,13 +197,14 @@ fn lint(instance: &Value) -> InstanceLint {
         "consumer_claim",
     ];
     let message = "also accepts tokens that the provider has issued for other applications";
+    let takes_tokens = uses("bearer") || uses("introspection");
     InstanceLint {
-        warning: (uses("bearer") && !narrowing.into_iter().any(has)).then_some((
+        warning: (takes_tokens && !narrowing.into_iter().any(has)).then_some((
             Code::AnyAudience,
             "config",
             message,
         )),
-        takes_any_audience: !has("audience_required") && (uses("bearer") || uses("introspection")),
+        takes_any_audience: !has("audience_required") && takes_tokens,
         ..InstanceLint::of_login(instance, uses("authorization_code"))
     }
 }

@@ -126,7 +126,7 @@ fn repeats_a_repetition(pattern: &str) -> bool {
 
 fn lint(instance: &Value) -> InstanceLint {
     let origins = values_at(instance, "config.origins");
-    let takes_all = origins.len() <= 1 && origins.iter().all(|origin| *origin == "*");
+    let takes_all = origins.is_empty() || origins.iter().any(|origin| *origin == "*");
     let is_open = takes_all && instance["config"]["credentials"] == true;
     let message = "lets every website act as the user, because all origins are allowed";
     InstanceLint::warning_if(is_open, Code::AnyOrigin, "config.credentials", message)

@@ -2,13 +2,15 @@
 
 mod handler;
 
+use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, Property};
+use troop_schema::{Category, Code, Descriptor, Effect, Field, InstanceLint, PluginSchema, Property};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
     .summary("Webhooks must have a valid signature.")
-    .properties(&[Property::ProtectsByBody]);
+    .properties(&[Property::ProtectsByBody])
+    .lint(lint);
 
 pub struct StandardWebhooks;
 
@@ -49,4 +51,13 @@ impl Plugin for StandardWebhooks {
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         Ok(Arc::new(handler::SignatureCheck::configure(&setup.read(self)?)?))
     }
+}
+
+/// Kong: the text of the secret is the key. Senders that follow the standard sign with the bytes that it encodes.
+fn lint(instance: &Value) -> InstanceLint {
+    let secret = instance["config"]["secret_v1"].as_str();
+    let is_encoded = secret.is_some_and(|secret| secret.starts_with("whsec_"));
+    let message =
+        "begins with whsec_ but is not decoded, so the signatures of a sender that decodes it are refused";
+    InstanceLint::warning_if(is_encoded, Code::EncodedSecret, "config.secret_v1", message)
 }

@@ -11,7 +11,8 @@ use troop_plugins_shared::{
     redis_fields,
 };
 use troop_schema::{
-    Category, Check, Descriptor, Effect, Field, FieldError, Match, Meaning, PluginSchema, Property, typedef,
+    Category, Check, Descriptor, Effect, Field, FieldError, InstanceLint, Match, Meaning, PluginSchema,
+    Property, typedef,
 };
 use troop_telemetry::{Exposition, Kind};
 use uuid::Uuid;
@@ -20,7 +21,8 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Limits
     .summary("Limits requests per second, minute or hour.")
     .properties(&[Property::KeepsStateByCaller])
     .fields(&[("limit_by", Meaning::Level4Value("consumer-group"))])
-    .essential("second minute hour day limit_by policy");
+    .essential("second minute hour day limit_by policy")
+    .lint(|instance| InstanceLint::of_limit(instance, instance["config"]["limit_by"] == "path"));
 
 /// The plugin with the counters of all its instances. They survive a change of the configuration.
 #[derive(Default)]

@@ -20,7 +20,8 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Limits
     .level(4)
     .properties(&[Property::KeepsStateByCaller])
     .fields(&[("namespace", Meaning::Counters)])
-    .essential("limit window_size window_type identifier strategy");
+    .essential("limit window_size window_type identifier strategy")
+    .lint(window_fields::lint);
 
 /// The plugin with the counters of all its instances. They survive a change of the configuration.
 #[derive(Default)]

@@ -10,7 +10,11 @@ use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, t
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transforms)
     .summary("Browsers reach a gRPC service.")
-    .fields(&[("proto", Meaning::File), ("json_format", Meaning::Level5)]);
+    .fields(&[
+        ("proto", Meaning::File),
+        ("json_format", Meaning::Level5),
+        ("allow_origin_header", Meaning::LiteralOrigins),
+    ]);
 
 pub struct GrpcWeb;
 

@@ -86,6 +86,71 @@ async fn codes(plugins: &Value) -> Vec<String> {
         .collect()
 }
 
+/// The plugins get the warning, and get none once `wrong` is replaced by `right` in their JSON.
+async fn check_correction(plugins: &Value, code: &str, wrong: &str, right: &str) {
+    assert!(codes(plugins).await.iter().any(|one| one == code), "{plugins}");
+    let corrected = serde_json::from_str(&plugins.to_string().replace(wrong, right)).unwrap();
+    assert_eq!(codes(&corrected).await, [""; 0], "{corrected}");
+}
+
+#[tokio::test]
+async fn a_value_that_does_not_do_what_it_seems_to_is_named_and_not_its_correction() {
+    let asking = json!({"client_id": "a", "client_secret": "b", "bearer_only": "yes", "bearer_jwt_auth_enable": "yes", "introspection_endpoint": "http://a.test/i"});
+    let listed = "https://a.test, https://b.test";
+    for (plugins, code, wrong, right) in [
+        (
+            json!({"oidc": asking}),
+            "any-audience",
+            "introspection_endpoint",
+            "discovery",
+        ),
+        (
+            json!({"openid-connect": {"issuer": "http://a.test/", "client_id": ["a"], "client_secret": ["b"], "auth_methods": ["introspection"]}}),
+            "any-audience",
+            "\"auth_methods",
+            "\"audience_required\":[\"a\"],\"auth_methods",
+        ),
+        (
+            json!({"cors": {"origins": [listed]}}),
+            "cors-origin",
+            ", ",
+            "\",\"",
+        ),
+        (
+            json!({"cors": {"credentials": true, "origins": ["https://a.test", "*"]}}),
+            "any-origin",
+            "*",
+            "https://b.test",
+        ),
+        (
+            json!({"grpc-web": {"allow_origin_header": listed}}),
+            "cors-origin",
+            ", https://b.test",
+            "",
+        ),
+        (
+            json!({"ai-mcp-proxy": {"mode": "passthrough-listener", "allowed_origins": [listed]}}),
+            "cors-origin",
+            ", ",
+            "\",\"",
+        ),
+        (
+            json!({"standard-webhooks": {"secret_v1": "whsec_YWJj"}}),
+            "encoded-secret",
+            "whsec_YWJj",
+            "abc",
+        ),
+        (
+            json!({"rate-limiting": {"minute": 1, "path": "/app"}}),
+            "no-effect",
+            "\"minute",
+            "\"limit_by\":\"path\",\"minute",
+        ),
+    ] {
+        check_correction(&plugins, code, wrong, right).await;
+    }
+}
+
 #[tokio::test]
 async fn the_rules_of_bundled_plugins_name_a_mistake_and_not_its_correction() {
     let login = json!({"issuer": "http://a.test/", "auth_methods": ["bearer"]});
@@ -151,9 +216,7 @@ async fn the_rules_of_bundled_plugins_name_a_mistake_and_not_its_correction() {
             "localhost",
         ),
     ] {
-        assert!(codes(&plugins).await.iter().any(|one| one == code), "{plugins}");
-        let corrected = serde_json::from_str(&plugins.to_string().replace(wrong, right)).unwrap();
-        assert_eq!(codes(&corrected).await, [""; 0], "{corrected}");
+        check_correction(&plugins, code, wrong, right).await;
     }
     let gone = json!({"mtls-auth": {"ca_certificates": ["00000000-0000-4000-8000-000000000001"]}});
     assert_eq!(codes(&gone).await, ["missing-entity"]);
@@ -198,4 +261,99 @@ async fn the_list_follows_the_consumers_that_plugins_name() {
     assert_eq!(admin.get("/troop/lint").await.body["total"], 0);
     let deleted = admin.send("DELETE", "/consumers/guest", None).await;
     assert!(deleted.header(WARNING).ends_with("[missing-entity]"));
+}
+
+#[tokio::test]
+async fn a_limit_by_path_is_named_when_a_route_gives_it_other_paths() {
+    let providers = json!([{"name": "openai", "limit": [1], "window_size": [60]}]);
+    for (name, mut config) in [
+        ("rate-limiting", json!({"minute": 1, "limit_by": "path"})),
+        (
+            "rate-limiting-advanced",
+            json!({"limit": [1], "window_size": [60], "identifier": "path"}),
+        ),
+        (
+            "rate-limiting-advanced",
+            json!({"limit": [1], "window_size": [60], "compound_identifier": ["ip", "path"]}),
+        ),
+        (
+            "ai-rate-limiting-advanced",
+            json!({"llm_providers": providers, "identifier": "path"}),
+        ),
+    ] {
+        config["path"] = json!("/login");
+        for scope in ["/routes/r", "/services/s", ""] {
+            let admin = TestAdmin::new();
+            admin
+                .post("/services", json!({"name": "s", "host": "a.test"}))
+                .await;
+            admin
+                .post("/services/s/routes", json!({"name": "r", "paths": ["/login"]}))
+                .await;
+            let created = admin
+                .post(
+                    &format!("{scope}/plugins"),
+                    json!({"name": name, "config": config}),
+                )
+                .await;
+            assert_eq!(
+                (created.status, created.header(WARNING)),
+                (201, ""),
+                "{config} {scope}"
+            );
+            for (paths, is_named) in [
+                (json!(["/login", "/shop"]), true),
+                (json!(["/"]), true),
+                (json!(["~/login$"]), false),
+            ] {
+                let changed = admin
+                    .send("PATCH", "/routes/r", Some(json!({"paths": paths})))
+                    .await;
+                assert_eq!(
+                    changed.header(WARNING).ends_with("[other-paths]"),
+                    is_named,
+                    "{config} {scope} {paths}"
+                );
+                assert_eq!(admin.get("/troop/lint").await.body["total"], u8::from(is_named));
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_warning_about_an_encoded_secret_does_not_have_the_secret() {
+    let admin = TestAdmin::new();
+    let plugin = json!({"name": "standard-webhooks", "config": {"secret_v1": "whsec_c2VjcmV0"}});
+    let created = admin.post("/plugins", plugin).await;
+    let listed = admin.get("/troop/lint").await.body.to_string();
+    for text in [created.header(WARNING), &listed] {
+        assert!(
+            text.contains("encoded-secret") && !text.contains("c2VjcmV0"),
+            "{text}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_backend_that_loses_its_service_is_refused_or_named() {
+    let admin = TestAdmin::new();
+    let route = json!({"name": "r", "paths": ["/"], "backends": [{"status": 503}]});
+    assert_eq!(admin.post("/routes", route).await.header(WARNING), "");
+    let change = |backend: Value| admin.send("PATCH", "/routes/r", Some(json!({"backends": [backend]})));
+    let refused = change(json!({"weight": 5})).await;
+    assert_eq!(refused.status, 400);
+    assert!(
+        refused.body["fields"]["backends"][0]["service"].is_string(),
+        "{}",
+        refused.body
+    );
+    let stored = change(json!({"service": null, "weight": 5, "status": 500})).await;
+    assert!(stored.header(WARNING).ends_with("[always-fails]"));
+    let other = admin
+        .send("PATCH", "/routes/r", Some(json!({"paths": ["/a"]})))
+        .await;
+    assert_eq!(
+        (other.status, &other.body["backends"]),
+        (200, &stored.body["backends"])
+    );
 }

@@ -4,7 +4,7 @@ use super::window::Rate;
 use crate::redis_fields;
 use serde::Deserialize;
 use serde_json::Value;
-use troop_schema::{Check, Field, FieldError, Match, PluginSchema, Shape, typedef};
+use troop_schema::{Check, Field, FieldError, InstanceLint, Match, PluginSchema, Shape, typedef, values_at};
 
 /// Each costs a request a counter and two headers.
 pub const WINDOWS_MAX: usize = 32;
@@ -96,6 +96,15 @@ pub fn schema(name: &'static str, shape: Shape) -> PluginSchema {
     PluginSchema::with_config(name, shape)
         .check(with("header", "config.header_name"))
         .check(with("path", "config.path"))
+}
+
+/// The lint's rule for the fields that say what requests are counted by.
+pub fn lint(instance: &Value) -> InstanceLint {
+    let mut identifiers = values_at(instance, "config.compound_identifier");
+    if identifiers.is_empty() {
+        identifiers = values_at(instance, "config.identifier");
+    }
+    InstanceLint::of_limit(instance, identifiers.iter().any(|name| *name == "path"))
 }
 
 fn counting() -> [(&'static str, Field); 8] {
