@@ -205,7 +205,8 @@ fn protocols() -> Field {
 
 fn preserve_port() -> Field {
     Field::boolean().unlisted().describe(
-        "Whether `X-Forwarded-Host` includes the port from the client's `Host` header; null means false.",
+        "Whether `X-Forwarded-Host` and `X-Forwarded-Port` have the port from the client's `Host` header; \
+         null means false.",
     )
 }
 

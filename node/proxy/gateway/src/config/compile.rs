@@ -154,7 +154,7 @@ pub(crate) struct RouteSettings {
     pub strip_path: bool,
     pub path_handling: PathHandling,
     pub preserve_host: bool,
-    /// Whether `X-Forwarded-Host` has the port.
+    /// Whether `X-Forwarded-Host` and `X-Forwarded-Port` have the port that the client named.
     pub preserve_port: bool,
     /// Whether the service gets the path as it was sent, and not as it was normalized for the router.
     pub preserve_path: bool,

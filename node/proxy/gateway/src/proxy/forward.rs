@@ -203,16 +203,26 @@ pub(super) fn forwarded_headers<'a>(
 ) -> ForwardedHeaders<'a> {
     let worker = &client.worker;
     let version = routed.request.version;
+    // A connection can have requests of HTTP/1.0 and 1.1, which `Via` tells apart.
+    let lines = (version != Version::HTTP_10).then_some(&client.cache.forwarded_lines);
+    let (host, port, connection_lines) = if routed.found.payload.settings.preserve_port {
+        let port = routed.public_port(client);
+        // The lines of the connection have the port of the listener.
+        (
+            routed.target.host.as_str(),
+            port,
+            lines.filter(|_| port == &*client.port_text),
+        )
+    } else {
+        (routed.host, &*client.port_text, lines)
+    };
     ForwardedHeaders {
         client: address,
         connection: &client.address_text,
         trusted: client.trusted.get(),
         scheme: client.scheme().as_str(),
-        host: match routed.found.payload.settings.preserve_port {
-            true => routed.target.host.as_str(),
-            false => routed.host,
-        },
-        port: &client.port_text,
+        host,
+        port,
         path: routed.target.raw_path,
         prefix: routed.stripped_prefix(),
         via: match version {
@@ -223,8 +233,7 @@ pub(super) fn forwarded_headers<'a>(
         },
         request_id: id.as_bytes(),
         sends_request_id: worker.options.sends_request_id,
-        // A connection can have requests of HTTP/1.0 and 1.1, which `Via` tells apart.
-        connection_lines: (version != Version::HTTP_10).then_some(&client.cache.forwarded_lines),
+        connection_lines,
         edits,
     }
 }

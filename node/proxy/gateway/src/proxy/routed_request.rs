@@ -7,8 +7,11 @@ use crate::{
         compile::{Route, RouteProtocols, Service},
     },
     http::{
-        client_request::ClientRequest, error::ProxyError, grpc::is_grpc, header_table::HeaderTable,
-        host::host_name,
+        client_request::ClientRequest,
+        error::ProxyError,
+        grpc::is_grpc,
+        header_table::HeaderTable,
+        host::{host_name, split_host},
     },
     proxy::{client::Client, validate::RequestTarget},
 };
@@ -27,6 +30,24 @@ pub(crate) struct RoutedRequest<'a> {
 }
 
 impl RoutedRequest<'_> {
+    /// The port in the URL that the client used. It differs from the listener's behind a port mapping. A request without
+    /// a host gets the listener's port.
+    #[inline(never)]
+    pub fn public_port<'a>(&'a self, client: &'a Client) -> &'a str {
+        let headers = &self.request.headers;
+        let reported = client
+            .trusted
+            .get()
+            .then(|| first_forwarded(headers, "x-forwarded-host"));
+        let host = reported.flatten().unwrap_or(self.target.host.as_str());
+        match split_host(host).1.strip_prefix(':') {
+            Some(port) if !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit()) => port,
+            _ if host.is_empty() => &client.port_text,
+            _ if client_scheme(client, headers) == Scheme::Https => "443",
+            _ => "80",
+        }
+    }
+
     /// Length of the prefix that the route strips from the path.
     fn stripped_length(&self) -> usize {
         if self.found.payload.settings.strip_path {

@@ -23,7 +23,7 @@ pub(crate) struct ForwardedHeaders<'a> {
     pub scheme: &'static str,
     /// Lower-case and without port, unless the route has `preserve_port`.
     pub host: &'a str,
-    /// The listening port.
+    /// The listening port, or the port of `host` if the route has `preserve_port`.
     pub port: &'a str,
     /// As sent.
     pub path: &'a str,
