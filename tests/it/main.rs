@@ -105,6 +105,7 @@ mod plugin_schemas;
 mod plugins;
 mod printed_text;
 mod proxying;
+mod published_applications;
 mod readiness;
 mod recovery;
 mod recovery_guide;

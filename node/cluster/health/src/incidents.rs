@@ -76,7 +76,7 @@ const TEXTS: &[(Code, &str, &str)] = &[
     (
         Code::InternalRedirect,
         "clients are sent to the internal address of a service",
-        "Run `troop route set NAME preserve_host=true`, or tell the application its public address",
+        "Run `troop route set NAME preserve_host=true preserve_port=true`, or tell the application its public address",
     ),
     (
         Code::NotSynchronized,

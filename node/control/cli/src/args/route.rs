@@ -52,10 +52,11 @@ pub(crate) struct AddArgs {
     /// Route to this existing service instead of creating a service.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["urls", "health_path"])]
     pub(crate) service: Option<String>,
-    /// Forward the client's Host header instead of the service's address. Most web applications need this flag.
+    /// Forward the client's Host header instead of the service's address. Most web applications need this flag. It
+    /// implies --preserve-port.
     #[arg(long)]
     pub(crate) preserve_host: bool,
-    /// Include the port from the client's Host header in X-Forwarded-Host. Container registries need this flag.
+    /// Include the port from the client's Host header in X-Forwarded-Host, and send it as X-Forwarded-Port.
     #[arg(long)]
     pub(crate) preserve_port: bool,
     /// Keep double slashes and percent-encoding in the forwarded path, instead of normalizing them. S3 servers need

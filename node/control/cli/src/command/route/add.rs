@@ -63,6 +63,12 @@ pub(super) fn run(
     };
     let tls = https::prepare(args, &node, &mut route, &mut batch)?;
     conditions::add_fields(&mut route, fields)?;
+    // Applications compare `X-Forwarded-Host` with `Origin` and build URLs from it, so it needs the port that `Host` has.
+    let first = route["protocols"][0].as_str().unwrap_or_default();
+    let is_stream = stream::is_stream(first) || first == "tls_passthrough";
+    if args.preserve_host && !is_stream && route.get("preserve_port").is_none() {
+        route["preserve_port"] = json!(true);
+    }
     let options = conditions::curl_options(&route);
     let route = batch.create("route", "/routes", route);
     let (made, guarded) = batch.send_with(target, &guard::query(args.guard, target)?, errors)?;
@@ -108,7 +114,7 @@ fn host_hint(document: &Value) -> String {
     }
     format!(
         "\nThe application sees its own address as the host. If logins, redirects or WebSockets fail, use \
-         --preserve-host, or now:\n\n    troop route set {} preserve_host=true\n",
+         --preserve-host, or now:\n\n    troop route set {} preserve_host=true preserve_port=true\n",
         quoted(&cell(route.get("name")))
     )
 }
