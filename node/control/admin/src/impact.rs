@@ -5,6 +5,7 @@ use crate::{
     context::ApiContext,
     endpoint::{ApiRequest, Endpoint},
     error::{ApiError, ApiResult},
+    history::planned_changes,
     parsing::query::Query,
     response::{self, Response},
     response_headers::ResponseInfo,
@@ -51,14 +52,17 @@ impl ApiRequest {
 }
 
 impl ApiContext {
-    /// The response to a single write, with the impact of its changes. A 204 has no body to add it to.
-    pub(crate) async fn with_impact(&self, response: Response, changes: Vec<Change>) -> ApiResult {
+    /// The response to a single write, with its difference and its impact. A 204 has no body to add it to.
+    pub(crate) async fn with_impact(&self, response: Response, ops: Vec<Op>) -> ApiResult {
         let body = response.body().as_bytes();
         let body: Option<Value> = body.and_then(|bytes| serde_json::from_slice(bytes).ok());
+        let changes = read(&*self.store, |view| planned_changes(&self.catalog, view, &ops))?;
+        let evaluated = Change::of_ops(&ops).collect();
         let preview = response::ok(&json!(WritePreview {
             status: response.status().as_u16(),
             body: body.unwrap_or_default(),
-            impact: self.impact(changes).await?,
+            changes,
+            impact: self.impact(evaluated).await?,
         }));
         Ok(match response.extensions().get::<ResponseInfo>() {
             Some(info) => info.clone().on(preview),

@@ -15,10 +15,9 @@ use http::Method;
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
 use troop_catalog::{PreparedWrite, Unnamed};
-use troop_impact::Change;
 use troop_schema::{Record, WriteContext};
 use troop_stdx::clock::now_ms;
-use troop_store::{ReadView, Revision, Store, read};
+use troop_store::{Op, ReadView, Revision, Store, read};
 use troop_writer::{
     ChangeError, Plan, Prepared, StoredResponse,
     guards::{PendingChange, StoredGuard},
@@ -65,7 +64,7 @@ struct Attempt {
     revision: Revision,
     warnings: Warnings,
     /// Only for a dry run that asks for the impact.
-    changes: Vec<Change>,
+    ops: Vec<Op>,
 }
 
 impl ApiContext {
@@ -102,7 +101,7 @@ impl ApiContext {
             served,
         })?;
         if request.wants_impact() {
-            response = self.with_impact(response, attempt.changes).await?;
+            response = self.with_impact(response, attempt.ops).await?;
         }
         attempt.warnings.attach_to(&mut response);
         Ok(response)
@@ -182,7 +181,7 @@ impl ApiContext {
         };
         attempt.warnings = self.shown(request, prepared);
         if request.wants_impact() {
-            attempt.changes = Change::of_ops(&prepared.ops).collect();
+            attempt.ops.clone_from(&prepared.ops);
         }
         let plan = self.writer().plan_write(view, request.author(), prepared)?;
         Ok((Some(plan), attempt))
@@ -352,7 +351,7 @@ impl Attempt {
             warnings: Warnings::of_stored(&stored),
             revision: stored.revision,
             prepared: Some(PreparedWrite::of_record(stored.record)),
-            changes: Vec::new(),
+            ops: Vec::new(),
         }
     }
 }

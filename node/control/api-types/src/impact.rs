@@ -105,6 +105,9 @@ pub struct WritePreview {
     /// What the write would get.
     pub status: u16,
     pub body: Value,
+    /// The entities that it would create or change. Older versions do not send them.
+    #[serde(default)]
+    pub changes: Vec<crate::history::RecordChange>,
     pub impact: Impact,
 }
 
