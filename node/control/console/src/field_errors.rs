@@ -16,8 +16,8 @@ pub(crate) fn texts(errors: &Value) -> Vec<String> {
     }
 }
 
-/// Records in a list have no inputs of their own, so their errors name the field.
-fn texts_of_element(errors: &Value) -> Vec<String> {
+/// The errors of a record, each after the name of its field.
+pub(crate) fn texts_of_element(errors: &Value) -> Vec<String> {
     let Value::Object(members) = errors else {
         return texts(errors);
     };

@@ -6,6 +6,7 @@ mod admin_api;
 mod assets;
 mod badges;
 mod change_options;
+mod concurrent_changes;
 mod console;
 mod essential_fields;
 #[cfg(test)]
@@ -30,6 +31,7 @@ mod record_form;
 mod references;
 mod route_text;
 mod route_url;
+mod rows;
 mod saving;
 mod schema;
 mod service_url;

@@ -3,16 +3,18 @@
 //! into a page: an empty input keeps it.
 
 use crate::{
-    field_errors::{WHOLE, texts},
+    field_errors::{WHOLE, texts, texts_of_element},
     form::Form,
-    schema::{Field, Shape},
+    rows::{self, POSITION, ROW, STORED},
+    schema::{Field, Rows, Shape},
+    typed_record::sent_rows,
     typed_text::{BETWEEN_SCRIPTS, OPENED, REMOVED, is_untouched, typed_text, written},
 };
 use maud::{Markup, html};
 use serde_json::Value;
 
 /// What most people fill in comes first; the others follow as the schema has them.
-const FIRST: [&str; 18] = [
+const FIRST: [&str; 19] = [
     "name",
     "username",
     "custom_id",
@@ -26,6 +28,7 @@ const FIRST: [&str; 18] = [
     "hosts",
     "paths",
     "methods",
+    "backends",
     "route",
     "consumer",
     "consumer_group",
@@ -100,10 +103,18 @@ fn is_in_use(field: &Field, filled: &Filled<'_>, name: &str, value: &Value) -> b
             is_in_use(member, filled, &name, &value[&member.name])
         });
     }
-    let shown = match filled.typed {
-        Some(typed) => typed_text(field, typed, name).unwrap_or_default(),
-        None => written(&field.shape, value),
-    };
+    if let Shape::Rows(rows) = &field.shape {
+        let stored = rows.entries(if filled.is_new { &field.default } else { value });
+        let is_added = |typed| {
+            sent_rows(rows, typed, name, stored.len())
+                .iter()
+                .any(|number| *number >= stored.len())
+        };
+        return !stored.is_empty() && stored != rows.entries(&field.default)
+            || filled.typed.is_some_and(is_added);
+    }
+    let typed = filled.typed.and_then(|typed| typed_text(field, typed, name));
+    let shown = typed.unwrap_or_else(|| written(&field.shape, value));
     // Sets have no order.
     let values = |text: &str| {
         let mut lines: Vec<_> = text.trim().lines().map(str::to_owned).collect();
@@ -124,9 +135,11 @@ fn group(fields: &[&Field], filled: &Filled<'_>, path: &str, value: &Value, erro
     html! {
         div.inputs { @for field in fields {
             @let name = format!("{path}{}", field.name);
+            @let entries = Rows::of(field, value);
             @let (value, errors) = (&value[&field.name], &errors[&field.name]);
-            @match &field.shape {
-                Shape::Record(members) => (nested(field, members, filled, &name, value, errors)),
+            @match (&field.shape, entries) {
+                (_, Some((rows, stored))) => (table(field, rows, filled, &name, &stored, errors)),
+                (Shape::Record(members), _) => (nested(field, members, filled, &name, value, errors)),
                 _ => (input(field, filled, &name, value, errors)),
             }
         } }
@@ -154,9 +167,80 @@ fn nested(
             details.nested id=(name) open[field.is_open || !errors.is_null() || is_in_use(field, filled, name, value)] {
                 summary { strong { (field.name) } " " span.hint { (description(field)) } }
                 (own_errors) (group(&members, filled, &format!("{name}."), value, errors))
+                @if !field.is_required && value.is_object() { p { (removal(filled, name, &format!("Remove all of {}", field.name))) } }
             }
         }
     }
+}
+
+/// A row for each entry, and a closed one for a new entry. The script of the page adds another when that is opened.
+fn table(
+    field: &Field,
+    rows: &Rows,
+    filled: &Filled<'_>,
+    name: &str,
+    stored: &[Value],
+    errors: &Value,
+) -> Markup {
+    let nothing = Form::default();
+    let typed = filled.typed.unwrap_or(&nothing);
+    let sent = sent_rows(rows, typed, name, stored.len());
+    let new = rows::numbers(typed, name)
+        .into_iter()
+        .filter(|number| *number >= stored.len() && sent.contains(number));
+    let shown: Vec<usize> = (0..stored.len()).chain(new).collect();
+    let members: Vec<&Field> = rows.members.iter().filter(|member| !member.is_auto).collect();
+    // The Admin API names the wrong entry of a list by its position, and does not name that of a map.
+    let is_by_position = errors.is_array() && !rows.is_map;
+    let inputs = |number: usize, typed: &Form| {
+        let (row, entry) = (
+            format!("{name}.{number}"),
+            stored.get(number).unwrap_or(&Value::Null),
+        );
+        let position = sent
+            .iter()
+            .position(|own| *own == number)
+            .filter(|_| is_by_position);
+        let errors = position.map_or(&Value::Null, |at| &errors[at]);
+        let filled = Filled {
+            typed: Some(typed),
+            is_new: entry.is_null(),
+            ..*filled
+        };
+        html! {
+            input type="hidden" name=(format!("{ROW}{row}")) value=(if entry.is_null() { "" } else { STORED });
+            (own_errors_of(&[texts(errors), texts(&errors[WHOLE])].concat()))
+            (group(&members, &filled, &format!("{row}."), entry, errors))
+        }
+    };
+    let next = shown.last().map_or(0, |last| last + 1);
+    html! {
+        fieldset.rows id=(name) name=(name) {
+            legend { (field.name) }
+            @if !field.description.is_empty() { p.hint { (description(field)) } }
+            @if !is_by_position { (own_errors_of(&texts_of_element(errors))) }
+            @for number in shown.iter().copied() {
+                @let row = format!("{name}.{number}");
+                fieldset.entry id=(row) aria-label=(format!("{}, entry {}", field.name, number + 1)) {
+                    (inputs(number, typed))
+                    div.row {
+                        (removal(filled, &row, "Remove"))
+                        @if !rows.is_map && shown.len() > 1 {
+                            @let input = format!("{POSITION}{row}");
+                            label.inline { "Move to position" input.others name=(input) value=[typed.get(&input)] placeholder=(number + 1) type="number" min="1" autocomplete="off"; }
+                        }
+                    }
+                }
+            }
+            details.entry data-rows=(name) data-number=(next) { summary { "Add an entry" } (inputs(next, &nothing)) }
+        }
+    }
+}
+
+fn removal(filled: &Filled<'_>, name: &str, label: &str) -> Markup {
+    let name = format!("{REMOVED}{name}");
+    let is_removed = filled.typed.is_some_and(|typed| typed.get(&name).is_some());
+    html! { label.inline { input type="checkbox" name=(name) value="true" checked[is_removed]; (label) } }
 }
 
 /// What most people set, and what is set or wrong. The rest opens by a click.
@@ -192,7 +276,7 @@ fn input(field: &Field, filled: &Filled<'_>, name: &str, value: &Value, errors: 
     let typed = filled
         .typed
         .filter(|typed| !is_untouched(field, typed, name))
-        .map(|typed| typed_text(field, typed, name).unwrap_or_default());
+        .and_then(|typed| typed_text(field, typed, name));
     let shown = match typed {
         Some(typed) => typed,
         None if field.is_secret => String::new(),
@@ -243,15 +327,11 @@ fn input(field: &Field, filled: &Filled<'_>, name: &str, value: &Value, errors: 
                     @let is_hidden = field.is_secret && !filled.is_new;
                     input id=(name) name=(name) value=(shown) placeholder=(placeholder)
                         type=(if is_hidden { "password" } else { "text" }) autocomplete=(if is_hidden { "new-password" } else { "off" })
-                        spellcheck="false" list=[suggestions(&field.shape)] aria-describedby=[described.as_deref()]
+                        spellcheck="false" list=[suggestions(field)] aria-describedby=[described.as_deref()]
                         aria-invalid=[is_invalid];
                 }
             }
-            @if is_removable(field, value) {
-                @let name = format!("{REMOVED}{name}");
-                @let is_removed = filled.typed.is_some_and(|typed| typed.get(&name).is_some());
-                label.inline { input type="checkbox" name=(name) value="true" checked[is_removed]; "Remove the stored one" }
-            }
+            @if is_removable(field, value) { (removal(filled, name, "Remove the stored one")) }
             @if let Some(id) = &problem { div id=(id) { (own_errors_of(&errors)) } }
             @if let Some(id) = &hint { p.hint id=(id) {
                 (description(field))
@@ -342,9 +422,11 @@ fn is_pem(field: &Field) -> bool {
 }
 
 /// The list of the page with names of records; the script of the page fills it.
-fn suggestions(shape: &Shape) -> Option<String> {
-    match shape {
+fn suggestions(field: &Field) -> Option<String> {
+    match &field.shape {
         Shape::Foreign(schema) => Some(format!("names-of-{schema}")),
+        // Backends and mirrors name their services by a text.
+        Shape::Text if field.name == "service" => Some("names-of-services".to_owned()),
         _ => None,
     }
 }
@@ -352,7 +434,7 @@ fn suggestions(shape: &Shape) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::example_fields::{field, secret};
+    use crate::example_fields::{field, rows_of, secret};
     use serde_json::json;
 
     fn fields() -> Vec<Field> {
@@ -507,6 +589,31 @@ mod tests {
         assert!(
             many.contains(">v1\nolder</textarea>") && many.contains("One per line"),
             "{many}"
+        );
+    }
+
+    #[test]
+    fn the_error_of_an_entry_stands_in_its_row_and_no_row_has_a_stored_secret() {
+        let fields = [rows_of(
+            "targets",
+            vec![field("weight", Shape::Integer), secret("key")],
+        )];
+        let record = json!({"targets": [{"weight": 1, "key": "hidden-value"}, {"weight": 2}]});
+        let form = Form::parse(b"removed:targets.0=true&targets.1.weight=<x>");
+        let errors = json!({"targets": [{"weight": "expected an integer"}]});
+        let page = page(&fields, &record, Some(&form), &errors);
+        for part in [
+            "name=\"removed:targets.0\" value=\"true\" checked",
+            "name=\"targets.0.weight\" value=\"1\"",
+            "name=\"targets.1.weight\" value=\"&lt;x&gt;\"",
+            "<div id=\"targets.1.weight-error\">",
+            "name=\"targets.2.weight\" value=\"\"",
+        ] {
+            assert!(page.contains(part), "{part}: {page}");
+        }
+        assert!(
+            !page.contains("hidden-value") && !page.contains("targets.0.weight-error"),
+            "{page}"
         );
     }
 

@@ -154,11 +154,23 @@ pub(crate) enum Shape {
     /// Lists of code, whose lines belong together.
     Scripts,
     Record(Vec<Field>),
+    /// A list of records, or a map. A form has a row for each entry.
+    Rows(Rows),
     /// The schema that it refers to.
     Foreign(String),
-    /// Maps, lists of records and others: written as JSON.
+    /// Values without a schema, lists of lists, and lists and maps that are one secret: written as JSON.
     Json,
 }
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Rows {
+    /// The fields of a row. Those of a map are [`KEY`] and [`VALUE`].
+    pub(crate) members: Vec<Field>,
+    pub(crate) is_map: bool,
+}
+
+pub(crate) const KEY: &str = "name";
+pub(crate) const VALUE: &str = "value";
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Field {
@@ -173,6 +185,8 @@ pub(crate) struct Field {
     pub(crate) is_secret: bool,
     /// Of a list: it may be null, but not empty.
     pub(crate) is_null_when_empty: bool,
+    /// Of a text: it may be empty, which is not the same as null.
+    pub(crate) takes_empty: bool,
     pub(crate) default: Value,
     /// The values that are allowed, if these are few.
     pub(crate) choices: Vec<Value>,
@@ -199,6 +213,7 @@ impl Field {
             is_generated: false,
             is_secret: false,
             is_null_when_empty: false,
+            takes_empty: false,
             default: Value::Null,
             choices: Vec::new(),
             takes_others: false,
@@ -319,8 +334,9 @@ fn field(name: &str, properties: &Value) -> Field {
         is_auto,
         is_generated: properties["auto"] == true && !is_auto,
         is_secret: properties["encrypted"] == true
-            || has_secret(&properties["elements"])
-            || has_secret(&properties["values"]),
+            || !matches!(shape, Shape::Rows(_))
+                && (has_secret(&properties["elements"]) || has_secret(&properties["values"])),
+        takes_empty: shape == Shape::Text && properties["len_min"] == 0,
         is_null_when_empty: properties["len_min"].as_u64() > Some(0) && properties["required"] != true,
         default: properties["default"].clone(),
         choices: if takes_others {
@@ -367,7 +383,7 @@ fn example(properties: &Value) -> Value {
     }
 }
 
-/// Lists and maps are shown as one value, so a secret part hides all of it.
+/// A list or a map without rows is shown as one value, so a secret part hides all of it.
 fn has_secret(schema: &Value) -> bool {
     match schema {
         Value::Object(members) => schema["encrypted"] == true || members.values().any(has_secret),
@@ -377,6 +393,8 @@ fn has_secret(schema: &Value) -> bool {
 }
 
 fn shape(properties: &Value) -> Shape {
+    // A secret and a reference to a vault stand for the whole value.
+    let has_rows = properties["encrypted"] != true && properties["referenceable"] != true;
     match properties["type"].as_str().unwrap_or_default() {
         "string" => Shape::Text,
         "integer" => Shape::Integer,
@@ -386,8 +404,23 @@ fn shape(properties: &Value) -> Shape {
         "record" => Shape::Record(read_fields(properties)),
         "array" | "set" => match shape(&properties["elements"]) {
             element @ (Shape::Text | Shape::Integer | Shape::Number) => Shape::List(Box::new(element)),
+            Shape::Record(members) if has_rows && !members.is_empty() => Shape::Rows(Rows {
+                members,
+                is_map: false,
+            }),
             _ => Shape::Json,
         },
+        "map" if has_rows && properties["keys"]["type"] == "string" => {
+            let members = [(KEY, "keys"), (VALUE, "values")].map(|(name, part)| Field {
+                is_required: true,
+                is_open: true,
+                ..field(name, &properties[part])
+            });
+            Shape::Rows(Rows {
+                members: members.into(),
+                is_map: true,
+            })
+        }
         _ => Shape::Json,
     }
 }
@@ -469,9 +502,9 @@ mod tests {
     }
 
     #[test]
-    fn a_list_of_records_has_an_example_with_their_members() {
+    fn a_secret_list_of_records_has_an_example_with_their_members() {
         let fields = read_fields(
-            &json!({"fields": [{"nodes": {"type": "array", "elements": {"type": "record", "fields": [
+            &json!({"fields": [{"nodes": {"type": "array", "encrypted": true, "elements": {"type": "record", "fields": [
                 {"host": {"type": "string"}}, {"port": {"type": "integer", "default": 6379}}, {"rare": {"type": "string"}},
             ]}}}]}),
         );

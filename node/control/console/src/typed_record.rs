@@ -1,11 +1,14 @@
-//! What was typed into a form of a record, as JSON: only the fields that differ from the record.
+//! What was typed into a form of a record, as JSON: only the fields that differ from the record. The Admin API
+//! replaces a list or a map as a whole, so such a field is sent as the stored entries with the edits laid over them.
 
 use crate::{
     form::Form,
-    schema::{Field, Shape},
+    rows::{self, POSITION},
+    schema::{Field, KEY, Rows, Shape},
     typed_text::{BETWEEN_SCRIPTS, REMOVED, is_untouched, typed_text, written},
 };
 use serde_json::{Map, Value, json};
+use std::collections::BTreeSet;
 use uuid::Uuid;
 
 /// The fields that were changed. A new record has those that were filled in.
@@ -33,7 +36,23 @@ fn changed_in(
     for field in fields.iter().filter(|field| !field.is_auto) {
         let name = format!("{path}{}", field.name);
         let current = &record[&field.name];
+        let is_removed = form.get(&format!("{REMOVED}{name}")).is_some();
+        if let Some((rows, stored)) = Rows::of(field, record) {
+            match edited_entries(rows, form, &name, &stored) {
+                Ok(entries) if entries == stored => {}
+                Ok(entries) if entries.is_empty() && field.is_null_when_empty => {
+                    changed.insert(field.name.clone(), Value::Null);
+                }
+                Ok(entries) => drop(changed.insert(field.name.clone(), rows.value(entries))),
+                Err(error) => drop(errors.insert(field.name.clone(), error)),
+            }
+            continue;
+        }
         if let Shape::Record(members) = &field.shape {
+            if is_removed {
+                changed.insert(field.name.clone(), Value::Null);
+                continue;
+            }
             let mut inner = Map::new();
             let part = changed_in(members, form, &format!("{name}."), current, &mut inner);
             if !inner.is_empty() {
@@ -47,7 +66,7 @@ fn changed_in(
         let typed = typed_text(field, form, &name);
         let text = typed.as_deref().unwrap_or_default();
         if field.is_secret && text.trim().is_empty() {
-            if form.get(&format!("{REMOVED}{name}")).is_some() {
+            if is_removed {
                 changed.insert(field.name.clone(), Value::Null);
             }
             continue;
@@ -61,7 +80,11 @@ fn changed_in(
         if typed.is_none() || is_kept || is_default || text.trim() == written(&field.shape, current).trim() {
             continue;
         }
-        match parsed(&field.shape, text.trim()) {
+        let value = match &field.shape {
+            Shape::List(element) => parsed_list(element, text, current),
+            shape => parsed(shape, text.trim()),
+        };
+        match value {
             Ok(_) if field.is_null_when_empty && text.trim().is_empty() => {
                 changed.insert(field.name.clone(), Value::Null);
             }
@@ -72,11 +95,108 @@ fn changed_in(
     changed
 }
 
+/// The numbers of the rows that are sent, in their new order: the stored rows that were not removed, and the new rows
+/// in which something was typed.
+pub(crate) fn sent_rows(rows: &Rows, form: &Form, name: &str, stored: usize) -> Vec<usize> {
+    let new = rows::numbers(form, name)
+        .into_iter()
+        .filter(|number| *number >= stored);
+    let new = new.filter(|number| is_edited(rows, form, &format!("{name}.{number}")));
+    let mut sent: Vec<usize> = (0..stored).chain(new).collect();
+    sent.retain(|number| form.get(&format!("{REMOVED}{name}.{number}")).is_none());
+    // A moved row passes the row that is at its new position.
+    sent.sort_by_cached_key(|number| {
+        let wanted = form
+            .get(&format!("{POSITION}{name}.{number}"))
+            .and_then(|text| text.parse().ok());
+        let (own, wanted) = (number + 1, wanted.unwrap_or(number + 1));
+        (wanted, wanted.cmp(&own))
+    });
+    sent
+}
+
+/// Whether somebody has changed an input of the row with this name.
+pub(crate) fn is_edited(rows: &Rows, form: &Form, row: &str) -> bool {
+    let mut errors = Map::new();
+    !changed_in(&rows.members, form, &format!("{row}."), &Value::Null, &mut errors).is_empty()
+        || !errors.is_empty()
+}
+
+/// # Errors
+/// The errors of a list by position, or the errors of a map as texts.
+fn edited_entries(rows: &Rows, form: &Form, name: &str, stored: &[Value]) -> Result<Vec<Value>, Value> {
+    let (mut entries, mut errors) = (Vec::new(), Vec::new());
+    for number in sent_rows(rows, form, name, stored.len()) {
+        let (entry, mut own) = (stored.get(number).unwrap_or(&Value::Null), Map::new());
+        let changed = changed_in(&rows.members, form, &format!("{name}.{number}."), entry, &mut own);
+        entries.push(overlaid(&rows.members, entry, changed));
+        errors.push(if own.is_empty() {
+            Value::Null
+        } else {
+            Value::Object(own)
+        });
+    }
+    if rows.is_map {
+        let mut keys = BTreeSet::new();
+        errors.extend(entries.iter().filter_map(|entry| match entry[KEY].as_str() {
+            Some(key) => (!keys.insert(key)).then(|| json!(format!("two entries have the name '{key}'"))),
+            None => Some(json!("every entry needs a name")),
+        }));
+    }
+    if errors.iter().all(Value::is_null) {
+        Ok(entries)
+    } else {
+        Err(Value::Array(errors))
+    }
+}
+
+/// The stored record with the changes. It keeps its secrets, and the members for which the form has no input.
+fn overlaid(members: &[Field], stored: &Value, mut changed: Map<String, Value>) -> Value {
+    let mut record = stored.as_object().cloned().unwrap_or_default();
+    for member in members {
+        let old = &stored[&member.name];
+        let is_needed = member.is_required && member.default.is_null();
+        let value = match (&member.shape, changed.remove(&member.name)) {
+            (Shape::Record(inner), Some(Value::Object(changed))) => overlaid(inner, old, changed),
+            (_, Some(Value::Null)) if is_needed && member.takes_empty => json!(""),
+            (_, Some(value)) => value,
+            (Shape::Record(_), None) if is_needed && old.is_null() => json!({}),
+            (_, None) if is_needed && old.is_null() && member.takes_empty => json!(""),
+            (_, None) => continue,
+        };
+        record.insert(member.name.clone(), value);
+    }
+    Value::Object(record)
+}
+
+/// A line is an element. Lines that are those of a stored element stand for that element, so that an edit of the list
+/// keeps the blanks and the line breaks of the others.
+fn parsed_list(element: &Shape, text: &str, stored: &Value) -> Result<Value, String> {
+    let lines = |text: &str| -> Vec<String> {
+        let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
+        lines.map(str::to_owned).collect()
+    };
+    let stored = stored.as_array().into_iter().flatten();
+    let stored: Vec<_> = stored
+        .map(|value| (lines(&written(element, value)), value))
+        .collect();
+    let (typed, mut at, mut elements) = (lines(text), 0, Vec::new());
+    while let Some(line) = typed.get(at) {
+        let fitting = stored
+            .iter()
+            .filter(|(own, _)| !own.is_empty() && typed[at..].starts_with(own));
+        let kept = fitting.max_by_key(|(own, _)| own.len());
+        at += kept.map_or(1, |(own, _)| own.len());
+        elements.push(kept.map_or_else(|| parsed(element, line), |(_, value)| Ok((*value).clone()))?);
+    }
+    Ok(Value::Array(elements))
+}
+
 /// Numbers that are none stay text: the Admin API says what is wrong with them.
 fn parsed(shape: &Shape, text: &str) -> Result<Value, String> {
     if text.is_empty() {
         return Ok(match shape {
-            Shape::List(_) | Shape::Scripts => json!([]),
+            Shape::Scripts => json!([]),
             _ => Value::Null,
         });
     }
@@ -86,14 +206,6 @@ fn parsed(shape: &Shape, text: &str) -> Result<Value, String> {
             value
                 .filter(|value: &Value| !value.is_string())
                 .unwrap_or_else(|| json!(text))
-        }
-        Shape::List(element) => {
-            let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-            Value::Array(
-                lines
-                    .map(|line| parsed(element, line))
-                    .collect::<Result<_, _>>()?,
-            )
         }
         Shape::Scripts => {
             let lines: Vec<&str> = text.lines().collect();
@@ -105,7 +217,7 @@ fn parsed(shape: &Shape, text: &str) -> Result<Value, String> {
         Shape::Foreign(schema) if schema == "consumers" => json!({ "username": text }),
         Shape::Foreign(_) => json!({ "name": text }),
         Shape::Json => serde_json::from_str(text).map_err(|error| format!("not valid JSON: {error}"))?,
-        Shape::Text | Shape::Record(_) => json!(text),
+        Shape::Text | Shape::List(_) | Shape::Record(_) | Shape::Rows(_) => json!(text),
     })
 }
 
@@ -117,7 +229,7 @@ fn is_uuid(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::example_fields::{field, secret};
+    use crate::example_fields::{field, map_of, rows_of, secret};
 
     fn fields() -> Vec<Field> {
         vec![
@@ -244,6 +356,86 @@ mod tests {
             &json!({"listeners": ["a"]}),
         );
         assert_eq!(Value::Object(changed.unwrap()), json!({"listeners": null}));
+    }
+
+    #[test]
+    fn an_edit_of_a_row_keeps_the_other_rows_and_the_secrets() {
+        let auth = field(
+            "auth",
+            Shape::Record(vec![field("header", Shape::Text), secret("key")]),
+        );
+        let fields = [rows_of("targets", vec![field("weight", Shape::Integer), auth])];
+        let target = |weight: u8, header: &str, key: &str| json!({"weight": weight, "auth": {"header": header, "key": key}, "newer": 1});
+        let (first, second) = (target(1, "a", "s"), target(2, "b", "t"));
+        let record = json!({"targets": [first, second]});
+        for (form, sent) in [
+            (
+                "targets.0.weight=1&targets.0.auth.key=&row:targets.2=&targets.2.weight=",
+                None,
+            ),
+            (
+                "targets.1.auth.header=c&targets.1.auth.key=",
+                Some(json!([first, target(2, "c", "t")])),
+            ),
+            (
+                "removed:targets.0=true&targets.1.weight=5",
+                Some(json!([target(5, "b", "t")])),
+            ),
+            (
+                "row:targets.4=&targets.4.weight=3",
+                Some(json!([first, second, {"weight": 3}])),
+            ),
+            ("position:targets.1=1", Some(json!([second, first]))),
+            ("position:targets.0=2", Some(json!([second, first]))),
+            (
+                "removed:targets.0.auth=true",
+                Some(json!([{"weight": 1, "auth": null, "newer": 1}, second])),
+            ),
+        ] {
+            let changed = changed(&fields, &Form::parse(form.as_bytes()), &record).unwrap();
+            assert_eq!(changed.get("targets"), sent.as_ref(), "{form}");
+        }
+    }
+
+    #[test]
+    fn an_edit_of_a_map_keeps_its_other_entries_and_needs_distinct_names() {
+        let fields = [map_of("headers", secret("value"))];
+        let record = json!({"headers": {"a": "1", "b": "2"}});
+        let sent = |form: &str| changed(&fields, &Form::parse(form.as_bytes()), &record).map(Value::Object);
+        assert_eq!(
+            sent("headers.0.value=&headers.1.value=3"),
+            Ok(json!({"headers": {"a": "1", "b": "3"}}))
+        );
+        assert_eq!(
+            sent("headers.0.name=c&removed:headers.1=true"),
+            Ok(json!({"headers": {"c": "1"}}))
+        );
+        for form in ["headers.0.name=b", "row:headers.2=&headers.2.value=3"] {
+            assert!(sent(form).is_err(), "{form}");
+        }
+    }
+
+    #[test]
+    fn a_row_is_added_to_the_default_of_a_new_record() {
+        let fields = [Field {
+            default: json!([{"name": "a"}]),
+            ..rows_of("metrics", vec![field("name", Shape::Text)])
+        }];
+        let form = Form::parse(b"metrics.0.name=a&row:metrics.1=&metrics.1.name=b");
+        assert_eq!(
+            changed(&fields, &form, &Value::Null).unwrap()["metrics"],
+            json!([{"name": "a"}, {"name": "b"}])
+        );
+    }
+
+    #[test]
+    fn an_edit_of_a_list_keeps_the_blanks_and_line_breaks_of_its_other_elements() {
+        let record = json!({"paths": ["a ", "b\n  c", "d"]});
+        let form = Form::parse(b"paths=a+%0D%0Ab%0D%0A++c%0D%0Ae");
+        assert_eq!(
+            changed(&fields(), &form, &record).unwrap()["paths"],
+            json!(["a ", "b\n  c", "e"])
+        );
     }
 
     #[test]

@@ -270,12 +270,10 @@
   }
 
   // A chosen file is put into the text field, so that it can be read and changed before it is sent.
-  for (const file of document.querySelectorAll("input[data-into]")) {
-    file.parentElement.hidden = false;
-    file.addEventListener("change", async () => {
-      document.getElementById(file.dataset.into).value = decoded(await file.files[0]?.arrayBuffer());
-    });
-  }
+  for (const file of document.querySelectorAll("input[data-into]")) file.parentElement.hidden = false;
+  document.addEventListener("change", async ({ target: file }) => {
+    if (file.dataset.into) document.getElementById(file.dataset.into).value = decoded(await file.files[0]?.arrayBuffer());
+  });
 
   // Hides the parts of a page that do not have what somebody types.
   for (const input of document.querySelectorAll("input[data-filter]")) {
@@ -299,7 +297,7 @@
     input.parentElement.hidden = false;
     input.addEventListener("input", () => {
       const wanted = input.value.trim().toLowerCase();
-      for (const part of input.closest("details").querySelectorAll(".field, .nested")) {
+      for (const part of input.closest("details").querySelectorAll(".field, .nested, .rows")) {
         part.hidden = !part.textContent.toLowerCase().includes(wanted);
         if (wanted && part.matches(".nested")) part.open = true;
       }
@@ -307,6 +305,24 @@
     // It would send the form.
     input.addEventListener("keydown", (event) => { if (event.key === "Enter") event.preventDefault(); });
   }
+
+  // The row for a new entry is copied when it is first opened, so that there is always an empty one after it.
+  document.addEventListener("toggle", (event) => {
+    const row = event.target;
+    if (!row.open || !row.dataset.rows || row.nextElementSibling) return;
+    const number = Number(row.dataset.number);
+    const next = row.cloneNode(true);
+    const [before, after] = [number, number + 1].map((own) => `${row.dataset.rows}.${own}`);
+    for (const part of next.querySelectorAll("*")) {
+      for (const name of ["name", "id", "for", "aria-describedby", "data-rows", "data-into"]) {
+        if (part.hasAttribute(name)) part.setAttribute(name, part.getAttribute(name).replaceAll(before, after));
+      }
+    }
+    next.open = false;
+    next.dataset.number = number + 1;
+    row.after(next);
+    row.firstElementChild.textContent = "New entry";
+  }, true);
 
   // A link to a part that is closed opens it.
   const openTarget = () => {

@@ -4,8 +4,11 @@
 use super::scope;
 use crate::{
     admin_api::{AdminApi, Refused, escape, with_query},
-    change_options, essential_fields,
+    change_options,
+    concurrent_changes::rebased,
+    essential_fields,
     field_errors::{error_list, name_missing_records},
+    form::Form,
     headings::{heading, manual_of_fields},
     json::name_of,
     page_request::{Page, PageRequest, PageResult, Reply},
@@ -40,6 +43,8 @@ struct RecordForm<'a> {
     fields: Vec<Field>,
     /// Null for a new one.
     record: Value,
+    /// What the browser has sent, in terms of `record`.
+    typed: Form,
     /// Revision of the record when the form was made.
     revision: Option<String>,
     /// Names for the fields that refer to others.
@@ -143,6 +148,7 @@ pub(crate) async fn create(request: &PageRequest, kinds: &Kinds, kind: &Kind) ->
         names: names_for(request, kinds, &fields).await?,
         fields,
         record: Value::Null,
+        typed: request.form.clone(),
         revision: None,
         origin: parents.first().map_or_else(
             || format!("/entities/{}", kind.path),
@@ -152,7 +158,7 @@ pub(crate) async fn create(request: &PageRequest, kinds: &Kinds, kind: &Kind) ->
     if request.method == Method::GET {
         return Ok(form.page(request, Shown::default()).into());
     }
-    let mut body = match form.typed(request) {
+    let mut body = match form.body() {
         Ok(body) => body,
         Err(errors) => return Ok(form.refused(request, &json!({ "fields": errors })).into()),
     };
@@ -193,8 +199,15 @@ pub(crate) async fn change(request: &PageRequest, kinds: &Kinds, kind: &Kind, id
         record["url"] = json!(service_url::of(&record));
     }
     name_others(&request.api, kinds, &fields, &mut record).await;
+    let is_outdated = request.form.get("revision") != revision.as_deref();
+    let typed = if is_outdated {
+        rebased(&fields, &request.form, &record)
+    } else {
+        request.form.clone()
+    };
     let form = RecordForm {
         kind,
+        typed,
         title: format!("Edit {} {}", kind.one(), name_of(&record)),
         about: manual_of_fields(&kind.schema, record["name"].as_str()),
         has_scope: kind.schema == "plugins",
@@ -207,7 +220,7 @@ pub(crate) async fn change(request: &PageRequest, kinds: &Kinds, kind: &Kind, id
     if request.method == Method::GET {
         return Ok(form.page(request, Shown::default()).into());
     }
-    let body = match form.typed(request) {
+    let body = match form.body() {
         Ok(body) if body.is_empty() => return Ok(Reply::SeeOther(form.origin)),
         Ok(mut body) => {
             complete(kind, &form.record, &mut body);
@@ -275,10 +288,10 @@ async fn name_others(api: &AdminApi, kinds: &Kinds, fields: &[Field], record: &m
 
 impl RecordForm<'_> {
     /// What differs from the record.
-    fn typed(&self, request: &PageRequest) -> Result<Map<String, Value>, Value> {
-        let mut body = changed(&self.fields, &request.form, &self.record)?;
+    fn body(&self) -> Result<Map<String, Value>, Value> {
+        let mut body = changed(&self.fields, &self.typed, &self.record)?;
         if self.has_scope {
-            scope::apply(&self.fields, &request.form, &self.record, &mut body)?;
+            scope::apply(&self.fields, &self.typed, &self.record, &mut body)?;
         }
         // Other entities may have a field of this name.
         if self.kind.schema == "services"
@@ -343,7 +356,7 @@ impl RecordForm<'_> {
         }
         let filled = Filled {
             record: &self.record,
-            typed: is_sent.then_some(&request.form),
+            typed: is_sent.then_some(&self.typed),
             errors: &errors,
             is_new: self.record.is_null(),
         };

@@ -228,6 +228,18 @@ pub(crate) fn masked(fields: &[Field], record: &Value) -> Value {
                 shape: Shape::Record(inner),
                 ..
             }) => self::masked(inner, value),
+            Some(Field {
+                shape: Shape::Rows(rows),
+                ..
+            }) if !rows.entries(value).is_empty() => {
+                let entries = rows.entries(value);
+                rows.value(
+                    entries
+                        .iter()
+                        .map(|entry| self::masked(&rows.members, entry))
+                        .collect(),
+                )
+            }
             _ => value.clone(),
         };
         masked.insert(name.clone(), value);
@@ -275,7 +287,7 @@ fn new_children(kinds: &Kinds, kind: &Kind, id: &str) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::example_fields::{field, secret};
+    use crate::example_fields::{field, map_of, rows_of, secret};
     use serde_json::json;
 
     #[test]
@@ -284,6 +296,17 @@ mod tests {
         let fields = [field("config", config), secret("key")];
         let record = json!({"config": {"password": "p", "host": "h"}, "key": null, "id": "x"});
         let expected = json!({"config": {"password": MASK, "host": "h"}, "key": null, "id": "x"});
+        assert_eq!(masked(&fields, &record), expected);
+    }
+
+    #[test]
+    fn secrets_are_masked_in_lists_of_records_and_in_maps() {
+        let fields = [
+            rows_of("targets", vec![secret("key")]),
+            map_of("headers", secret("value")),
+        ];
+        let record = json!({"targets": [{"key": "k", "weight": 1}], "headers": {"a": "b"}});
+        let expected = json!({"targets": [{"key": MASK, "weight": 1}], "headers": {"a": MASK}});
         assert_eq!(masked(&fields, &record), expected);
     }
 
