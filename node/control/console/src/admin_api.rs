@@ -220,7 +220,7 @@ impl AdminApi {
         document(path, response).await
     }
 
-    /// The same as a dry run. The response has the impact on recent requests.
+    /// The same as a dry run. The response has the impact on recent requests, and the node's `warnings`.
     pub(crate) async fn preview(
         &self,
         method: Method,
@@ -229,7 +229,13 @@ impl AdminApi {
         headers: HeaderMap,
     ) -> Result<Value, Refused> {
         let path = with_query(path, "dry_run=1&impact=1");
-        document(&path, self.respond_with(method, &path, body, headers).await).await
+        let response = self.respond_with(method, &path, body, headers).await;
+        let warnings = warnings_in(&response);
+        let mut planned = document(&path, response).await?;
+        if let Some(members) = planned.as_object_mut() {
+            members.entry("warnings").or_insert_with(|| json!(warnings));
+        }
+        Ok(planned)
     }
 
     /// A `POST` as a dry run without the impact.
@@ -283,10 +289,7 @@ impl AdminApi {
         if let Some(info) = info.filter(|_| response.status().is_success()) {
             self.changed.store(info.revision.get(), Ordering::Relaxed);
         }
-        let warnings = response.headers().get_all("x-troop-warning").iter();
-        let warnings: Vec<String> = warnings
-            .map(|text| String::from_utf8_lossy(text.as_bytes()).into_owned())
-            .collect();
+        let warnings = warnings_in(response);
         if !warnings.is_empty() {
             self.warnings.get_or_init(|| warnings);
         }
@@ -431,6 +434,13 @@ impl AdminApi {
         }
         request
     }
+}
+
+fn warnings_in(response: &Response) -> Vec<String> {
+    let warnings = response.headers().get_all("x-troop-warning").iter();
+    warnings
+        .map(|text| String::from_utf8_lossy(text.as_bytes()).into_owned())
+        .collect()
 }
 
 /// A path or an address with further arguments.

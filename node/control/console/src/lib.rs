@@ -8,6 +8,7 @@ mod badges;
 mod change_options;
 mod concurrent_changes;
 mod console;
+mod differences;
 mod essential_fields;
 #[cfg(test)]
 mod example_api;

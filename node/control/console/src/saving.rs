@@ -3,18 +3,21 @@
 
 use crate::{
     admin_api::Refused,
-    change_options,
+    badges, change_options,
+    differences::differences,
     form::Form,
     impact,
+    json::{rows, text},
     page_request::{Page, PageRequest},
 };
-use http::{HeaderValue, Method, StatusCode, header};
+use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use maud::{Markup, html};
+use serde::Deserialize as _;
 use serde_json::Value;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use troop_api_types::impact::Impact;
+use troop_api_types::{history::RecordChange, impact::Impact};
 
-/// The name of the button that only shows the impact.
+/// The name of the button that only shows what the change would do.
 const PREVIEW: &str = "change:preview";
 /// The input with the fingerprint of the change whose impact the page shows.
 const SEEN: &str = "change:seen";
@@ -34,6 +37,8 @@ pub(crate) enum Unsaved {
 pub(crate) struct Review {
     /// An error is the reason why the change could not be tried.
     impact: Result<Option<Impact>, String>,
+    /// The node's difference and warnings.
+    plan: Markup,
     fingerprint: String,
 }
 
@@ -57,9 +62,29 @@ impl Change<'_> {
 
     /// An error is what the write itself would get.
     pub(crate) async fn review(&self, request: &PageRequest) -> Result<Review, Refused> {
-        let (method, headers) = (self.method.clone(), headers(&request.form));
-        let impact = match request.api.preview(method, self.path, self.body, headers).await {
-            Ok(preview) => Ok(impact::read(&preview)),
+        self.review_with(request, headers(&request.form)).await
+    }
+
+    /// For a form that is outdated: what the change would do to the record as it is now.
+    pub(crate) async fn review_again(&self, request: &PageRequest) -> Result<Review, Refused> {
+        self.review_with(request, change_options::headers(&request.form))
+            .await
+    }
+
+    async fn review_with(&self, request: &PageRequest, headers: HeaderMap) -> Result<Review, Refused> {
+        let (api, mut plan) = (&request.api, Markup::default());
+        let impact = match api
+            .preview(self.method.clone(), self.path, self.body, headers)
+            .await
+        {
+            Ok(preview) => {
+                let changes = Vec::<RecordChange>::deserialize(&preview["changes"]).unwrap_or_default();
+                plan = html! {
+                    (warnings(&preview))
+                    @if !changes.is_empty() { section #difference { (differences(api, &changes, badges::planned).await) } }
+                };
+                Ok(impact::read(&preview))
+            }
             Err(refused)
                 if refused.status.is_server_error() || refused.status == StatusCode::TOO_MANY_REQUESTS =>
             {
@@ -68,12 +93,21 @@ impl Change<'_> {
             Err(refused) => return Err(refused),
         };
         let fingerprint = self.fingerprint();
-        Ok(Review { impact, fingerprint })
+        Ok(Review {
+            impact,
+            plan,
+            fingerprint,
+        })
     }
 
     fn fingerprint(&self) -> String {
         fingerprint(&format!("{} {} {}", self.method, self.path, self.body))
     }
+}
+
+/// The warnings in the response to a dry run.
+pub(crate) fn warnings(preview: &Value) -> Markup {
+    html! { @for warning in rows(preview, "warnings") { p.warn role="alert" { (text(warning)) } } }
 }
 
 pub(crate) fn fingerprint(text: &str) -> String {
@@ -82,7 +116,7 @@ pub(crate) fn fingerprint(text: &str) -> String {
     format!("{:016x}", hasher.finish())
 }
 
-fn headers(form: &Form) -> http::HeaderMap {
+fn headers(form: &Form) -> HeaderMap {
     let mut headers = change_options::headers(form);
     let revision = form.get("revision").map(|revision| format!("\"{revision}\""));
     if let Some(revision) = revision.and_then(|revision| HeaderValue::from_str(&revision).ok()) {
@@ -106,6 +140,7 @@ impl Review {
                 Ok(impact) => (impact::shown(impact.as_ref())),
                 Err(reason) => p.warn role="alert" { "What this would do to requests could not be found out: " (reason) },
             }
+            (self.plan)
         }
     }
 
@@ -134,7 +169,7 @@ pub(crate) fn buttons(review: Option<&Review>, origin: &str) -> Markup {
     html! {
         div.save {
             @if review.is_some_and(Review::is_warning) { button.danger { "Save anyway" } } @else { button { "Save" } }
-            button.quiet name=(PREVIEW) value="1" { "Show impact" }
+            button.quiet name=(PREVIEW) value="1" { "Preview" }
             a href=(origin) { "Cancel" }
         }
     }

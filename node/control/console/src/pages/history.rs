@@ -5,12 +5,13 @@ use crate::{
     admin_api::{AdminApi, Refused, escape, typed},
     badges::{operation, planned, time_at},
     change_options,
+    differences::differences,
     headings::{above, heading, manual_link},
     icons::Icon,
     impact,
-    json::{counted, name_of, text},
+    json::counted,
     page_request::{Page, PageError, PageRequest, PageResult, Reply},
-    references::{Names, Reference, parents},
+    references::{Names, Reference},
     schema::Kinds,
     titles,
 };
@@ -18,8 +19,7 @@ use http::{HeaderMap, Method, StatusCode};
 use maud::{Markup, html};
 use serde_json::json;
 use troop_api_types::history::{
-    ChangeList, Counts, Entry, EntryRecord, FieldChange, HistoryPage, Operation, RecordChange, RevisionHead,
-    RollbackHead, RolledBack,
+    ChangeList, Counts, Entry, EntryRecord, HistoryPage, RevisionHead, RollbackHead, RolledBack,
 };
 
 const REVISIONS_PER_PAGE: usize = 50;
@@ -27,8 +27,6 @@ const REVISIONS_PER_PAGE: usize = 50;
 const RECORDS_NAMED: usize = 3;
 /// Revisions on the page of a record.
 const RECORD_CHANGES: usize = 5;
-/// Whole records are shown at once if a page has no more than these.
-const OPEN_RECORDS: usize = 3;
 
 pub(crate) async fn reply(request: &PageRequest, segments: &[&str]) -> PageResult {
     let is_post = request.method == Method::POST;
@@ -194,53 +192,6 @@ async fn show(request: &PageRequest, revision: &str) -> PageResult {
     Ok(Page::new(title, content).into())
 }
 
-/// Records with their differences. `mark` says what happened to each, or what would.
-pub(crate) async fn differences(
-    api: &AdminApi,
-    changes: &[RecordChange],
-    mark: fn(Operation) -> Markup,
-) -> Markup {
-    let kinds = Kinds::read(api).await.unwrap_or_default();
-    let wanted = changes
-        .iter()
-        .flat_map(|record| parents(record.newest()))
-        .collect();
-    let mut names = Names::read(api, &kinds, wanted).await;
-    for record in changes {
-        names.add((record.entity.clone(), record.id.clone()), &changed_name(record));
-    }
-    html! {
-        @for record in changes {
-            h2.plain {
-                (mark(record.operation)) " " (titles::one(&record.entity)) " " strong.name { (changed_name(record)) }
-                // Without it, nothing is known about the record.
-                @if record.versions.is_some() { (names.place(&record.entity, &parents(record.newest()))) }
-            }
-            @if record.operation == Operation::Update {
-                div.scroll { table {
-                    thead { tr { th scope="col" { "Field" } th scope="col" { "Before" } th scope="col" { "After" } } }
-                    tbody { @for field in record.fields() { tr { @match field {
-                        FieldChange::Secret { field, .. } => { th scope="row" { (field) } td colspan="2" { "a secret was changed" } },
-                        FieldChange::Shown { field, before, after } => {
-                            th scope="row" { (field) } td { del { (text(before)) } } td { ins { (text(after)) } }
-                        },
-                    } } } }
-                } }
-            } @else {
-                details open[changes.len() <= OPEN_RECORDS] { summary { "The entity" } pre { (troop_declarative::to_yaml(record.newest())) } }
-            }
-        }
-    }
-}
-
-fn changed_name(record: &RecordChange) -> String {
-    match record.name() {
-        Some(name) => name.to_owned(),
-        None if record.newest().is_object() => name_of(record.newest()),
-        None => name_of(&json!({ "id": record.id })),
-    }
-}
-
 /// `This changes 3 entities at once: 1 created, 2 deleted.`
 pub(crate) fn summary(counts: Counts) -> String {
     let total = counted(counts.total(), "entity");
@@ -393,11 +344,5 @@ mod tests {
             }),
             "This changes 3 entities at once: 1 created, 2 deleted."
         );
-    }
-
-    #[test]
-    fn a_record_without_a_name_is_called_by_what_it_matches() {
-        let deleted = json!({"operation": "delete", "entity": "routes", "name": null, "id": "0123456789", "before": {"id": "0123456789", "paths": ["/x"]}, "after": null});
-        assert_eq!(changed_name(&serde_json::from_value(deleted).unwrap()), "/x");
     }
 }

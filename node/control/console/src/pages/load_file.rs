@@ -3,12 +3,13 @@
 use crate::{
     admin_api::{Refused, typed},
     badges, change_options,
+    differences::differences,
     headings::{above, heading, manual_link},
     impact,
     json::text,
     page_request::{Page, PageRequest, PageResult, Reply},
-    pages::history::{differences, summary},
-    saving::fingerprint,
+    pages::history::summary,
+    saving::{self, fingerprint},
 };
 use http::{HeaderMap, Method};
 use maud::{Markup, html};
@@ -48,10 +49,11 @@ async fn preview(request: &PageRequest, body: &Value, fingerprint: &str) -> Resu
         .api
         .preview(Method::POST, "/config", body, HeaderMap::new())
         .await?;
-    let impact = impact::read(&planned);
+    let (impact, warnings) = (impact::read(&planned), saving::warnings(&planned));
     let planned: ChangeList<PreviewHead> = typed(planned)?;
     let is_dangerous = planned.counts.delete != 0 || impact::is_harmful(impact.as_ref());
     Ok(html! {
+        (warnings)
         @if planned.changes.is_empty() { p.good { "Nothing would change: the cluster has all of it." } }
         @else {
             div.card {

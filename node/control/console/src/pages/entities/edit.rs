@@ -233,8 +233,20 @@ pub(crate) async fn change(request: &PageRequest, kinds: &Kinds, kind: &Kind, id
         path: &path,
         body: &body,
     };
-    let changed = change.save(request).await;
-    form.finish(request, changed, "")
+    match change.save(request).await {
+        Err(Unsaved::Refused(refused)) if refused.status == StatusCode::PRECONDITION_FAILED => {
+            // A refusal of the change itself is shown when the form is sent again.
+            let review = change.review_again(request).await.ok();
+            let text = "Somebody changed this entity after you opened it. The form has the new values and your changes; look at them, then save again.";
+            let shown = Shown {
+                refused: Some(&json!({ "message": text })),
+                review: review.as_ref(),
+                is_renewed: true,
+            };
+            Ok(form.page(request, shown).into())
+        }
+        changed => form.finish(request, changed, ""),
+    }
 }
 
 /// Adds the field without which a new secret is refused.
@@ -311,15 +323,6 @@ impl RecordForm<'_> {
                     return Ok(Reply::Changed(format!("/targets?upstream={id}")));
                 }
                 Ok(Reply::Changed(self.kind.address(id) + query))
-            }
-            Err(Unsaved::Refused(refused)) if refused.status == StatusCode::PRECONDITION_FAILED => {
-                let text = "Somebody changed this entity after you opened it. The form has the new values and your changes; look at them, then save again.";
-                let shown = Shown {
-                    refused: Some(&json!({ "message": text })),
-                    review: None,
-                    is_renewed: true,
-                };
-                Ok(self.page(request, shown).into())
             }
             Err(Unsaved::Refused(refused)) => Ok(self.refused(request, &refused.document).into()),
             Err(Unsaved::Unseen(review)) => {
@@ -489,6 +492,36 @@ mod tests {
         assert_eq!(send(&format!("name=b&{seen}")).status(), 200);
         assert_eq!(send(&format!("name=a&{seen}&change:preview=1")).status(), 200);
         assert_eq!(send(&format!("name=a&{seen}")).status(), 303);
+    }
+
+    fn with_a_plan(request: &Request<Bytes>) -> Response {
+        if request.method() != Method::PATCH {
+            return with_requests(request);
+        }
+        let fields = json!([{ "field": "name", "before": "cart", "after": "<a>" }, { "field": "key", "secret": true }]);
+        let change = json!({ "operation": "update", "entity": "routes", "id": "7", "name": "cart", "fields": fields, "before": {}, "after": {} });
+        let mut response = json_response(200, &json!({ "changes": [change] }));
+        response
+            .headers_mut()
+            .insert("x-troop-warning", "a <trap>".parse().unwrap());
+        response
+    }
+
+    #[test]
+    fn a_preview_shows_the_difference_and_the_warnings_of_the_node() {
+        let page = text(&response_to(
+            with_a_plan,
+            "/entities/routes/7/edit",
+            Some("name=a&change:preview=1"),
+        ));
+        for part in [
+            "<del>cart</del>",
+            "<ins>&lt;a&gt;</ins>",
+            "a secret was changed",
+            "a &lt;trap&gt;",
+        ] {
+            assert!(page.contains(part), "{part}: {page}");
+        }
     }
 
     fn with_rollout(request: &Request<Bytes>) -> Response {

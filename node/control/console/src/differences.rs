@@ -1,0 +1,74 @@
+//! Changed records with their old and new values, as the node reports them for the history and for dry runs. The node
+//! has masked the secrets.
+
+use crate::{
+    admin_api::AdminApi,
+    json::{name_of, text},
+    references::{Names, parents},
+    schema::Kinds,
+    titles,
+};
+use maud::{Markup, html};
+use serde_json::json;
+use troop_api_types::history::{FieldChange, Operation, RecordChange};
+
+/// Whole records are shown at once if a page has no more than these.
+const OPEN_RECORDS: usize = 3;
+
+/// Records with their differences. `mark` says what happened to each, or what would.
+pub(crate) async fn differences(
+    api: &AdminApi,
+    changes: &[RecordChange],
+    mark: fn(Operation) -> Markup,
+) -> Markup {
+    let kinds = Kinds::read(api).await.unwrap_or_default();
+    let wanted = changes
+        .iter()
+        .flat_map(|record| parents(record.newest()))
+        .collect();
+    let mut names = Names::read(api, &kinds, wanted).await;
+    for record in changes {
+        names.add((record.entity.clone(), record.id.clone()), &changed_name(record));
+    }
+    html! {
+        @for record in changes {
+            h2.plain {
+                (mark(record.operation)) " " (titles::one(&record.entity)) " " strong.name { (changed_name(record)) }
+                // Without it, nothing is known about the record.
+                @if record.versions.is_some() { (names.place(&record.entity, &parents(record.newest()))) }
+            }
+            @if record.operation == Operation::Update {
+                div.scroll { table {
+                    thead { tr { th scope="col" { "Field" } th scope="col" { "Before" } th scope="col" { "After" } } }
+                    tbody { @for field in record.fields() { tr { @match field {
+                        FieldChange::Secret { field, .. } => { th scope="row" { (field) } td colspan="2" { "a secret was changed" } },
+                        FieldChange::Shown { field, before, after } => {
+                            th scope="row" { (field) } td { del { (text(before)) } } td { ins { (text(after)) } }
+                        },
+                    } } } }
+                } }
+            } @else {
+                details open[changes.len() <= OPEN_RECORDS] { summary { "The entity" } pre { (troop_declarative::to_yaml(record.newest())) } }
+            }
+        }
+    }
+}
+
+fn changed_name(record: &RecordChange) -> String {
+    match record.name() {
+        Some(name) => name.to_owned(),
+        None if record.newest().is_object() => name_of(record.newest()),
+        None => name_of(&json!({ "id": record.id })),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_without_a_name_is_called_by_what_it_matches() {
+        let deleted = json!({"operation": "delete", "entity": "routes", "name": null, "id": "0123456789", "before": {"id": "0123456789", "paths": ["/x"]}, "after": null});
+        assert_eq!(changed_name(&serde_json::from_value(deleted).unwrap()), "/x");
+    }
+}
