@@ -1,17 +1,19 @@
 //! First steps: a service and a route from two fields, and the first request as it arrives.
 
 use crate::{
-    admin_api::{AdminApi, Refused, escape},
+    admin_api::{AdminApi, Refused, escape, typed},
     headings::{heading, manual_link},
     json::{counted, name_of, rows, text},
     page_request::{Page, PageError, PageRequest, PageResult, Reply},
-    route_url, service_url,
+    route_url,
+    saving::{Change, Unsaved},
+    service_url,
 };
 use http::Method;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 use troop_api_types::changes::BatchResponse;
-use uuid::Builder;
+use uuid::{Builder, Uuid};
 
 /// Names that others have taken get a number.
 const NAMES_TRIED: usize = 20;
@@ -24,7 +26,8 @@ pub(crate) async fn reply(request: &PageRequest, segments: &[&str]) -> PageResul
         [] if request.method == Method::GET => Ok(page(request, &Value::Null).into()),
         [] => match create(request).await {
             Ok(route) => Ok(Reply::Changed(format!("/start/{route}"))),
-            Err(refused) => Ok(page(request, &refused.document).into()),
+            Err(Unsaved::Refused(refused)) => Ok(page(request, &refused.document).into()),
+            Err(Unsaved::Unseen(review)) => Ok(review.page(request, "Create this route", "/start").into()),
         },
         [route] if request.method == Method::GET => first_request(request, route).await,
         _ => Err(PageError::NotFound),
@@ -50,6 +53,7 @@ fn page(request: &PageRequest, refused: &Value) -> Page {
                 input #path name="path" value=(typed("path").unwrap_or("/")) required aria-invalid=[refused_field(1).then_some("true")];
                 @if refused_field(1) { p.field-error role="alert" { (reason) } }
                 p.hint { code { "/" } " is for all requests, " code { "/shop" } " for those whose path begins with it. Your application gets the path without this part." }
+                input type="hidden" name="service_id" value=(Builder::from_random_bytes(rand::random()).into_uuid());
                 button { "Create" }
             }
             @if request.api.is_admin() { section.card {
@@ -93,14 +97,14 @@ fn leaves(errors: &Value, found: &mut Vec<String>) {
 }
 
 /// Both at one revision, so that one undo takes both back. Returns the id of the route.
-async fn create(request: &PageRequest) -> Result<String, Refused> {
+async fn create(request: &PageRequest) -> Result<String, Unsaved> {
     let value = |name| request.form.get(name).unwrap_or_default();
     let path = match value("path") {
         path if path.starts_with(['/', '~']) => path.to_owned(),
         path => format!("/{path}"),
     };
     let url = service_url::completed(value("url"));
-    let service = Builder::from_random_bytes(rand::random()).into_uuid();
+    let service = service_id(request);
     let base = name_for(&path, &url);
     let mut numbers = 1..=NAMES_TRIED;
     loop {
@@ -110,7 +114,7 @@ async fn create(request: &PageRequest) -> Result<String, Refused> {
             _ => format!("{base}-{number}"),
         });
         if let Some(name) = &name
-            && is_taken(request, name).await?
+            && is_taken(request, name).await.map_err(Unsaved::Refused)?
         {
             continue;
         }
@@ -118,17 +122,22 @@ async fn create(request: &PageRequest) -> Result<String, Refused> {
             { "method": "POST", "path": "/services", "body": { "id": service.to_string(), "name": name, "url": url } },
             { "method": "POST", "path": format!("/services/{service}/routes"), "body": { "name": name, "paths": [path] } },
         ]);
-        let operations = json!({ "operations": operations });
-        match request
-            .api
-            .send_as::<BatchResponse>(Method::POST, BATCH, &operations)
-            .await
-        {
+        let (method, path, body) = (Method::POST, BATCH, &json!({ "operations": operations }));
+        match (Change { method, path, body }).save(request).await {
             // A record has it that this person does not see, or it is new.
-            Err(refused) if name.is_some() && refused.has_taken_name() => {}
-            done => return Ok(text(&done?.body(1)["id"])),
+            Err(Unsaved::Refused(refused)) if name.is_some() && refused.has_taken_name() => {}
+            done => {
+                let done: BatchResponse = typed(done?).map_err(Unsaved::Refused)?;
+                return Ok(text(&done.body(1)["id"]));
+            }
         }
     }
+}
+
+/// The form has it, so that the change is the same when the form is sent again after a preview.
+fn service_id(request: &PageRequest) -> Uuid {
+    let sent = request.form.get("service_id").and_then(|id| id.parse().ok());
+    sent.unwrap_or_else(|| Builder::from_random_bytes(rand::random()).into_uuid())
 }
 
 /// Whether a service or a route that this person sees has the name.
@@ -223,7 +232,7 @@ fn arrived(traffic: &Value) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::example_api::{json_response, response_to};
+    use crate::example_api::{self, json_response, response_to};
     use bytes::Bytes;
     use http::{Request, header};
     use troop_admin::Response;
@@ -256,6 +265,27 @@ mod tests {
         );
         assert_eq!(made.status(), 303);
         assert_eq!(made.headers()[header::LOCATION], "/start/shop-3");
+    }
+
+    #[test]
+    fn a_route_that_would_harm_requests_is_created_only_after_a_confirmation() {
+        let respond = |request: &Request<Bytes>| {
+            if !request
+                .uri()
+                .query()
+                .is_some_and(|query| query.contains("dry_run"))
+            {
+                return with_taken_names(request);
+            }
+            let sample = json!({ "window_seconds": 600, "requests": 1, "sampled": 1, "nodes": 1, "nodes_missing": [] });
+            let impact = json!({ "verdict": "harmful", "summary": "s", "findings": [], "findings_omitted": 0, "caveats": [], "sample": sample });
+            json_response(200, &json!({ "impact": impact }))
+        };
+        let form = format!("path=%2Fa&url=a.test&service_id={}", Uuid::from_u128(1));
+        let page = example_api::text(&response_to(respond, "/start", Some(&form)));
+        let (_, seen) = page.split_once("name=\"change:seen\" value=\"").unwrap();
+        let confirmed = format!("{form}&change:seen={}", &seen[..16]);
+        assert_eq!(response_to(respond, "/start", Some(&confirmed)).status(), 303);
     }
 
     #[test]

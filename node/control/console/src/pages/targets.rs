@@ -35,42 +35,43 @@ type Refusal<'a> = Option<(&'a str, &'a Value)>;
 
 pub(crate) async fn reply(request: &PageRequest, segments: &[&str]) -> PageResult {
     let is_get = request.method == Method::GET;
-    let (upstream, done) = match *segments {
+    let origin = format!("/targets{}", place(request));
+    let (upstream, action, done) = match *segments {
         [] if is_get => return page(request, None).await,
-        [upstream, "new"] if !is_get => (upstream, add(request, upstream).await),
-        [upstream, "checks"] if !is_get => (upstream, set_checks(request, upstream).await),
+        [upstream, "new"] if !is_get => (upstream, "Add this target", add(request, upstream).await),
+        [upstream, "checks"] if !is_get => (
+            upstream,
+            "Check these targets",
+            set_checks(request, upstream).await,
+        ),
         [upstream, target, mark @ ("healthy" | "unhealthy")] if !is_get => {
             let path = format!("{}/{mark}", path(upstream, target));
-            let marked = request.api.send(Method::PUT, &path, &Value::Null).await;
-            if marked.is_ok() {
+            return match request.api.send(Method::PUT, &path, &Value::Null).await {
                 // No record was changed, so there is nothing to undo.
-                return Ok(Reply::SeeOther(format!("/targets{}", place(request))));
-            }
-            (upstream, marked)
+                Ok(_) => Ok(Reply::SeeOther(origin)),
+                Err(refused) => page(request, Some((upstream, &refused.document))).await,
+            };
         }
         [upstream, target, action @ ("weight" | "delete")] if !is_get => {
-            match change(request, &path(upstream, target), action).await {
-                Ok(done) => (upstream, Ok(done)),
-                Err(Unsaved::Refused(refused)) => (upstream, Err(refused)),
-                Err(Unsaved::Unseen(review)) => {
-                    let action = if action == "delete" {
-                        "Remove this target"
-                    } else {
-                        "Change the weight of this target"
-                    };
-                    return Ok(review
-                        .page(request, action, &format!("/targets{}", place(request)))
-                        .into());
-                }
-            }
+            let title = if action == "delete" {
+                "Remove this target"
+            } else {
+                "Change the weight of this target"
+            };
+            (
+                upstream,
+                title,
+                change(request, &path(upstream, target), action).await,
+            )
         }
         // A page with a refused form has its address, also when it is loaded again.
-        [_, _] | [_, _, _] if is_get => return Ok(Reply::SeeOther(format!("/targets{}", place(request)))),
+        [_, _] | [_, _, _] if is_get => return Ok(Reply::SeeOther(origin)),
         _ => return Err(PageError::NotFound),
     };
     match done {
-        Ok(_) => Ok(Reply::Changed(format!("/targets{}", place(request)))),
-        Err(refused) => page(request, Some((upstream, &refused.document))).await,
+        Ok(_) => Ok(Reply::Changed(origin)),
+        Err(Unsaved::Refused(refused)) => page(request, Some((upstream, &refused.document))).await,
+        Err(Unsaved::Unseen(review)) => Ok(review.page(request, action, &origin).into()),
     }
 }
 
@@ -88,19 +89,17 @@ fn path(upstream: &str, target: &str) -> String {
     format!("/upstreams/{}/targets/{}", escape(upstream), escape(target))
 }
 
-async fn add(request: &PageRequest, upstream: &str) -> Result<Value, Refused> {
+async fn add(request: &PageRequest, upstream: &str) -> Result<Value, Unsaved> {
     let mut body = json!({ "target": request.form.get("target"), "weight": weight(request) });
     if request.form.get("failover").is_some() {
         body["failover"] = json!(true);
     }
-    request
-        .api
-        .send(
-            Method::POST,
-            &format!("/upstreams/{}/targets", escape(upstream)),
-            &body,
-        )
-        .await
+    let (method, path, body) = (
+        Method::POST,
+        &format!("/upstreams/{}/targets", escape(upstream)),
+        &body,
+    );
+    Change { method, path, body }.save(request).await
 }
 
 /// Removes a target, or sets its weight.
@@ -249,14 +248,15 @@ fn without_checks(upstream: &str, place: &str) -> Markup {
 }
 
 /// Two results in a row decide, so that one lost packet does not.
-async fn set_checks(request: &PageRequest, upstream: &str) -> Result<Value, Refused> {
+async fn set_checks(request: &PageRequest, upstream: &str) -> Result<Value, Unsaved> {
     let healthy = json!({ "interval": CHECK_SECONDS, "successes": 2 });
     let unhealthy =
         json!({ "interval": CHECK_SECONDS, "http_failures": 2, "tcp_failures": 2, "timeouts": 2 });
     let active = json!({ "http_path": request.form.get("path"), "healthy": healthy, "unhealthy": unhealthy });
     let path = format!("/upstreams/{}", escape(upstream));
     let body = json!({ "healthchecks": { "active": active } });
-    request.api.send(Method::PATCH, &path, &body).await
+    let (method, path, body) = (Method::PATCH, &path, &body);
+    Change { method, path, body }.save(request).await
 }
 
 /// The error of the target or its weight without the words around it.
