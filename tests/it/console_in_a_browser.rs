@@ -1,6 +1,7 @@
 //! The console in Chromium, with three nodes, one of which dies.
 //! `TROOP_PICTURES=1` makes the pictures of the documentation.
 
+mod banners;
 mod forms;
 mod incidents;
 mod pages;

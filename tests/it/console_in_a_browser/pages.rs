@@ -58,7 +58,7 @@ fn nothing_overflows_at_390_pixels_or_with_a_name_of_600_characters() {
                         .replace("LONG", &long)
                         .replace("REVISION", &revision.to_string()),
                 );
-                assert_eq!(console.browser.text("main > .error"), "", "{path}");
+                assert_eq!(console.browser.text(".content > .error"), "", "{path}");
                 let found = console.browser.run(OVERFLOWING, &json!([]));
                 assert_eq!(found, Ok(json!([width, width, []])), "{path}");
             }

@@ -4,6 +4,7 @@
 use crate::{
     admin_api::{AdminApi, with_query},
     assets,
+    closed_banners::ClosedBanners,
     form::Form,
     frame::Frame,
     layout,
@@ -73,18 +74,23 @@ impl Console {
             api: AdminApi::new(Arc::clone(&self.api), &head, token.as_ref()),
             traffic: Arc::clone(&self.traffic),
         };
+        let closed = ClosedBanners::read(&head.headers);
         match request.segments.first().map(String::as_str) {
             Some("login") => self.log_in(&head, &request).await,
             Some("logout") if request.method == Method::POST => {
                 let cookie = self.sessions.close(&head.headers);
                 with_cookie(layout::see_other("/login"), cookie)
             }
-            _ => self.show(&request, token.is_some()).await,
+            Some("close-banner") if request.method == Method::POST => {
+                let cookie = closed.cookie_with(request.form.get("banner").unwrap_or_default());
+                with_cookie(layout::see_other(&pages::login::next(&request)), cookie)
+            }
+            _ => self.show(&request, token.is_some(), closed).await,
         }
     }
 
-    async fn show(&self, request: &PageRequest, is_logged_in: bool) -> Response {
-        let frame = Frame::read(request, is_logged_in).await;
+    async fn show(&self, request: &PageRequest, is_logged_in: bool, closed: ClosedBanners) -> Response {
+        let frame = Frame::read(request, is_logged_in, closed).await;
         let error = |status, message: &str| layout::error(status, message, &frame);
         let mut reply = pages::reply(request).await;
         if request.api.began_rollout() {

@@ -3,6 +3,7 @@
 
 use crate::{
     admin_api::{AdminApi, typed},
+    closed_banners::ClosedBanners,
     page_request::PageRequest,
 };
 use troop_api_types::{
@@ -21,14 +22,16 @@ pub(crate) struct Frame<'a> {
     pub(crate) path: &'a str,
     pub(crate) counts: Counts,
     pub(crate) guards: Vec<GuardedChange>,
+    pub(crate) closed: ClosedBanners,
 }
 
 impl<'a> Frame<'a> {
-    pub(crate) async fn read(request: &'a PageRequest, is_logged_in: bool) -> Self {
+    pub(crate) async fn read(request: &'a PageRequest, is_logged_in: bool, closed: ClosedBanners) -> Self {
         let mut frame = Frame {
             api: Some(&request.api),
             is_logged_in,
             path: request.path(),
+            closed,
             ..Frame::default()
         };
         let first = request.segments.first().map(String::as_str);

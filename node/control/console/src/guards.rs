@@ -1,7 +1,13 @@
 //! Changes under guard, and roll-outs. Every page shows those that are pending, with buttons to confirm and undo them,
-//! and for some minutes how they ended.
+//! and for some minutes how they ended, with a button to close that banner.
 
-use crate::{admin_api::AdminApi, badges::time_at, icons::Icon};
+use crate::{
+    admin_api::{AdminApi, escape},
+    badges::time_at,
+    closed_banners::banner_id,
+    frame::Frame,
+    icons::Icon,
+};
 use maud::{Markup, html};
 use troop_api_types::guards::{GuardState, GuardedChange, Rollout};
 use troop_stdx::clock::now_ms;
@@ -15,16 +21,28 @@ const EARLY_END_SHOWN_S: u64 = 600;
 const ROLLOUT_SHOWN_S: u64 = 600 + END_SHOWN_S;
 const BANNERS_MAX: usize = 3;
 
-pub(crate) fn banners(guards: &[GuardedChange], api: &AdminApi) -> Markup {
+pub(crate) fn banners(frame: &Frame<'_>, api: &AdminApi) -> Markup {
     let now = now_ms() / 1_000;
-    let shown: Vec<&GuardedChange> = guards.iter().filter(|guard| is_news(guard, now)).collect();
+    let is_open = |guard: &GuardedChange| guard.state == GuardState::Pending || !frame.closed.contains(guard);
+    let mut shown: Vec<&GuardedChange> = frame
+        .guards
+        .iter()
+        .filter(|guard| is_news(guard, now) && is_open(guard))
+        .collect();
+    shown.sort_by_key(|guard| match guard.state {
+        GuardState::Pending => 0,
+        GuardState::UndoFailed => 1,
+        GuardState::Undone => 2,
+        GuardState::Inconclusive => 3,
+        GuardState::Passed | GuardState::Confirmed => 4,
+    });
     // Each refresh makes the whole page, and a confirmation may take hours.
     let pending = shown.iter().filter(|guard| guard.state == GuardState::Pending);
     let every = pending.map(|guard| if guard.is_comparing { 2 } else { 5 }).min();
     html! {
         div #guards data-live data-every=[every] {
-            @for guard in shown.iter().take(BANNERS_MAX) { (banner(guard, api)) }
-            @if shown.len() > BANNERS_MAX { p.hint { a href="/guards" { "All guarded changes" } } }
+            @for guard in shown.iter().take(BANNERS_MAX) { (banner(guard, api, Some(frame.path))) }
+            @if shown.len() > BANNERS_MAX { p.hint.ended { a href="/guards" { "All guarded changes" } } }
         }
     }
 }
@@ -47,7 +65,8 @@ fn is_news(guard: &GuardedChange, now: u64) -> bool {
     }
 }
 
-pub(crate) fn banner(guard: &GuardedChange, api: &AdminApi) -> Markup {
+/// `page` is the path of the page on which the banner can be closed once it is finished.
+pub(crate) fn banner(guard: &GuardedChange, api: &AdminApi, page: Option<&str>) -> Markup {
     let revision = guard.revision;
     let is_own = api.caller().is_some_and(|caller| caller.role.name == guard.role);
     let may_end = api.is_admin() || is_own && api.may_write();
@@ -87,8 +106,9 @@ pub(crate) fn banner(guard: &GuardedChange, api: &AdminApi) -> Markup {
             }
         }
     };
+    let has_ended = guard.state != GuardState::Pending;
     html! {
-        div class={ "notice " (class) } {
+        div class={ "notice " (class) @if has_ended { " ended" } } {
             (Icon::Guard)
             div {
                 strong {
@@ -100,8 +120,13 @@ pub(crate) fn banner(guard: &GuardedChange, api: &AdminApi) -> Markup {
                 @if let Some(rollout) = &guard.rollout { (stages(rollout, guard.state)) }
                 div.hint { (time_at(guard.at as u64)) " by " (guard.actor) @if let Some(comment) = &guard.comment { ": " (comment) } }
             }
-            @if guard.state == GuardState::Pending && may_end {
+            @if !has_ended && may_end {
                 div.row { (button("confirm", confirm)) (button("undo", undo)) }
+            }
+            @if let Some(page) = page.filter(|_| has_ended) {
+                form data-close method="post" action=(format!("/close-banner?next={}", escape(page))) {
+                    button.small.quiet name="banner" value=(banner_id(guard)) aria-label=(format!("Close: revision {revision}")) { "Close" }
+                }
             }
         }
     }

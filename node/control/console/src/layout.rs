@@ -42,12 +42,16 @@ pub(crate) fn page(status: StatusCode, page: &Page, frame: &Frame<'_>) -> Respon
             } }
         }
         main #content tabindex="-1" {
-            @if let Some(revision) = page.changed { (saved(revision, frame)) }
-            @if let Some(api) = frame.api.filter(|_| status.is_success() && frame.path != "/guards") { (guards::banners(&frame.guards, api)) }
-            @if page.lacks_quorum {
-                p.warn role="status" { "The cluster has no quorum now. You see what this node has stored, and nothing can be changed." }
+            div.lead {
+                @if let Some(revision) = page.changed { (saved(revision, frame)) }
+                @if page.lacks_quorum {
+                    p.warn role="status" { "The cluster has no quorum now. You see what this node has stored, and nothing can be changed." }
+                }
+                (page.lead)
             }
-            (page.content)
+            div.content { (page.content) }
+            // The style sheet moves the banners up, but those of finished changes never above an alert.
+            @if let Some(api) = frame.api.filter(|_| status.is_success() && frame.path != "/guards") { (guards::banners(frame, api)) }
         }
         p #connection .offline hidden role="status" { "This node does not answer. The page shows its last state." }
     };

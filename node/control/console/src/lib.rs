@@ -6,6 +6,7 @@ mod admin_api;
 mod assets;
 mod badges;
 mod change_options;
+mod closed_banners;
 mod concurrent_changes;
 mod console;
 mod differences;

@@ -26,6 +26,8 @@ pub(crate) struct PageRequest {
 /// A whole page. The layout adds the rest.
 pub(crate) struct Page {
     pub(crate) title: String,
+    /// What stands above the content and above the banners of finished roll-outs.
+    pub(crate) lead: Markup,
     pub(crate) content: Markup,
     /// The revision that the person at the browser has just made.
     pub(crate) changed: Option<u64>,
@@ -76,6 +78,7 @@ impl Page {
     pub(crate) fn new(title: impl Into<String>, content: Markup) -> Self {
         Page {
             title: title.into(),
+            lead: Markup::default(),
             content,
             changed: None,
             searched: None,

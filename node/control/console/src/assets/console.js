@@ -349,12 +349,20 @@
     fetch("/search").catch(() => null);
   }, { once: true });
 
+  // The page is not loaded again, so that it keeps what somebody has typed.
+  async function closeBanner(form, button) {
+    const body = new URLSearchParams([[button.name, button.value]]);
+    await fetch(form.action, { method: "POST", body, redirect: "manual" }).catch(() => null);
+    form.closest(".notice").remove();
+  }
+
   // A second click would send a form again, and the page after it would tell only what became of the second one.
   const sending = new Set();
   addEventListener("pageshow", () => sending.clear());
   document.addEventListener("submit", (event) => {
     const form = event.target;
     if (sending.has(form)) { event.preventDefault(); return; }
+    if (form.matches("[data-close]")) { event.preventDefault(); closeBanner(form, event.submitter); return; }
     const question = event.submitter?.dataset.confirm;
     if (question && !confirm(question)) { event.preventDefault(); return; }
     if ((event.submitter?.getAttribute("formmethod") ?? form.getAttribute("method")) === "post") {

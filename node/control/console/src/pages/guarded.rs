@@ -32,7 +32,7 @@ async fn list(request: &PageRequest) -> PageResult {
         (heading("Guarded changes", &about, &html! {}))
         section #guarded data-live data-every="2" {
             @if guards.data.is_empty() { p.empty { "There are none yet. Every form offers a roll-out and a guard beside its comment." } }
-            @for guard in &guards.data { (banner(guard, &request.api)) }
+            @for guard in &guards.data { (banner(guard, &request.api, None)) }
         }
     };
     Ok(Page::new("Guarded changes", content).into())

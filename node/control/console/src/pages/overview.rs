@@ -45,10 +45,12 @@ pub(crate) async fn page(request: &PageRequest) -> PageResult {
         None if api.sees_all() => {},
         None => "The traffic of the entities that your role includes.",
     } } };
-    let content = html! {
+    let lead = html! {
         (heading("Overview", &about, &window.switch(request)))
         section #first-steps data-live { @if is_empty && api.sees_all() { (first_steps(api.may_write())) } }
         @if let Some(status) = &status { (attention::section(api, status).await?) }
+    };
+    let content = html! {
         section #traffic data-live data-every="3" { @if let Some(report) = &report {
             (graphs::shown(api, report).await)
             div.title { h2 { "Services" } a href=(format!("/traffic?window={}", window.name)) { "All traffic" } }
@@ -62,7 +64,11 @@ pub(crate) async fn page(request: &PageRequest) -> PageResult {
             (entries(api, &kinds, changes).await)
         } }
     };
-    Ok(Page::new("Overview", content).into())
+    Ok(Page {
+        lead,
+        ..Page::new("Overview", content)
+    }
+    .into())
 }
 
 fn first_steps(may_write: bool) -> Markup {
