@@ -14,6 +14,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use troop_api_types::cluster::ClusterStatus;
 
 use self::entities::Entities;
 pub(super) use self::entities::Selection;
@@ -53,7 +54,19 @@ pub(super) fn run(
 
 /// Without a selection, only of the nodes.
 fn sample(selection: Option<Selection>, target: &Target) -> Result<Sample, CommandError> {
-    let status = target.parse(&target.get("/troop/status")?)?;
+    let status = match target.get("/troop/status") {
+        // A role that is limited to some entities sees their traffic, but not the nodes.
+        Err(CommandError::Refused { status: 403, .. }) => {
+            let entities = selection.map(|selection| Entities::ask(selection, target));
+            return Ok(Sample {
+                at: Instant::now(),
+                status: ClusterStatus::default(),
+                traffic: Value::Null,
+                entities: entities.transpose()?.flatten(),
+            });
+        }
+        document => target.parse(&document?)?,
+    };
     let traffic = match target.get("/troop/traffic") {
         // An older node does not count it.
         Err(CommandError::Refused { status: 404, .. }) => Value::Null,

@@ -27,6 +27,7 @@ const COLUMNS: [Column; 10] = [
 /// The answers of a node at one time.
 pub(super) struct Sample {
     pub(super) at: Instant,
+    /// It has no members if the role may not see the nodes.
     pub(super) status: ClusterStatus,
     /// `/troop/traffic`; null if the node does not know it.
     pub(super) traffic: Value,
@@ -98,6 +99,9 @@ impl Summary {
     }
 
     fn nodes_text(&self, width: Option<usize>, height: Option<usize>) -> String {
+        if self.nodes.is_empty() {
+            return "your role sees the traffic of its own entities, but not the nodes\n".to_owned();
+        }
         let sum = |member: &str| {
             let rates = self.nodes.iter().filter_map(|node| node[member].as_f64());
             rounded(rates.sum())
