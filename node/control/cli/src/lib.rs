@@ -13,6 +13,7 @@ mod confirm;
 mod connect;
 mod daemon;
 mod download;
+mod edit;
 mod error;
 mod escaping;
 pub mod exit;

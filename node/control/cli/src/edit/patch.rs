@@ -1,0 +1,36 @@
+//! The body of the `PATCH` that turns one version of an entity into another.
+//!
+//! Kong: a `PATCH` merges records, but replaces lists and maps. So the body has each changed list or map as a whole.
+
+use serde_json::{Value, json};
+use troop_schema::Record;
+
+use super::schema::{FieldSchema, Kind};
+
+/// The body has only the fields that differ.
+pub(crate) fn patch(schema: &FieldSchema, before: &Value, after: &Value) -> Record {
+    let mut body = Record::new();
+    for (name, new) in after.as_object().into_iter().flatten() {
+        let (field, old) = (schema.member(name), &before[name]);
+        let is_merged = matches!(field.kind, Kind::Record(_)) && old.is_object() && new.is_object();
+        // A null for a name that the schema lacks is sent too, so that the node refuses the name.
+        let is_unknown = before.get(name).is_none() && !schema.has_field(name);
+        if old != new && is_merged {
+            body.insert(name.clone(), patch(field, old, new).into());
+        } else if old != new || is_unknown {
+            body.insert(name.clone(), new.clone());
+        }
+    }
+    // A record that is replaced as a whole has the defaults in the fields that it leaves out.
+    for (name, field) in schema.fields().iter().filter(|(_, field)| !field.is_deprecated) {
+        if after.get(name).is_none() && !before[name].is_null() {
+            let reset = match (&field.kind, &field.default) {
+                (Kind::Record(_), Value::Null) if !field.is_required => Value::Null,
+                (Kind::Record(_), Value::Null) => patch(field, &before[name], &json!({})).into(),
+                (_, default) => default.clone(),
+            };
+            body.insert(name.clone(), reset);
+        }
+    }
+    body
+}

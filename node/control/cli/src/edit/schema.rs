@@ -1,0 +1,125 @@
+//! The types and defaults of an entity's fields, read from a document of `/schemas`. The node's document is used, because
+//! a node may have fields and plugins that this binary does not know.
+
+use serde_json::Value;
+
+#[derive(Debug)]
+pub(crate) struct FieldSchema {
+    pub(crate) kind: Kind,
+    pub(crate) default: Value,
+    pub(crate) is_required: bool,
+    /// Whether the field is a deprecated name of another field. A node shows the value under both names.
+    pub(crate) is_deprecated: bool,
+}
+
+#[derive(Debug)]
+pub(crate) enum Kind {
+    Text,
+    Number,
+    Boolean,
+    /// An array or a set, with the schema of its elements.
+    List(Box<FieldSchema>),
+    /// A map, with the schema of its values.
+    Map(Box<FieldSchema>),
+    Record(Vec<(String, FieldSchema)>),
+    /// A reference, with the name of the referenced entity.
+    Foreign(String),
+    Json,
+    /// The document does not describe the field. Its value is sent as it was typed, and the node validates it.
+    Unknown,
+}
+
+static UNKNOWN: FieldSchema = FieldSchema {
+    kind: Kind::Unknown,
+    default: Value::Null,
+    is_required: false,
+    is_deprecated: false,
+};
+
+impl FieldSchema {
+    /// Reads the document of an entity, or the part of a document that describes one field.
+    pub(crate) fn parse(document: &Value) -> Self {
+        let inner = |member: &str| Box::new(FieldSchema::parse(&document[member]));
+        let kind = match document["type"].as_str() {
+            Some("string") => Kind::Text,
+            Some("number" | "integer") => Kind::Number,
+            Some("boolean") => Kind::Boolean,
+            Some("array" | "set") => Kind::List(inner("elements")),
+            Some("map") => Kind::Map(inner("values")),
+            Some("foreign") => Kind::Foreign(document["reference"].as_str().unwrap_or_default().to_owned()),
+            Some("json") => Kind::Json,
+            _ if document["fields"].is_array() => {
+                let fields = members(&document["fields"], false);
+                Kind::Record(
+                    fields
+                        .chain(members(&document["shorthand_fields"], true))
+                        .collect(),
+                )
+            }
+            _ => Kind::Unknown,
+        };
+        FieldSchema {
+            kind,
+            default: document["default"].clone(),
+            is_required: document["required"] == true,
+            is_deprecated: false,
+        }
+    }
+
+    /// The fields of a record. Other kinds have none.
+    pub(crate) fn fields(&self) -> &[(String, FieldSchema)] {
+        match &self.kind {
+            Kind::Record(fields) => fields,
+            _ => &[],
+        }
+    }
+
+    pub(crate) fn has_field(&self, name: &str) -> bool {
+        self.fields().iter().any(|(own, _)| own == name)
+    }
+
+    /// The schema of a record's field, or of a map's value.
+    pub(crate) fn member(&self, name: &str) -> &FieldSchema {
+        if let Kind::Map(values) = &self.kind {
+            return values;
+        }
+        let found = self.fields().iter().find(|(own, _)| own == name);
+        found.map_or(&UNKNOWN, |(_, field)| field)
+    }
+
+    pub(crate) fn element(&self) -> &FieldSchema {
+        match &self.kind {
+            Kind::List(elements) => elements,
+            _ => &UNKNOWN,
+        }
+    }
+
+    pub(crate) fn is_scalar(&self) -> bool {
+        matches!(self.kind, Kind::Text | Kind::Number | Kind::Boolean)
+    }
+
+    /// Removes the values that a node repeats under deprecated names.
+    pub(crate) fn drop_deprecated(&self, value: &mut Value) {
+        if let (Kind::Record(_), Value::Object(members)) = (&self.kind, value) {
+            members.retain(|name, _| !self.member(name).is_deprecated);
+            for (name, member) in members {
+                self.member(name).drop_deprecated(member);
+            }
+        }
+    }
+}
+
+/// Kong: fields are an array of objects with one member each.
+fn members(fields: &Value, is_deprecated: bool) -> impl Iterator<Item = (String, FieldSchema)> {
+    let fields = fields.as_array().into_iter().flatten();
+    fields
+        .filter_map(Value::as_object)
+        .flatten()
+        .map(move |(name, document)| {
+            let field = FieldSchema {
+                is_deprecated,
+                ..FieldSchema::parse(document)
+            };
+            (name.clone(), field)
+        })
+}
