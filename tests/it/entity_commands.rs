@@ -1,6 +1,8 @@
 //! The commands for routes, services, targets, plugins and credentials, beyond the examples of `guides/commands.md`.
 
+mod changes;
 mod credentials;
+mod limited_roles;
 mod plugins;
 mod route_fields;
 mod targets;

@@ -4,6 +4,7 @@
 
 mod access;
 mod cert;
+mod change;
 mod config;
 mod credential;
 mod encryption;
@@ -33,6 +34,7 @@ use troop_settings::Settings;
 
 pub(crate) use self::access::{AdminRoleCommand, AdminTokenCommand, AuditCommand};
 pub(crate) use self::cert::CertCommand;
+pub(crate) use self::change::{ChangeArgs, EDITS};
 pub(crate) use self::config::{ConfigCommand, DocumentArgs, TextFormat};
 pub(crate) use self::credential::{CredentialArgs, CredentialCommand, CredentialValues};
 pub(crate) use self::encryption::EncryptionCommand;
@@ -46,7 +48,7 @@ pub(crate) use self::import::ImportArgs;
 pub(crate) use self::key::{KeyCommand, NewKeyArgs};
 pub(crate) use self::node::NodeCommand;
 pub(crate) use self::plugin::{CheckArgs, InstanceArgs, PluginCommand, ScopeArgs, ShowPluginArgs};
-pub(crate) use self::route::{AddArgs, ExplainArgs, RouteCommand};
+pub(crate) use self::route::{AddArgs, ExplainArgs, RouteCommand, SplitArgs};
 pub(crate) use self::snapshot::{KeyArgs, SnapshotCommand};
 pub(crate) use self::tail::TailArgs;
 pub(crate) use self::target::{TargetArgs, TargetCommand};

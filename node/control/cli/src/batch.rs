@@ -1,98 +1,222 @@
-//! Writes of one command that are made at one revision, all or none. An error names the entity that caused it.
-
-use std::io::Write;
+//! The writes of one command, which are made at one revision, all or none. An entity is changed or removed only if it is
+//! still as the command has read it. An error names the entity that caused it.
 
 use serde_json::{Value, json};
 use troop_api_types::changes::BatchResponse;
 
 use crate::args::Target;
 use crate::error::CommandError;
-use crate::records::{member, name_of};
+use crate::http::Request;
+use crate::records::{Stored, name_of};
+
+/// The refusal of a role that is limited to tags lists these tags in brackets after these words. No endpoint tells a
+/// token its own role.
+const NEEDS_TAG: &str = "a tag of the role (";
 
 #[derive(Default)]
 pub(crate) struct Batch {
-    operations: Vec<Value>,
-    /// Noun and participle of each operation, for errors.
-    words: Vec<(&'static str, &'static str)>,
+    pub(crate) operations: Vec<Operation>,
+    /// The entities that the node removes together with their parents, each with the name of its schema.
+    pub(crate) cascaded: Vec<(&'static str, Value)>,
+    /// Sentences that are shown with the changes.
+    pub(crate) notes: Vec<String>,
+    /// Sentences that are added to the refusal of an unknown field.
+    pub(crate) suggestions: Vec<String>,
+}
+
+pub(crate) struct Operation {
+    /// The name of the schema, such as `routes`.
+    pub(crate) entity: &'static str,
+    path: String,
+    /// `None` for a new entity.
+    pub(crate) before: Option<Stored>,
+    /// `None` for a removal.
+    pub(crate) body: Option<Value>,
+    /// Whether the entity gets a tag of the caller's role if the role would not include it otherwise.
+    may_get_tag: bool,
+}
+
+/// The response to a batch, or to its dry run.
+pub(crate) struct Sent {
+    pub(crate) document: Value,
+    pub(crate) response: BatchResponse,
+    pub(crate) warnings: Vec<String>,
+    /// The revision that names the guard or the roll-out which the batch has begun.
+    pub(crate) guard: Option<u64>,
 }
 
 impl Batch {
     /// Returns the position of the result in the response.
-    pub(crate) fn create(&mut self, noun: &'static str, collection: &str, body: Value) -> usize {
-        self.push(
-            (noun, "created"),
-            json!({"method": "POST", "path": collection, "body": body}),
-        )
-    }
-
-    pub(crate) fn update(&mut self, noun: &'static str, collection: &str, name: &str, body: Value) -> usize {
-        let path = member(collection, name);
-        self.push(
-            (noun, "changed"),
-            json!({"method": "PATCH", "path": path, "body": body}),
-        )
-    }
-
-    pub(crate) fn delete(&mut self, noun: &'static str, collection: &str, name: &str) {
-        let path = member(collection, name);
-        self.push((noun, "removed"), json!({"method": "DELETE", "path": path}));
-    }
-
-    /// The batch is refused with 412 unless the entity of this operation is at the revision.
-    pub(crate) fn only_at(&mut self, at: usize, revision: u64) {
-        self.operations[at]["if_match"] = json!(revision);
-    }
-
-    pub(crate) fn send(
-        &self,
-        target: &Target,
-        errors: &mut dyn Write,
-    ) -> Result<BatchResponse, CommandError> {
-        Ok(self.send_with(target, "", errors)?.0)
-    }
-
-    /// Also returns the revision that names the guard for which the query asks.
-    pub(crate) fn send_with(
-        &self,
-        target: &Target,
-        query: &str,
-        errors: &mut dyn Write,
-    ) -> Result<(BatchResponse, Option<u64>), CommandError> {
-        let body = json!({"operations": self.operations}).to_string();
-        let made = target.send_change("POST", &format!("/troop/batch{query}"), &body, errors);
-        let made = made.map_err(|error| self.reason(&error).map_or(error, CommandError::Inapplicable))?;
-        Ok((target.parse(&made.document)?, made.guard))
-    }
-
-    fn push(&mut self, words: (&'static str, &'static str), operation: Value) -> usize {
-        self.words.push(words);
-        self.operations.push(operation);
+    pub(crate) fn create(&mut self, entity: &'static str, collection: &str, body: Value) -> usize {
+        self.operations.push(Operation {
+            entity,
+            path: collection.to_owned(),
+            before: None,
+            body: Some(body),
+            may_get_tag: true,
+        });
         self.operations.len() - 1
     }
 
-    fn reason(&self, error: &CommandError) -> Option<String> {
+    pub(crate) fn update(&mut self, entity: &'static str, stored: Stored, body: Value) -> usize {
+        self.push_stored(entity, stored, Some(body))
+    }
+
+    pub(crate) fn delete(&mut self, entity: &'static str, stored: Stored) {
+        self.push_stored(entity, stored, None);
+    }
+
+    /// For an entity that loses the parent by which a role has included it.
+    pub(crate) fn allow_tag(&mut self, at: usize) {
+        self.operations[at].may_get_tag = true;
+    }
+
+    /// `query` is empty or begins with `?`. If the caller's role needs a tag on a new entity, the batch gets that tag.
+    pub(crate) fn send(
+        &mut self,
+        target: &Target,
+        query: &str,
+        comment: Option<&str>,
+    ) -> Result<Sent, CommandError> {
+        loop {
+            let operations: Vec<Value> = self.operations.iter().map(Operation::to_json).collect();
+            let response = target.successful(Request {
+                method: "POST",
+                path: &format!("/troop/batch{query}"),
+                body: Some(&json!({ "operations": operations }).to_string()),
+                comment,
+            });
+            match response {
+                Ok(response) => {
+                    let document = target.read(&response.body)?;
+                    return Ok(Sent {
+                        response: target.parse(&document)?,
+                        document,
+                        warnings: response.warnings,
+                        guard: response.guard,
+                    });
+                }
+                // Each operation gets a tag only once, so the loop ends.
+                Err(error) if self.add_tag(&error) => {}
+                Err(error) => return Err(self.explained(&error).unwrap_or(error)),
+            }
+        }
+    }
+
+    fn push_stored(&mut self, entity: &'static str, stored: Stored, body: Option<Value>) -> usize {
+        self.operations.push(Operation {
+            entity,
+            path: stored.path.clone(),
+            before: Some(stored),
+            body,
+            may_get_tag: false,
+        });
+        self.operations.len() - 1
+    }
+
+    /// If the role has several tags, the entity gets those that other entities of the batch have. Returns whether the
+    /// batch has changed.
+    fn add_tag(&mut self, error: &CommandError) -> bool {
+        let Some((403, at, reason)) = self.refusal(error) else {
+            return false;
+        };
+        let of_role = reason
+            .split_once(NEEDS_TAG)
+            .and_then(|(_, rest)| rest.rsplit_once(')'));
+        let mut wanted: Vec<Value> = of_role
+            .into_iter()
+            .flat_map(|(tags, _)| tags.split(", "))
+            .map(Value::from)
+            .collect();
+        if wanted.len() > 1 {
+            wanted.retain(|tag| self.operations.iter().any(|other| other.tags().contains(tag)));
+        }
+        let operation = &mut self.operations[at];
+        let tags = [operation.tags(), wanted.as_slice()].concat();
+        let may_add = std::mem::take(&mut operation.may_get_tag) && !wanted.is_empty();
+        let Some(body) = operation.body.as_mut().filter(|_| may_add) else {
+            return false;
+        };
+        body["tags"] = tags.into();
+        true
+    }
+
+    /// The status, the position of the operation that was refused, and the reason.
+    fn refusal<'e>(&self, error: &'e CommandError) -> Option<(u16, usize, &'e str)> {
         let CommandError::Refused { status, message, .. } = error else {
             return None;
         };
         let (at, reason) = message.strip_prefix("operation ")?.split_once(": ")?;
-        let at: usize = at.parse().ok()?;
-        let (noun, done) = self.words.get(at)?;
-        // Another command wrote it first. The caller may try again.
-        if *noun == "plugin" && matches!(*status, 409 | 412) {
-            return None;
+        let at = at.parse().ok().filter(|at| *at < self.operations.len())?;
+        Some((*status, at, reason))
+    }
+
+    fn explained(&self, error: &CommandError) -> Option<CommandError> {
+        let (status, at, reason) = self.refusal(error)?;
+        let operation = &self.operations[at];
+        let (noun, is_duplicate) = (operation.noun(), reason.starts_with("UNIQUE"));
+        // Another command has created the same instance first.
+        let is_same_plugin = is_duplicate
+            && noun == "plugin"
+            && operation.before.is_none()
+            && !reason.contains("instance_name");
+        if status == 412 || is_same_plugin {
+            return Some(CommandError::ConcurrentChange);
         }
-        let body = &self.operations[at]["body"];
-        Some(
-            if reason.starts_with("UNIQUE") && matches!(*noun, "route" | "service") {
-                format!(
-                    "a {noun} named '{}' exists already: choose another name",
-                    name_of(body)
-                )
-            } else if reason.starts_with("UNIQUE") && *noun == "target" {
-                format!("the upstream already has the target {}", name_of(body))
-            } else {
-                format!("the {noun} cannot be {done}: {reason}")
-            },
-        )
+        let name = operation.body.as_ref().map_or("-", name_of);
+        let text = match noun {
+            "route" | "service" if is_duplicate => {
+                format!("a {noun} named '{name}' exists already: choose another name")
+            }
+            "target" if is_duplicate => format!("the upstream already has the target {name}"),
+            // The node's message quotes the value, which may be an API key.
+            "credential" if is_duplicate => "another credential of this kind has the same name or key \
+                (`troop credential set` changes an existing credential)"
+                .to_owned(),
+            _ => {
+                let done = match (&operation.before, &operation.body) {
+                    (None, _) => "created",
+                    (_, Some(_)) => "changed",
+                    (_, None) => "removed",
+                };
+                let mut parts = vec![format!("the {noun} cannot be {done}: {reason}")];
+                if reason.contains("unknown field") {
+                    parts.extend_from_slice(&self.suggestions);
+                }
+                if reason.contains(NEEDS_TAG) && operation.before.is_none() {
+                    parts.push("choose the tag with tags=TAG".to_owned());
+                }
+                parts.join("; ")
+            }
+        };
+        Some(CommandError::Inapplicable(text))
+    }
+}
+
+impl Operation {
+    fn to_json(&self) -> Value {
+        let method = match (&self.before, &self.body) {
+            (None, _) => "POST",
+            (_, Some(_)) => "PATCH",
+            (_, None) => "DELETE",
+        };
+        let revision = self.before.as_ref().map(|stored| stored.revision);
+        json!({"method": method, "path": self.path, "body": self.body, "if_match": revision})
+    }
+
+    fn noun(&self) -> &'static str {
+        match self.entity {
+            "routes" | "services" | "upstreams" | "targets" | "plugins" | "consumers" => {
+                self.entity.trim_end_matches('s')
+            }
+            _ => "credential",
+        }
+    }
+
+    /// The tags that the entity will have.
+    fn tags(&self) -> &[Value] {
+        let sent = self.body.as_ref().and_then(|body| body.get("tags"));
+        let tags = sent.or(self.before.as_ref().map(|stored| &stored.record["tags"]));
+        tags.and_then(Value::as_array).map_or(&[], Vec::as_slice)
     }
 }

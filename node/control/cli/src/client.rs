@@ -28,6 +28,7 @@ pub(crate) const HEALTH: Request<'static> = Request {
     method: "GET",
     path: "/troop/health",
     body: None,
+    comment: None,
 };
 
 impl Target {
@@ -65,6 +66,7 @@ impl Target {
             method: "GET",
             path,
             body: None,
+            comment: None,
         })
     }
 
@@ -73,6 +75,7 @@ impl Target {
             method: "POST",
             path,
             body: Some(&body.to_string()),
+            comment: None,
         })
     }
 
@@ -81,6 +84,7 @@ impl Target {
             method: "PUT",
             path,
             body: Some(&body.to_string()),
+            comment: None,
         })
     }
 
@@ -89,6 +93,7 @@ impl Target {
             method: "DELETE",
             path,
             body: None,
+            comment: None,
         })
     }
 

@@ -4,6 +4,7 @@ mod access;
 mod acme_domains;
 mod audit;
 mod cert;
+mod change;
 mod completions;
 mod config;
 mod credential;
@@ -24,6 +25,7 @@ mod plugin;
 mod references;
 mod rollback;
 mod route;
+pub(crate) mod schemas;
 mod settings;
 mod snapshot;
 mod status;
@@ -40,6 +42,7 @@ use std::io::Write;
 
 pub use self::detach::LOG_FILE;
 pub(crate) use self::detach::report_ready;
+pub(crate) use self::plugin::plugin_hint;
 pub use self::plugin::{FoundPlugin, Inspect, Need, PluginCheck, PluginNeeds};
 pub use self::version::set_commit;
 use crate::args::{Command, ConfigCommand, Tables};
@@ -89,13 +92,13 @@ pub(crate) fn run(
             target,
         } => cert::downgrade(cancel, level, &target, output),
         Command::Plugin(command) => plugin::run(command, tables, output, errors),
-        Command::Route(command) => route::run(command, output, errors),
-        Command::Service(command) => entity::run("service", command, output, errors),
-        Command::Upstream(command) => entity::run("upstream", command, output, errors),
-        Command::Consumer(command) => entity::run("consumer", command, output, errors),
-        Command::Target(command) => target::run(command, output, errors),
-        Command::Credential(command) => credential::run(command, output, errors),
-        Command::Key(command) => key::run(command, output, errors),
+        Command::Route(command) => route::run(command, tables, output, errors),
+        Command::Service(command) => entity::run("service", command, tables, output, errors),
+        Command::Upstream(command) => entity::run("upstream", command, tables, output, errors),
+        Command::Consumer(command) => entity::run("consumer", command, tables, output, errors),
+        Command::Target(command) => target::run(command, tables, output, errors),
+        Command::Credential(command) => credential::run(command, tables, output, errors),
+        Command::Key(command) => key::run(command, tables, output, errors),
         Command::Import(args) => import::run(&args, output),
         Command::Settings(args) => settings::run(&args, output),
         Command::Completions { shell } => completions::run(shell, output),

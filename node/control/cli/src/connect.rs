@@ -18,6 +18,8 @@ use troop_client::{Egress, ServerStream, TlsClient, connect, connect_unix, syste
 use troop_settings::{HostPort, Secret};
 use troop_stdx::ListenAddr;
 
+pub(crate) const CONNECTION_HEADING: &str = "Connection options";
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AdminAddress {
     Plain(HostPort),
@@ -110,22 +112,22 @@ impl Source {
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct TlsArgs {
     /// CA certificates (PEM) for verifying an Admin API at an https:// address. The default is the system's CAs.
-    #[arg(long, value_name = "FILE", env = "TROOP_ADMIN_CA")]
+    #[arg(long, help_heading = CONNECTION_HEADING, value_name = "FILE", env = "TROOP_ADMIN_CA")]
     pub(crate) admin_ca: Option<PathBuf>,
     /// Client certificate (PEM), if the Admin API requires one.
-    #[arg(long, value_name = "FILE", env = "TROOP_ADMIN_CERT", requires = "admin_key")]
+    #[arg(long, help_heading = CONNECTION_HEADING, value_name = "FILE", env = "TROOP_ADMIN_CERT", requires = "admin_key")]
     pub(crate) admin_cert: Option<PathBuf>,
     /// Private key of the client certificate (PEM).
-    #[arg(long, value_name = "FILE", env = "TROOP_ADMIN_KEY", requires = "admin_cert")]
+    #[arg(long, help_heading = CONNECTION_HEADING, value_name = "FILE", env = "TROOP_ADMIN_KEY", requires = "admin_cert")]
     pub(crate) admin_key: Option<PathBuf>,
     /// File with an Admin token, if the Admin API requires one. On a node's own machine, you can use the file
     /// `admin-token` in its data directory. If you give neither a token nor a token file, the command reads the
     /// file named by `TROOP_ADMIN_TOKEN_FILE`.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, help_heading = CONNECTION_HEADING, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
     /// The Admin token itself. Other users of the machine can see flags, so prefer the environment variable or a
     /// file.
-    #[arg(long, value_name = "TOKEN", env = "TROOP_ADMIN_TOKEN", hide_env_values = true, value_parser = secret)]
+    #[arg(long, help_heading = CONNECTION_HEADING, value_name = "TOKEN", env = "TROOP_ADMIN_TOKEN", hide_env_values = true, value_parser = secret)]
     pub(crate) admin_token: Option<Secret>,
 }
 

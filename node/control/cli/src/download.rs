@@ -31,6 +31,7 @@ pub(crate) fn download(
         method: "GET",
         path,
         body: None,
+        comment: None,
     };
     let deadline = Instant::now() + timeout;
     let mut exchange = Exchange::begin(address, tls_args, request, deadline)?;

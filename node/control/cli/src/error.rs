@@ -96,6 +96,9 @@ pub enum CommandError {
     Document(String),
     #[error("{0}; nothing was changed")]
     Inapplicable(String),
+    /// An entity is no longer as the command has read it.
+    #[error("others keep changing the same entities; nothing was changed")]
+    ConcurrentChange,
     #[error("the change would do harm; nothing was changed")]
     HarmfulImpact,
     #[error("the impact of the change is unknown; nothing was changed (--allow-unknown-impact goes on)")]
@@ -128,6 +131,19 @@ impl CommandError {
         }
     }
 
+    /// A dry run changes nothing, so its outcome is never unknown.
+    pub(crate) fn of_dry_run(self) -> Self {
+        match self {
+            CommandError::Unknown { address, source } => CommandError::CutOff { address, source },
+            CommandError::NotConfirmed { address, message } => CommandError::Refused {
+                address: address.to_string(),
+                status: 504,
+                message,
+            },
+            other => other,
+        }
+    }
+
     pub fn exit_code(&self) -> u8 {
         match self {
             CommandError::Unreachable { .. }
@@ -155,6 +171,7 @@ impl CommandError {
             | CommandError::Warnings(_)
             | CommandError::Document(_)
             | CommandError::Inapplicable(_)
+            | CommandError::ConcurrentChange
             | CommandError::Backups(_)
             | CommandError::OutOfTime
             | CommandError::Output(_) => exit::FAILED,

@@ -50,8 +50,10 @@ pub(crate) enum NoResponse {
 pub(crate) struct Request<'a> {
     pub(crate) method: &'static str,
     pub(crate) path: &'a str,
-    /// A JSON object or array, or a web form.
+    /// A JSON object or array.
     pub(crate) body: Option<&'a str>,
+    /// The reason for a change, which the history records.
+    pub(crate) comment: Option<&'a str>,
 }
 
 pub(crate) fn ask(
@@ -182,14 +184,13 @@ fn encode(
         // For Kong's commercial edition.
         head = head.header("kong-admin-token", token.expose());
     }
-    if let Some(body) = request.body {
-        // A form has its brackets percent-encoded.
-        let content_type = if body.starts_with(['{', '[']) {
-            "application/json"
-        } else {
-            "application/x-www-form-urlencoded"
-        };
-        head = head.header(header::CONTENT_TYPE, content_type);
+    if request.body.is_some() {
+        head = head.header(header::CONTENT_TYPE, "application/json");
+    }
+    if let Some(comment) = request.comment {
+        // A header cannot have line ends.
+        let comment = comment.replace(char::is_control, " ");
+        head = head.header("x-troop-comment", comment.as_bytes());
     }
     let body = request.body.unwrap_or_default();
     if request.changes() {
@@ -271,6 +272,7 @@ mod tests {
             method: "GET",
             path: "/",
             body: None,
+            comment: None,
         };
         let (_, parsed) = exchange(request, received);
         let parsed = parsed.map(|response| (response.status, String::from_utf8(response.body).unwrap()));
@@ -324,6 +326,7 @@ mod tests {
             method: "POST",
             path: "/troop/tokens/a b",
             body: Some("{}"),
+            comment: None,
         };
         let (text, result) = exchange(request, "");
         assert!(matches!(result, Err(NoResponse::Lost(_))), "{result:?}");
@@ -343,6 +346,7 @@ mod tests {
             method: "GET",
             path: "/",
             body: None,
+            comment: None,
         };
         let started = Instant::now();
         let error = ask(&address, &TlsArgs::default(), request, Duration::from_millis(50)).unwrap_err();

@@ -1,10 +1,6 @@
-//! Reads and writes single entities through the Admin API, and prints its warnings. Fields are sent as a web form,
-//! so the schema of the node gives them their types, also those of plugins that only the node has.
-
-use std::io::Write;
+//! Reads entities through the Admin API.
 
 use serde_json::Value;
-use troop_stdx::escaped;
 use troop_web::query::encoded;
 
 use crate::args::Target;
@@ -16,11 +12,12 @@ const PAGE_SIZE: usize = 1_000;
 /// Ten million entities. This only ends a server that repeats its pages.
 const PAGES_MAX: usize = 10_000;
 
-/// The response to a write.
-pub(crate) struct Written {
-    pub(crate) document: Value,
-    /// The revision that names its guard or its roll-out.
-    pub(crate) guard: Option<u64>,
+/// An entity that a command is going to change or remove.
+pub(crate) struct Stored {
+    pub(crate) record: Value,
+    pub(crate) path: String,
+    /// The revision of its last change.
+    pub(crate) revision: u64,
 }
 
 impl Target {
@@ -36,11 +33,56 @@ impl Target {
 
     /// The entity of the command `noun`, which must exist.
     pub(crate) fn existing(&self, noun: &str, name: &str) -> Result<Value, CommandError> {
-        self.find(&format!("/{noun}s"), name)?.ok_or_else(|| {
-            CommandError::Document(format!(
-                "there is no {noun} '{name}'; `troop {noun} list` shows all"
-            ))
+        let found = self.find(&format!("/{noun}s"), name)?;
+        found.ok_or_else(|| self.missing(noun, name))
+    }
+
+    /// The entity of the command `noun` with its revision.
+    pub(crate) fn stored(&self, noun: &str, name: &str) -> Result<Stored, CommandError> {
+        self.read_again(&format!("/{noun}s"), &self.existing(noun, name)?)
+    }
+
+    /// Reads the revision of an entity that was found by its name or in a list. If the entity has changed since, what
+    /// the command has concluded from it may be wrong.
+    pub(crate) fn read_again(&self, collection: &str, found: &Value) -> Result<Stored, CommandError> {
+        let path = member(collection, id_of(found));
+        let response = self.successful(Request {
+            method: "GET",
+            // Only a request with one of troop's own options gets an ETag.
+            path: &format!("{path}?consistency=linearizable"),
+            body: None,
+            comment: None,
+        });
+        let response = match response {
+            Err(CommandError::Refused { status: 404, .. }) => return Err(CommandError::ConcurrentChange),
+            response => response?,
+        };
+        let Some(revision) = response.etag else {
+            self.check_is_troop()?;
+            return Err(self.unexpected("an entity has no ETag"));
+        };
+        let record = self.read(&response.body)?;
+        if record["updated_at"] != found["updated_at"] {
+            return Err(CommandError::ConcurrentChange);
+        }
+        Ok(Stored {
+            record,
+            path,
+            revision,
         })
+    }
+
+    /// A similar name is looked for only in the first page, because a cluster can have millions of consumers.
+    fn missing(&self, noun: &str, name: &str) -> CommandError {
+        let page = self
+            .get(&format!("/{noun}s?size={PAGE_SIZE}"))
+            .unwrap_or_default();
+        let names = page["data"].as_array().into_iter().flatten();
+        let hint = match troop_stdx::nearest(name, names.map(|record| name_of(record).to_owned())) {
+            Some(nearest) => format!("did you mean '{nearest}'?"),
+            None => format!("`troop {noun} list` shows all"),
+        };
+        CommandError::Document(format!("there is no {noun} '{name}'; {hint}"))
     }
 
     /// Returns `None` if the document does not exist, or if the role may not read it.
@@ -69,43 +111,6 @@ impl Target {
             }
         }
         Err(self.unexpected("a list does not end"))
-    }
-
-    pub(crate) fn send_fields(
-        &self,
-        method: &'static str,
-        path: &str,
-        fields: &[(String, String)],
-        errors: &mut dyn Write,
-    ) -> Result<Written, CommandError> {
-        // A Kong would accept this request.
-        self.check_is_troop()?;
-        let pairs = fields
-            .iter()
-            .map(|(name, value)| format!("{}={}", encoded(name), encoded(value)));
-        self.send_change(method, path, &pairs.collect::<Vec<_>>().join("&"), errors)
-    }
-
-    pub(crate) fn send_change(
-        &self,
-        method: &'static str,
-        path: &str,
-        body: &str,
-        errors: &mut dyn Write,
-    ) -> Result<Written, CommandError> {
-        let request = Request {
-            method,
-            path,
-            body: Some(body),
-        };
-        let response = self.successful(request)?;
-        for warning in &response.warnings {
-            writeln!(errors, "troop: warning: {}", escaped(warning))?;
-        }
-        Ok(Written {
-            document: self.read(&response.body)?,
-            guard: response.guard,
-        })
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
-use crate::connect::{AdminAddress, TlsArgs};
+use crate::connect::{AdminAddress, CONNECTION_HEADING, TlsArgs};
 use crate::error::CommandError;
 
 pub(crate) const DEFAULT_ADMIN: &str = "127.0.0.1:8001";
@@ -19,7 +19,8 @@ pub(crate) struct Target {
         id = "admin",
         value_name = "ADDRESS",
         env = "TROOP_ADMIN",
-        default_value = DEFAULT_ADMIN
+        default_value = DEFAULT_ADMIN,
+        help_heading = CONNECTION_HEADING
     )]
     #[arg(value_parser = Addresses::parse)]
     pub(crate) addresses: Addresses,
@@ -29,7 +30,7 @@ pub(crate) struct Target {
     #[arg(long, value_enum, default_value_t)]
     pub(crate) output: Output,
     /// How long to wait for the node.
-    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = troop_stdx::parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "60s", help_heading = CONNECTION_HEADING, value_parser = troop_stdx::parse_duration)]
     pub(crate) timeout: Duration,
 }
 

@@ -2,7 +2,8 @@
 
 use clap::{Args, Subcommand};
 
-use super::entity::field;
+use super::change::ChangeArgs;
+use crate::edit::Edit;
 use crate::target_args::Target;
 
 #[derive(Debug, Subcommand)]
@@ -50,14 +51,17 @@ pub(crate) struct CredentialArgs {
     /// The plugin that checks the credential: basic-auth, key-auth, jwt, hmac-auth, oauth2, mtls-auth or acl.
     pub(crate) kind: String,
     #[command(flatten)]
+    pub(crate) change: ChangeArgs,
+    #[command(flatten)]
     pub(crate) target: Target,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct CredentialValues {
-    /// Fields of the credential other than its secret, such as `username=anna` or `group=admins`.
-    #[arg(value_name = "NAME=VALUE", value_parser = field)]
-    pub(crate) fields: Vec<(String, String)>,
+    /// Fields of the credential other than its secret, such as `username=anna` or `group=admins`. A secret can come
+    /// from a file, as in `password@=FILE`.
+    #[arg(value_name = "NAME=VALUE", value_parser = Edit::parse)]
+    pub(crate) fields: Vec<Edit>,
     /// Read the secret from a prompt or from standard input. Use this flag to supply your own secret for a new
     /// credential, or to replace the secret of an existing one.
     #[arg(long)]

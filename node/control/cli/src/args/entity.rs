@@ -2,7 +2,8 @@
 
 use clap::Subcommand;
 
-use super::guard::GuardArgs;
+use super::change::ChangeArgs;
+use crate::edit::Edit;
 use crate::target_args::Target;
 
 #[derive(Debug, Subcommand)]
@@ -12,9 +13,12 @@ pub(crate) enum EntityCommand {
     Add {
         /// Name of the new entity.
         name: String,
-        /// Other fields of the entity. Write `a.b=1` for a nested field, `a=1 a=2` for a list, and `a=` for null.
-        #[arg(value_name = "NAME=VALUE", value_parser = field)]
-        fields: Vec<(String, String)>,
+        /// Other fields of the entity. Write `a.b=1` for a nested field, `a=1 a=2` for a list, `a+=3` or `a-=1` to
+        /// add to a list or remove from it, `a=` for null, and `a@=FILE` for the text of a file.
+        #[arg(value_name = "NAME=VALUE", value_parser = Edit::parse)]
+        fields: Vec<Edit>,
+        #[command(flatten)]
+        change: ChangeArgs,
         #[command(flatten)]
         target: Target,
     },
@@ -33,7 +37,7 @@ pub(crate) enum StoredCommand {
         #[command(flatten)]
         target: Target,
     },
-    /// Show the fields of an entity, and the routes, plugins or targets that belong to it.
+    /// Show the fields of an entity as arguments for `set`, and the routes, plugins or targets that belong to it.
     Show {
         /// Name or id of the entity.
         name: String,
@@ -44,11 +48,12 @@ pub(crate) enum StoredCommand {
     Set {
         /// Name or id of the entity.
         name: String,
-        /// The fields to change. Write `a.b=1` for a nested field, `a=1 a=2` for a list, and `a=` for null.
-        #[arg(value_name = "NAME=VALUE", value_parser = field, required = true)]
-        fields: Vec<(String, String)>,
+        /// The fields to change. Write `a.b=1` for a nested field, `a=1 a=2` for a list, `a+=3` or `a-=1` to
+        /// add to a list or remove from it, `a=` for null, and `a@=FILE` for the text of a file.
+        #[arg(value_name = "NAME=VALUE", value_parser = Edit::parse, required = true)]
+        fields: Vec<Edit>,
         #[command(flatten)]
-        guard: GuardArgs,
+        change: ChangeArgs,
         #[command(flatten)]
         target: Target,
     },
@@ -58,17 +63,8 @@ pub(crate) enum StoredCommand {
         /// Name or id of the entity.
         name: String,
         #[command(flatten)]
-        guard: GuardArgs,
+        change: ChangeArgs,
         #[command(flatten)]
         target: Target,
     },
-}
-
-pub(super) fn field(text: &str) -> Result<(String, String), &'static str> {
-    // Kong: the value of a name with a dot at either end becomes that of `name`.
-    let pair = text
-        .split_once('=')
-        .filter(|(name, _)| !name.split('.').any(str::is_empty));
-    let (name, value) = pair.ok_or("a field is NAME=VALUE, as in retries=3")?;
-    Ok((name.to_owned(), value.to_owned()))
 }

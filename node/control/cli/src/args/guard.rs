@@ -11,52 +11,24 @@ use crate::target_args::Target;
 pub(crate) struct GuardArgs {
     /// Monitor the affected routes for this long (5s to 30m), and undo the change automatically if their error rate
     /// rises. The command waits for the result.
-    #[arg(long, value_name = "TIME", group = "guarded", value_parser = troop_stdx::parse_duration)]
+    #[arg(long, value_name = "TIME", group = "guarded", help_heading = "Change options", value_parser = troop_stdx::parse_duration)]
     pub(crate) guard: Option<Duration>,
     /// Roll out the change in three stages: one node, up to half of the nodes, and all nodes. TIME is the duration
     /// of each stage, from 5s to 30m. The cluster undoes the change if it makes requests fail. The command waits
     /// for the result.
-    #[arg(long, value_name = "TIME", group = "guarded", conflicts_with = "guard", value_parser = troop_stdx::parse_duration)]
+    #[arg(long, value_name = "TIME", group = "guarded", help_heading = "Change options", conflicts_with = "guard", value_parser = troop_stdx::parse_duration)]
     pub(crate) rollout: Option<Duration>,
     /// Have the cluster undo the change unless `troop guard confirm` is run within this time, up to 24h.
-    #[arg(long, value_name = "TIME", group = "guarded", value_parser = troop_stdx::parse_duration)]
+    #[arg(long, value_name = "TIME", group = "guarded", help_heading = "Change options", value_parser = troop_stdx::parse_duration)]
     pub(crate) confirm_within: Option<Duration>,
     /// Do not wait for the result of --guard or --rollout.
-    #[arg(long, requires = "guarded")]
+    #[arg(long, requires = "guarded", help_heading = "Change options")]
     pub(crate) detach: bool,
 }
 
 impl GuardArgs {
     pub(crate) fn is_any(self) -> bool {
         self.guard.or(self.rollout).or(self.confirm_within).is_some()
-    }
-}
-
-// For uploads. Code is never undone, so they have no `--guard`.
-#[derive(Debug, Clone, Copy, Args)]
-pub(crate) struct RolloutArgs {
-    /// Roll out the new version of the plugin in three stages: one node, up to half of the nodes, and all nodes.
-    /// TIME is the duration of each stage, from 5s to 30m. The cluster undoes the upload if the new version makes
-    /// requests fail before it has reached all nodes. The command waits for the result.
-    #[arg(long, value_name = "TIME", value_parser = troop_stdx::parse_duration)]
-    rollout: Option<Duration>,
-    /// With --rollout, have the cluster undo the upload unless you run `troop guard confirm` within this time. The
-    /// maximum is 24h.
-    #[arg(long, value_name = "TIME", requires = "rollout", conflicts_with = "all", value_parser = troop_stdx::parse_duration)]
-    confirm_within: Option<Duration>,
-    /// Do not wait for the result of --rollout.
-    #[arg(long, requires = "rollout", conflicts_with = "all")]
-    detach: bool,
-}
-
-impl From<RolloutArgs> for GuardArgs {
-    fn from(args: RolloutArgs) -> Self {
-        GuardArgs {
-            guard: None,
-            rollout: args.rollout,
-            confirm_within: args.confirm_within,
-            detach: args.detach,
-        }
     }
 }
 

@@ -2,8 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::guard::GuardArgs;
-use super::impact::ImpactArgs;
+use super::change::ChangeArgs;
 use crate::target_args::Target;
 
 #[derive(Debug, Args)]
@@ -88,19 +87,8 @@ pub(crate) struct RollbackArgs {
     /// `routes/ID`); may be repeated.
     #[arg(long = "entity", value_name = "ENTITY")]
     pub(crate) entities: Vec<String>,
-    /// Show the changes without applying them.
-    #[arg(long)]
-    pub(crate) dry_run: bool,
     #[command(flatten)]
-    pub(crate) impact: ImpactArgs,
-    /// Do not ask for confirmation.
-    #[arg(long)]
-    pub(crate) yes: bool,
-    /// Reason for the rollback. The text is recorded in the configuration history.
-    #[arg(long, short = 'm', value_name = "TEXT")]
-    pub(crate) comment: Option<String>,
-    #[command(flatten)]
-    pub(crate) guard: GuardArgs,
+    pub(crate) change: ChangeArgs,
     #[command(flatten)]
     pub(crate) target: Target,
 }

@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand};
 
+use super::change::ChangeArgs;
 use crate::target_args::Target;
 
 #[derive(Debug, Subcommand)]
@@ -30,6 +31,8 @@ pub(crate) enum KeyCommand {
         /// Id of the key, as `key list` shows it.
         id: String,
         #[command(flatten)]
+        change: ChangeArgs,
+        #[command(flatten)]
         target: Target,
     },
 }
@@ -41,6 +44,8 @@ pub(crate) struct NewKeyArgs {
     /// How long the new key works. By default, or with 0, the key never expires.
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     pub(crate) ttl: Option<u64>,
+    #[command(flatten)]
+    pub(crate) change: ChangeArgs,
     #[command(flatten)]
     pub(crate) target: Target,
 }

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::entity::field;
-use super::guard::{GuardArgs, RolloutArgs};
+use super::change::ChangeArgs;
 use super::id::id;
+use crate::edit::Edit;
 use crate::start::StartArgs;
 use crate::target_args::{Output, Target};
 
@@ -18,9 +18,10 @@ pub(crate) enum PluginCommand {
     Enable {
         #[command(flatten)]
         instance: InstanceArgs,
-        /// Fields of the plugin's configuration. Write `a.b=1` for a nested field, `a=1 a=2` for a list, and `a=` for null.
-        #[arg(value_name = "NAME=VALUE", value_parser = field)]
-        fields: Vec<(String, String)>,
+        /// Fields of the plugin's configuration. Write `a.b=1` for a nested field, `a=1 a=2` for a list, `a+=3` or `a-=1` to
+        /// add to a list or remove from it, `a=` for null, and `a@=FILE` for the text of a file.
+        #[arg(value_name = "NAME=VALUE", value_parser = Edit::parse)]
+        fields: Vec<Edit>,
     },
     /// Turn off a plugin for a route, a service, a consumer or all requests, and keep its configuration.
     #[command(mut_group("scope", |group| group.required(true)))]
@@ -43,9 +44,10 @@ pub(crate) enum PluginCommand {
     Set {
         #[command(flatten)]
         instance: InstanceArgs,
-        /// The fields to change. Write `a.b=1` for a nested field, `a=1 a=2` for a list, and `a=` for null.
-        #[arg(value_name = "NAME=VALUE", value_parser = field, required = true)]
-        fields: Vec<(String, String)>,
+        /// The fields to change. Write `a.b=1` for a nested field, `a=1 a=2` for a list, `a+=3` or `a-=1` to
+        /// add to a list or remove from it, `a=` for null, and `a@=FILE` for the text of a file.
+        #[arg(value_name = "NAME=VALUE", value_parser = Edit::parse, required = true)]
+        fields: Vec<Edit>,
     },
     /// Delete a plugin's configuration or its uploaded code. With a flag such as --route or --global, the command
     /// deletes the configuration that the flag selects. Without such a flag, it deletes the uploaded code, which
@@ -53,7 +55,10 @@ pub(crate) enum PluginCommand {
     #[command(mut_group("guarded", |group| group.requires("scope")))]
     Remove(InstanceArgs),
     /// Upload or update the code of a Lua plugin. The command returns when all reachable nodes have loaded the
-    /// code.
+    /// code. An upload that has reached all nodes is never undone, so it takes --rollout but not --guard.
+    #[command(mut_arg("guard", |arg| arg.hide(true)))]
+    #[command(mut_arg("confirm_within", |arg| arg.requires("rollout").conflicts_with("all")))]
+    #[command(mut_arg("detach", |arg| arg.conflicts_with("all")))]
     Add {
         /// The plugin's source repository, or a directory that contains `handler.lua` and `schema.lua`. You can
         /// also give a `.tar.gz` archive of such a repository or directory, or a `.rock` package.
@@ -65,7 +70,7 @@ pub(crate) enum PluginCommand {
         #[arg(long, conflicts_with = "name")]
         all: bool,
         #[command(flatten)]
-        rollout: RolloutArgs,
+        change: ChangeArgs,
         #[command(flatten)]
         target: Target,
     },
@@ -83,7 +88,7 @@ pub(crate) struct InstanceArgs {
     #[command(flatten)]
     pub(crate) scope: ScopeArgs,
     #[command(flatten)]
-    pub(crate) guard: GuardArgs,
+    pub(crate) change: ChangeArgs,
     #[command(flatten)]
     pub(crate) target: Target,
 }

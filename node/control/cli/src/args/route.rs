@@ -2,9 +2,10 @@
 
 use clap::{Args, Subcommand};
 
-use super::entity::{StoredCommand, field};
-use super::guard::GuardArgs;
+use super::change::ChangeArgs;
+use super::entity::StoredCommand;
 use super::https::HttpsArgs;
+use crate::edit::Edit;
 use crate::target_args::Target;
 
 #[derive(Debug, Subcommand)]
@@ -14,6 +15,9 @@ pub(crate) enum RouteCommand {
     Add(AddArgs),
     #[command(flatten)]
     Stored(StoredCommand),
+    /// Send a percentage of a route's requests to a service, for example to shift traffic to a canary. The route's other
+    /// services share the remaining requests in their present proportion.
+    Split(SplitArgs),
     /// Show which route a request matches, and why the other routes do not match.
     Explain(ExplainArgs),
 }
@@ -22,10 +26,10 @@ pub(crate) enum RouteCommand {
 pub(crate) struct AddArgs {
     /// Name of the service and of the route.
     pub(crate) name: String,
-    /// Other fields of the route, such as `strip_path=false`.
-    /// Write `a.b=1` for a nested field, `a=1 a=2` for a list, and `a=` for null.
-    #[arg(value_name = "NAME=VALUE", value_parser = field)]
-    pub(crate) fields: Vec<(String, String)>,
+    /// Other fields of the route, such as `strip_path=false`. Write `a.b=1` for a nested field, `a=1 a=2` for a list, `a+=3` or `a-=1` to
+    /// add to a list or remove from it, `a=` for null, and `a@=FILE` for the text of a file.
+    #[arg(value_name = "NAME=VALUE", value_parser = Edit::parse)]
+    pub(crate) fields: Vec<Edit>,
     /// Match requests whose path begins with this prefix. The prefix is stripped before the request is forwarded.
     /// May be repeated.
     #[arg(long = "path", value_name = "PATH", required_unless_present_any = ["hosts", "headers", "methods", "fields", "urls", "service"])]
@@ -74,7 +78,21 @@ pub(crate) struct AddArgs {
     #[command(flatten)]
     pub(crate) tls: HttpsArgs,
     #[command(flatten)]
-    pub(crate) guard: GuardArgs,
+    pub(crate) change: ChangeArgs,
+    #[command(flatten)]
+    pub(crate) target: Target,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct SplitArgs {
+    /// Name or id of the route.
+    pub(crate) name: String,
+    /// A service and its share of the requests, from 0 to 100. The service is added to the route's `backends` if
+    /// necessary.
+    #[arg(value_name = "SERVICE=PERCENT", value_parser = share, required = true)]
+    pub(crate) shares: Vec<(String, u64)>,
+    #[command(flatten)]
+    pub(crate) change: ChangeArgs,
     #[command(flatten)]
     pub(crate) target: Target,
 }
@@ -105,6 +123,14 @@ fn url(text: &str) -> Result<String, &'static str> {
     } else {
         Err("a URL begins with its scheme, as in http://localhost:3000")
     }
+}
+
+fn share(text: &str) -> Result<(String, u64), &'static str> {
+    let share = text.split_once('=').and_then(|(service, percent)| {
+        let percent: u64 = percent.strip_suffix('%').unwrap_or(percent).parse().ok()?;
+        (percent <= 100).then(|| (service.to_owned(), percent))
+    });
+    share.ok_or("a share is SERVICE=PERCENT with a whole number from 0 to 100, as in orders-next=10")
 }
 
 fn header(text: &str) -> Result<(String, String), String> {

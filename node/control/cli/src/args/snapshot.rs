@@ -6,6 +6,7 @@ use std::sync::Arc;
 use clap::{Args, Subcommand};
 use troop_encryption::Keys;
 
+use super::change::ChangeArgs;
 use crate::error::CommandError;
 use crate::start::{StartArgs, environment};
 use crate::target_args::{Output, Target};
@@ -55,15 +56,10 @@ pub(crate) enum SnapshotCommand {
     Apply {
         /// The snapshot file.
         file: PathBuf,
-        /// Show the changes without applying them.
-        #[arg(long)]
-        dry_run: bool,
-        /// Do not ask for confirmation, even if most of the configuration would be deleted. The prompt appears only
-        /// when the command runs in a terminal.
-        #[arg(long)]
-        yes: bool,
         #[command(flatten)]
         key: KeyArgs,
+        #[command(flatten)]
+        change: ChangeArgs,
         #[command(flatten)]
         target: Target,
     },

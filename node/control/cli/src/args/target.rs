@@ -3,8 +3,8 @@
 use clap::{Args, Subcommand};
 use troop_schema::typedef::parse_address;
 
-use super::entity::field;
-use super::guard::GuardArgs;
+use super::change::ChangeArgs;
+use crate::edit::Edit;
 use crate::target_args::Target;
 
 /// Kong: the port of a target whose address has no port.
@@ -25,16 +25,16 @@ pub(crate) enum TargetCommand {
         #[command(flatten)]
         target: TargetArgs,
         /// Other fields of the target, such as `weight=50` or `failover=true`.
-        #[arg(value_name = "NAME=VALUE", value_parser = field)]
-        fields: Vec<(String, String)>,
+        #[arg(value_name = "NAME=VALUE", value_parser = Edit::parse)]
+        fields: Vec<Edit>,
     },
     /// Change fields of a target.
     Set {
         #[command(flatten)]
         target: TargetArgs,
         /// The fields to change, such as `weight=50`.
-        #[arg(value_name = "NAME=VALUE", value_parser = field, required = true)]
-        fields: Vec<(String, String)>,
+        #[arg(value_name = "NAME=VALUE", value_parser = Edit::parse, required = true)]
+        fields: Vec<Edit>,
     },
     /// Stop sending new requests to a target, by setting its weight to 0. Open requests continue, and the command
     /// does not wait for them.
@@ -51,7 +51,7 @@ pub(crate) struct TargetArgs {
     #[arg(value_parser = address)]
     pub(crate) address: String,
     #[command(flatten)]
-    pub(crate) guard: GuardArgs,
+    pub(crate) change: ChangeArgs,
     #[command(flatten)]
     pub(crate) node: Target,
 }

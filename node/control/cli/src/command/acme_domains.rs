@@ -1,110 +1,91 @@
-//! The domains of the plugin `acme`, which all routes share. A list is written only if it is still as it was read.
+//! The domains of the plugin `acme`, which all routes share.
 
 use serde_json::{Value, json};
 
 use crate::args::Target;
 use crate::batch::Batch;
 use crate::error::CommandError;
-use crate::http::Request;
-use crate::records::{id_of, member};
+use crate::records::Stored;
 
-/// One command wins each round, so this many may run at once.
-const ATTEMPTS_MAX: usize = 32;
-
-#[derive(Default)]
-pub(super) struct Acme {
-    /// Null if there is none.
-    pub(super) plugin: Value,
-    revision: Option<u64>,
-}
+/// The instance of the plugin, if there is one.
+pub(super) struct Acme(Option<Stored>);
 
 impl Acme {
     pub(super) fn read(target: &Target) -> Result<Self, CommandError> {
         let all = target.all("/plugins")?;
-        let Some(plugin) = all.iter().find(|plugin| plugin["name"] == "acme") else {
-            return Ok(Acme::default());
+        let plugin = all.iter().find(|plugin| plugin["name"] == "acme");
+        Ok(Acme(
+            plugin
+                .map(|plugin| target.read_again("/plugins", plugin))
+                .transpose()?,
+        ))
+    }
+
+    /// Null if there is no instance.
+    pub(super) fn plugin(&self) -> &Value {
+        self.0.as_ref().map_or(&Value::Null, |stored| &stored.record)
+    }
+
+    pub(super) fn write(self, config: &Value, batch: &mut Batch) {
+        match self.0 {
+            Some(stored) => batch.update("plugins", stored, json!({"config": config})),
+            None => batch.create("plugins", "/plugins", json!({"name": "acme", "config": config})),
         };
-        let response = target.successful(Request {
-            method: "GET",
-            // Only a request with one of troop's own options gets an ETag.
-            path: &format!("{}?consistency=linearizable", member("/plugins", id_of(plugin))),
-            body: None,
-        })?;
-        let revision = response
-            .etag
-            .ok_or_else(|| target.unexpected("a plugin has no ETag"))?;
-        Ok(Acme {
-            plugin: target.read(&response.body)?,
-            revision: Some(revision),
-        })
     }
 
-    pub(super) fn write(&self, config: &Value, batch: &mut Batch) {
-        if let Some(revision) = self.revision {
-            let at = batch.update(
-                "plugin",
-                "/plugins",
-                id_of(&self.plugin),
-                json!({"config": config}),
-            );
-            batch.only_at(at, revision);
-        } else {
-            batch.create("plugin", "/plugins", json!({"name": "acme", "config": config}));
+    /// Takes those `hosts` of a route that no other route needs out of the domains, and returns them. `config` has the
+    /// fields that will be written.
+    pub(super) fn release(
+        &self,
+        target: &Target,
+        route: &Value,
+        mut hosts: Vec<String>,
+        config: &mut Value,
+    ) -> Result<Vec<String>, CommandError> {
+        // Domains that `--https` did not add may be meant for a route that takes any host.
+        let is_published = route["protocols"] == json!(["https"]);
+        for other in target
+            .all("/routes")?
+            .iter()
+            .filter(|other| other["id"] != route["id"])
+        {
+            let named = [names(&other["hosts"]), names(&other["snis"])].concat();
+            let may_need_any = other["expression"].is_string() || (named.is_empty() && !is_published);
+            hosts.retain(|host| {
+                !may_need_any && !named.iter().any(|name| covers(name, host) || covers(host, name))
+            });
         }
+        let mut released = Vec::new();
+        for field in ["domains", "local_domains"] {
+            let listed = names(config.get(field).unwrap_or(&self.plugin()["config"][field]));
+            let (gone, kept): (Vec<String>, Vec<String>) =
+                listed.into_iter().partition(|name| hosts.contains(name));
+            if !gone.is_empty() {
+                config[field] = if kept.is_empty() { Value::Null } else { json!(kept) };
+                released.extend(gone);
+            }
+        }
+        Ok(released)
     }
 }
 
-/// Repeats a command whose batch was refused because another wrote the plugin first.
-pub(super) fn retried(mut command: impl FnMut() -> Result<(), CommandError>) -> Result<(), CommandError> {
-    for _ in 1..ATTEMPTS_MAX {
-        match command() {
-            Err(CommandError::Refused {
-                status: 409 | 412, ..
-            }) => {}
-            ended => return ended,
-        }
-    }
-    command()
-}
-
-/// Takes out the hosts of a route that no other needs, and returns them.
+/// Takes out the hosts of a route that is removed, unless other routes need them, and returns them.
 pub(super) fn release(
     target: &Target,
     route: &Value,
     batch: &mut Batch,
 ) -> Result<Vec<String>, CommandError> {
-    let (mut hosts, mut released) = (names(&route["hosts"]), Vec::new());
+    let hosts = names(&route["hosts"]);
     if hosts.is_empty() {
-        return Ok(released);
+        return Ok(hosts);
     }
     let acme = match Acme::read(target) {
-        Ok(acme) if !acme.plugin.is_null() => acme,
-        Ok(_) | Err(CommandError::Refused { status: 403, .. }) => return Ok(released),
+        Ok(acme) if !acme.plugin().is_null() => acme,
+        Ok(_) | Err(CommandError::Refused { status: 403, .. }) => return Ok(Vec::new()),
         Err(error) => return Err(error),
     };
-    // Domains that `--https` did not add may be meant for a route that takes any host.
-    let is_published = route["protocols"] == json!(["https"]);
-    for other in target
-        .all("/routes")?
-        .iter()
-        .filter(|other| other["id"] != route["id"])
-    {
-        let named = [names(&other["hosts"]), names(&other["snis"])].concat();
-        let may_need_any = other["expression"].is_string() || (named.is_empty() && !is_published);
-        hosts.retain(|host| {
-            !may_need_any && !named.iter().any(|name| covers(name, host) || covers(host, name))
-        });
-    }
     let mut config = json!({});
-    for field in ["domains", "local_domains"] {
-        let (gone, kept): (Vec<String>, Vec<String>) = names(&acme.plugin["config"][field])
-            .into_iter()
-            .partition(|name| hosts.contains(name));
-        if !gone.is_empty() {
-            config[field] = if kept.is_empty() { Value::Null } else { json!(kept) };
-            released.extend(gone);
-        }
-    }
+    let released = acme.release(target, route, hosts, &mut config)?;
     if !released.is_empty() {
         acme.write(&config, batch);
     }

@@ -10,11 +10,15 @@ use serde_json::{Value, json};
 use troop_schema::{Entity, Field, MEMBERSHIPS, Registry};
 use troop_stdx::escaped;
 
-use super::fields::{schemas, with_ids};
-use crate::args::{CredentialArgs, CredentialCommand, CredentialValues, Output, Target};
-use crate::columns::{Column, cell, print, render};
+use super::change::{Changer, Committed};
+use super::fields::Fields;
+use super::schemas;
+use crate::args::{CredentialArgs, CredentialCommand, CredentialValues, Output, Tables, Target};
+use crate::batch::Batch;
+use crate::columns::{Column, print, render};
+use crate::edit::Edit;
 use crate::error::CommandError;
-use crate::records::{id_of, member};
+use crate::records::{Stored, id_of};
 
 const COLUMNS: [Column; 3] = [("KIND", "kind"), ("NAME", "name"), ("ID", "id")];
 
@@ -23,21 +27,28 @@ const SECRET_LENGTH: usize = 32;
 
 pub(super) fn run(
     command: CredentialCommand,
+    tables: Tables<'_>,
     output: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let registry = schemas();
+    let registry = schemas::built_in();
     match command {
         CredentialCommand::Add { credential, values } => {
-            Collection::of(&registry, &credential)?.add(values, output, errors)
+            let changer = Changer::new(&credential.change, &credential.target, tables, output, errors);
+            Collection::of(&registry, &credential)?.add(values, changer)
         }
         CredentialCommand::Set {
             credential,
             name,
             values,
-        } => Collection::of(&registry, &credential)?.set(&name, values, output, errors),
+        } => {
+            let changer = Changer::new(&credential.change, &credential.target, tables, output, errors);
+            Collection::of(&registry, &credential)?.set(&name, values, changer)
+        }
         CredentialCommand::Remove { credential, name } => {
-            Collection::of(&registry, &credential)?.remove(&name, output, errors)
+            let collection = Collection::of(&registry, &credential)?;
+            Changer::new(&credential.change, &credential.target, tables, output, errors)
+                .run(|changer| collection.remove(&name, changer))
         }
         CredentialCommand::List {
             consumer,
@@ -82,6 +93,7 @@ fn list(
 /// The credentials of one kind that one consumer has.
 struct Collection<'a> {
     kind: Kind<'a>,
+    fields: Fields<'a>,
     consumer: Value,
     path: String,
     args: &'a CredentialArgs,
@@ -93,88 +105,95 @@ impl<'a> Collection<'a> {
         let consumer = args.target.existing("consumer", &args.consumer)?;
         Ok(Collection {
             kind,
+            fields: Fields::of(kind.0.name(), registry, &args.target)?,
             path: kind.path(&consumer),
             consumer,
             args,
         })
     }
 
-    fn add(
-        &self,
-        values: CredentialValues,
-        output: &mut dyn Write,
-        errors: &mut dyn Write,
-    ) -> Result<(), CommandError> {
-        let (kind, format) = (self.kind, self.args.target.output);
-        let is_given = |field: &str| values.fields.iter().any(|(name, _)| name == field);
-        let reads_secret = values.read_secret || kind.secret().is_some_and(|field| kind.requires(field));
-        let mut form = self.form(&values.fields, reads_secret, errors)?;
+    fn add(&self, values: CredentialValues, mut changer: Changer<'_>) -> Result<(), CommandError> {
+        let kind = self.kind;
+        let is_given = |field: &str| values.fields.iter().any(|edit| edit.field() == field);
+        let missing_secret = kind.secret().filter(|field| !is_given(field));
+        let reads_secret = values.read_secret || missing_secret.is_some_and(|field| kind.requires(field));
+        let mut edits = self.edits(&values.fields, reads_secret, changer.errors)?;
         for field in ["username", "name"] {
             if kind.requires(field) && !is_given(field) {
-                form.extend(
+                edits.extend(
                     self.consumer["username"]
                         .as_str()
-                        .map(|name| (field.to_owned(), name.to_owned())),
+                        .map(|name| Edit::set(field, name)),
                 );
             }
         }
         // The secret is generated here, because the node's response may have only its hash or asterisks. A credential
         // with a public key does not use its secret.
-        let generated = kind
-            .secret()
+        let generated = missing_secret
             .filter(|_| !reads_secret && !is_given("rsa_public_key"))
-            .map(|field| {
-                (
-                    field.to_owned(),
-                    Alphanumeric.sample_string(&mut rand::rng(), SECRET_LENGTH),
-                )
-            });
-        form.extend(generated.clone());
-        let mut created = self.write("POST", &self.path, &form, errors)?;
+            .map(|field| (field, Alphanumeric.sample_string(&mut rand::rng(), SECRET_LENGTH)));
+        if let Some((field, secret)) = &generated {
+            edits.push(Edit::set(field, secret.as_str()));
+            changer.reserve_output_for_secret();
+        }
+        let mut batch = Batch::default();
+        self.fields.create(&self.path, &edits, &mut batch)?;
+        let Some((committed, mut created)) = self.commit(batch, &mut changer)? else {
+            return Ok(());
+        };
         let sentence = self.sentence("created", &created);
         let Some((field, secret)) = generated else {
-            return print(format, &created, |_| sentence + "\n", output);
+            return changer.finish(&committed, created, sentence + "\n");
         };
-        if format == Output::Text {
-            writeln!(errors, "troop: {sentence}, with a generated {field}")?;
+        if self.args.target.output == Output::Text {
+            writeln!(changer.errors, "troop: {sentence}, with a generated {field}")?;
         }
-        created[&field] = json!(secret);
-        print(
-            format,
-            &created,
-            |created| cell(created.get(&field)) + "\n",
-            output,
-        )
+        created[field] = json!(secret);
+        changer.finish(&committed, created, secret + "\n")
     }
 
-    fn set(
-        &self,
-        name: &str,
-        values: CredentialValues,
-        output: &mut dyn Write,
-        errors: &mut dyn Write,
-    ) -> Result<(), CommandError> {
-        let stored = self.existing(name)?;
+    fn set(&self, name: &str, values: CredentialValues, changer: Changer<'_>) -> Result<(), CommandError> {
+        // Nobody should type a password for a credential that does not exist.
+        self.existing(name)?;
         let reads_secret = values.read_secret || values.fields.is_empty();
-        let mut form = self.form(&values.fields, reads_secret, errors)?;
-        // Kong: a new OAuth 2.0 secret must be sent together with the field that says whether to hash it.
-        if reads_secret && form.iter().all(|(name, _)| name != "hash_secret") {
-            form.extend(
-                stored["hash_secret"]
-                    .as_bool()
-                    .map(|is_hashed| ("hash_secret".to_owned(), is_hashed.to_string())),
-            );
-        }
-        let changed = self.write("PATCH", &member(&self.path, id_of(&stored)), &form, errors)?;
-        let text = self.sentence("changed", &changed) + "\n";
-        print(self.args.target.output, &changed, |_| text, output)
+        let edits = self.edits(&values.fields, reads_secret, changer.errors)?;
+        changer.run(|changer| {
+            let (stored, mut batch) = (self.stored(name)?, Batch::default());
+            let is_hashed = stored.record.get("hash_secret").cloned();
+            let position = self.fields.update(stored, &edits, &mut batch)?;
+            // Kong: a new OAuth 2.0 secret must be sent together with the field that says whether to hash it.
+            if let (Some(Value::Object(body)), Some(is_hashed)) =
+                (&mut batch.operations[position].body, is_hashed)
+                && self.kind.secret().is_some_and(|field| body.contains_key(field))
+            {
+                body.entry("hash_secret").or_insert(is_hashed);
+            }
+            let Some((committed, changed)) = self.commit(batch, changer)? else {
+                return Ok(());
+            };
+            let text = self.sentence("changed", &changed) + "\n";
+            changer.finish(&committed, changed, text)
+        })
     }
 
-    fn remove(&self, name: &str, output: &mut dyn Write, errors: &mut dyn Write) -> Result<(), CommandError> {
-        let (stored, target) = (self.existing(name)?, &self.args.target);
-        target.send_fields("DELETE", &member(&self.path, id_of(&stored)), &[], errors)?;
-        let text = self.sentence("removed", &stored) + "\n";
-        print(target.output, &json!({"removed": stored["id"]}), |_| text, output)
+    fn remove(&self, name: &str, changer: &mut Changer<'_>) -> Result<(), CommandError> {
+        let (stored, mut batch) = (self.stored(name)?, Batch::default());
+        let document = json!({"removed": stored.record["id"]});
+        let text = self.sentence("removed", &stored.record) + "\n";
+        batch.delete(self.kind.0.name(), stored);
+        let Some(committed) = changer.commit(batch)? else {
+            return Ok(());
+        };
+        changer.finish(&committed, document, text)
+    }
+
+    fn stored(&self, name: &str) -> Result<Stored, CommandError> {
+        // A batch cannot use the path of an ACL group below its consumer. A new password needs that path for its salt.
+        let collection = match self.kind.secret() {
+            Some(_) => self.path.clone(),
+            None => format!("/{}", self.kind.0.admin_path()),
+        };
+        self.args.target.read_again(&collection, &self.existing(name)?)
     }
 
     /// Neither the request nor the error contains `name`, because a user may have put an API key there.
@@ -192,19 +211,23 @@ impl<'a> Collection<'a> {
         )))
     }
 
-    fn form(
+    /// The edits of the command line, and the edit that sets the secret which the user types.
+    fn edits(
         &self,
-        fields: &[(String, String)],
+        given: &[Edit],
         reads_secret: bool,
         errors: &mut dyn Write,
-    ) -> Result<Vec<(String, String)>, CommandError> {
-        let secret = self.kind.secret();
-        if let Some((field, _)) = fields.iter().find(|(name, _)| Some(name.as_str()) == secret) {
+    ) -> Result<Vec<Edit>, CommandError> {
+        let (secret, mut edits) = (self.kind.secret(), given.to_vec());
+        if let Some(edit) = given
+            .iter()
+            .find(|edit| Some(edit.field()) == secret && !edit.is_from_file)
+        {
+            let field = edit.field();
             return Err(CommandError::Usage(format!(
-                "other users of this machine can read a {field} in a command line: use --read-secret, which reads it from a prompt or from standard input"
+                "other users of this machine can read a {field} in a command line: use --read-secret, which reads it from a prompt or from standard input, or {field}@=FILE"
             )));
         }
-        let mut form = with_ids(self.kind.0, fields.to_vec(), &self.args.target)?;
         if reads_secret {
             let field = secret.ok_or_else(|| {
                 CommandError::Usage(format!(
@@ -212,30 +235,21 @@ impl<'a> Collection<'a> {
                     self.kind.name()
                 ))
             })?;
-            form.push((field.to_owned(), secret::read(field, errors)?));
+            edits.push(Edit::set(field, secret::read(field, errors)?));
         }
-        Ok(form)
+        Ok(edits)
     }
 
-    fn write(
+    /// Also returns the credential without its secret.
+    fn commit(
         &self,
-        method: &'static str,
-        path: &str,
-        form: &[(String, String)],
-        errors: &mut dyn Write,
-    ) -> Result<Value, CommandError> {
-        match self.args.target.send_fields(method, path, form, errors) {
-            Ok(written) => Ok(self.kind.without_secret(written.document)),
-            // The node's message quotes the value, which may be an API key.
-            Err(CommandError::Refused { message, .. }) if message.starts_with("UNIQUE") => {
-                Err(CommandError::Inapplicable(format!(
-                    "another {} credential has the same {} (`troop credential set` changes an existing credential)",
-                    self.kind.name(),
-                    self.kind.0.cache_key().join(" and ")
-                )))
-            }
-            Err(error) => Err(error),
-        }
+        batch: Batch,
+        changer: &mut Changer<'_>,
+    ) -> Result<Option<(Committed, Value)>, CommandError> {
+        Ok(changer.commit(batch)?.map(|committed| {
+            let credential = self.kind.without_secret(committed.response.body(0).clone());
+            (committed, credential)
+        }))
     }
 
     fn sentence(&self, verb: &str, credential: &Value) -> String {

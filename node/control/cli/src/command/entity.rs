@@ -6,65 +6,102 @@ mod remove;
 
 use std::io::Write;
 
-pub(super) use self::read::lines;
-use crate::args::{EntityCommand, GuardArgs, StoredCommand};
-use crate::command::acme_domains::retried;
-use crate::command::fields::{schemas, with_ids};
-use crate::command::guard;
+use troop_schema::Entity;
+use troop_stdx::escaped;
+
+use super::change::Changer;
+use super::fields::Fields;
+use super::schemas;
+use crate::args::{EntityCommand, StoredCommand, Tables};
+use crate::batch::Batch;
+use crate::edit::Edit;
 use crate::error::CommandError;
-use crate::records::{id_of, member, name_of};
+use crate::records::name_of;
 
 /// `noun` is the name of the entity's schema without its `s`.
 pub(super) fn run(
     noun: &'static str,
     command: EntityCommand,
+    tables: Tables<'_>,
     output: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let registry = schemas();
+    let registry = schemas::built_in();
     let entity = registry
         .entity(&format!("{noun}s"))
         .expect("invariant: each noun has a schema");
-    let collection = format!("/{}", entity.admin_path());
-    let (method, path, fields, guard, target) = match command {
+    match command {
         EntityCommand::Add {
             name,
-            mut fields,
+            fields,
+            change,
             target,
         } => {
-            if name
-                .split_once('=')
-                .is_some_and(|(field, _)| entity.field(field).is_some())
-            {
-                return Err(CommandError::Usage(format!(
-                    "the name of the {noun} comes before its fields"
-                )));
-            }
-            fields.extend(entity.endpoint_key().map(|key| (key.to_owned(), name)));
-            ("POST", collection, fields, GuardArgs::default(), target)
+            let edits = with_name(noun, entity, &name, fields)?;
+            let fields = Fields::of(entity.name(), &registry, &target)?;
+            Changer::new(&change, &target, tables, output, errors).run(|changer| {
+                let mut batch = Batch::default();
+                fields.create(&format!("/{}", entity.admin_path()), &edits, &mut batch)?;
+                commit(changer, batch, &format!("created the {noun}"))
+            })
         }
         EntityCommand::Stored(StoredCommand::Set {
             name,
-            fields,
-            guard,
+            fields: edits,
+            change,
             target,
-        }) => {
-            let path = member(&collection, id_of(&target.existing(noun, &name)?));
-            ("PATCH", path, fields, guard, target)
-        }
+        }) => Changer::new(&change, &target, tables, output, errors).run(|changer| {
+            let (stored, mut batch) = (target.stored(noun, &name)?, Batch::default());
+            Fields::of(entity.name(), &registry, &target)?.update(stored, &edits, &mut batch)?;
+            commit(changer, batch, &format!("changed the {noun}"))
+        }),
         EntityCommand::Stored(StoredCommand::List { tags, target }) => {
-            return read::list(entity, &tags, &target, output);
+            read::list(entity, &tags, &target, output)
         }
         EntityCommand::Stored(StoredCommand::Show { name, target }) => {
-            return read::show(&registry, entity, target.existing(noun, &name)?, &target, output);
+            read::show(&registry, entity, target.existing(noun, &name)?, &target, output)
         }
-        EntityCommand::Stored(StoredCommand::Remove { name, guard, target }) => {
-            return retried(|| remove::run(noun, &name, guard, &target, output, errors));
+        EntityCommand::Stored(StoredCommand::Remove { name, change, target }) => {
+            Changer::new(&change, &target, tables, output, errors)
+                .run(|changer| remove::run(noun, &name, &registry, changer))
         }
+    }
+}
+
+fn with_name(
+    noun: &str,
+    entity: &Entity,
+    name: &str,
+    mut edits: Vec<Edit>,
+) -> Result<Vec<Edit>, CommandError> {
+    if name
+        .split_once('=')
+        .is_some_and(|(field, _)| entity.field(field).is_some())
+    {
+        return Err(CommandError::Usage(format!(
+            "the name of the {noun} comes before its fields"
+        )));
+    }
+    if let Some(key) = entity.endpoint_key() {
+        if edits.iter().any(|edit| edit.field() == key) {
+            return Err(CommandError::Inapplicable(format!(
+                "the {key} of the {noun} is given twice"
+            )));
+        }
+        edits.push(Edit::set(key, Some(name).filter(|name| !name.is_empty())));
+    }
+    Ok(edits)
+}
+
+/// `done` is the sentence for the result, up to the name of the entity.
+fn commit(changer: &mut Changer<'_>, batch: Batch, done: &str) -> Result<(), CommandError> {
+    let Some(committed) = changer.commit(batch)? else {
+        return Ok(());
     };
-    let path = path + &guard::query(guard, &target)?;
-    let made = target.send_fields(method, &path, &with_ids(entity, fields, &target)?, errors)?;
-    let done = if method == "POST" { "created" } else { "changed" };
-    let text = format!("{done} the {noun} {}\n", name_of(&made.document));
-    guard::finish_write(guard, &target, made.guard, (made.document, text), output, errors)
+    let entity = committed.response.body(0);
+    changer.finish(
+        &committed,
+        entity.clone(),
+        format!("{done} {}\n", escaped(name_of(entity))),
+    )
 }

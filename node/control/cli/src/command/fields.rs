@@ -1,53 +1,85 @@
-//! The `NAME=VALUE` arguments of commands, read with the schema of their entity.
+//! Turns the `NAME=VALUE` arguments of a command into the body of a write, by the node's schema of the entity.
 
-use serde_json::Value;
-use troop_schema::{Entity, Flavor, Record, Registry};
+use serde_json::{Value, json};
+use troop_schema::Registry;
 
+use super::schemas;
 use crate::args::Target;
+use crate::batch::Batch;
+use crate::edit::{Edit, Editor, FieldSchema, patch};
 use crate::error::CommandError;
-use crate::records::id_of;
+use crate::records::{Stored, id_of};
 
-/// Nesting is recursive, and no schema is nearly this deep.
-const DEPTH_MAX: usize = 32;
-
-/// The schemas of the built-in entities. Routes of the flavor `expressions` have the fields of all other flavors too.
-pub(super) fn schemas() -> Registry {
-    Registry::of_flavor(Flavor::Expressions, Vec::new())
-        .expect("invariant: the built-in schemas are consistent")
+/// The fields of one type of entity, or of the instances of one plugin.
+pub(super) struct Fields<'a> {
+    pub(super) entity: &'static str,
+    pub(super) schema: FieldSchema,
+    pub(super) registry: &'a Registry,
+    pub(super) target: &'a Target,
 }
 
-/// The JSON that a node would make of these fields in a web form. A batch needs it, because it takes no web forms.
-pub(super) fn to_record(entity: &str, fields: &[(String, String)]) -> Result<Record, CommandError> {
-    if fields.is_empty() {
-        return Ok(Record::new());
+impl<'a> Fields<'a> {
+    pub(super) fn of(
+        entity: &'static str,
+        registry: &'a Registry,
+        target: &'a Target,
+    ) -> Result<Self, CommandError> {
+        Ok(Fields {
+            entity,
+            schema: schemas::of_entity(target, entity)?,
+            registry,
+            target,
+        })
     }
-    let pairs = fields
-        .iter()
-        .map(|(name, value)| (name.clone(), Value::from(value.as_str())));
-    let form = Registry::nest_form(pairs, DEPTH_MAX)
-        .ok_or_else(|| CommandError::Usage(format!("the name of a field has more than {DEPTH_MAX} parts")))?;
-    let registry = schemas();
-    let entity = registry
-        .entity(entity)
-        .expect("invariant: commands name built-in entities");
-    Ok(registry.infer(entity, form))
-}
 
-/// Turns `service=shop` into `service.id=…`.
-pub(super) fn with_ids(
-    entity: &Entity,
-    mut fields: Vec<(String, String)>,
-    target: &Target,
-) -> Result<Vec<(String, String)>, CommandError> {
-    for (name, value) in &mut fields {
-        let foreign = entity.foreigns().find(|foreign| foreign.field == name.as_str());
-        if let Some(foreign) = foreign.filter(|_| !value.is_empty()) {
-            let found = target.find(&format!("/{}", foreign.reference), value)?;
-            let found =
-                found.ok_or_else(|| CommandError::Inapplicable(format!("there is no {name} '{value}'")))?;
-            name.push_str(".id");
-            *value = id_of(&found).to_owned();
+    /// The entity after the edits. The batch gets the notes and suggestions about them.
+    pub(super) fn edited(
+        &self,
+        stored: &Value,
+        edits: &[Edit],
+        batch: &mut Batch,
+    ) -> Result<Value, CommandError> {
+        let editor = Editor {
+            schema: &self.schema,
+            masked: &|record| schemas::masked(self.registry, self.entity, record),
+            find_id: &|entity, name| self.find_id(entity, name),
+        };
+        let edited = editor.apply(stored, edits)?;
+        batch.notes.extend(edited.notes);
+        batch.suggestions.extend(edited.suggestions);
+        Ok(edited.entity)
+    }
+
+    /// Adds the creation of an entity to the batch, and returns its position there.
+    pub(super) fn create(
+        &self,
+        collection: &str,
+        edits: &[Edit],
+        batch: &mut Batch,
+    ) -> Result<usize, CommandError> {
+        let body = self.edited(&json!({}), edits, batch)?;
+        Ok(batch.create(self.entity, collection, body))
+    }
+
+    /// Adds the change of an entity to the batch, and returns its position there.
+    pub(super) fn update(
+        &self,
+        stored: Stored,
+        edits: &[Edit],
+        batch: &mut Batch,
+    ) -> Result<usize, CommandError> {
+        let edited = self.edited(&stored.record, edits, batch)?;
+        let body = patch(&self.schema, &stored.record, &edited);
+        Ok(batch.update(self.entity, stored, body.into()))
+    }
+
+    /// An id is not looked up, because a role may keep a reference to an entity that it cannot read.
+    fn find_id(&self, entity: &str, name: &str) -> Result<Option<String>, CommandError> {
+        let is_hexadecimal = name.bytes().all(|byte| byte == b'-' || byte.is_ascii_hexdigit());
+        if is_hexadecimal && name.split('-').map(str::len).eq([8, 4, 4, 4, 12]) {
+            return Ok(Some(name.to_ascii_lowercase()));
         }
+        let found = self.target.find(&format!("/{entity}"), name)?;
+        Ok(found.map(|record| id_of(&record).to_owned()))
     }
-    Ok(fields)
 }

@@ -129,21 +129,6 @@ pub(super) fn finish(
     conclude(target, &guard, &report, output)
 }
 
-/// As [`finish`], for a write whose response names its guard. A write that changes nothing has none.
-pub(super) fn finish_write(
-    args: GuardArgs,
-    target: &Target,
-    guard: Option<u64>,
-    (report, text): (Value, String),
-    output: &mut dyn Write,
-    errors: &mut dyn Write,
-) -> Result<(), CommandError> {
-    match guard {
-        Some(revision) => finish(args, target, revision, (report, text), output, errors),
-        None => print(target.output, &report, |_| text, output),
-    }
-}
-
 /// Asks for the guard until `is_over` holds.
 fn follow(
     target: &Target,

@@ -1,14 +1,16 @@
-//! The impact of a change on recent requests: asks for it, shows it, and stops the command for `--fail-on-impact`. If
-//! the node cannot tell it, the impact is unknown; a diff is shown all the same.
+//! The impact of a change on recent requests: asks for it, shows it, and asks the user or stops the command if it is
+//! harmful. If the node cannot tell it, the impact is unknown; a diff is shown all the same.
 
 use std::collections::BTreeSet;
+use std::io::Write;
 
 use serde_json::{Value, json};
 use troop_api_types::impact::{EVALUATED_ENTITIES, Impact, SampleSize, Verdict, WithImpact};
 use troop_declarative::{ChangeSet, ChangeStep};
 use troop_stdx::escaped;
 
-use crate::args::{ImpactArgs, Target};
+use crate::args::{ChangeArgs, ImpactArgs, Output, Target};
+use crate::confirm;
 use crate::error::CommandError;
 
 const TOO_OLD: &str = "the node is of a version without a sample of requests";
@@ -79,6 +81,25 @@ fn text(impact: &Impact) -> String {
     }
     lines.extend(impact.caveats.iter().map(|caveat| format!("  note: {caveat}")));
     lines.iter().map(|line| format!("{}\n", escaped(line))).collect()
+}
+
+/// Whether a person has to confirm the change.
+pub(super) fn needs_question(impact: &Impact, args: &ChangeArgs, format: Output) -> bool {
+    impact.verdict == Verdict::Harmful && !args.yes && format == Output::Text && confirm::is_interactive()
+}
+
+/// Shows the impact, and fails unless the person wants the change all the same. Standard error may be redirected, so
+/// the question goes to the output.
+pub(super) fn ask(impact: &Impact, output: &mut dyn Write) -> Result<(), CommandError> {
+    confirm::ask(&format!("{}\nMake this change?", text(impact)), output)
+}
+
+/// Warns of a harmful change about which nobody was asked.
+pub(super) fn warn(impact: &Impact, errors: &mut dyn Write) -> Result<(), CommandError> {
+    if impact.verdict == Verdict::Harmful {
+        errors.write_all(format!("troop: warning: {}", text(impact).trim_start()).as_bytes())?;
+    }
+    Ok(())
 }
 
 pub(super) fn check(impact: &Impact, args: ImpactArgs) -> Result<(), CommandError> {

@@ -6,23 +6,30 @@ use std::io::Write;
 use serde_json::{Value, json};
 use troop_stdx::escaped;
 
+use super::change::Changer;
 use super::pending;
-use crate::args::{KeyCommand, NewKeyArgs, Target};
+use crate::args::{KeyCommand, NewKeyArgs, Tables, Target};
 use crate::batch::Batch;
 use crate::columns::{Column, cell, print, render};
 use crate::error::CommandError;
+use crate::http::Request;
 use crate::records::{id_of, member};
+
+const ENTITY: &str = "keyauth_credentials";
 
 const COLUMNS: [Column; 2] = [("ID", "id"), ("SECONDS LEFT", "ttl")];
 
 pub(super) fn run(
     command: KeyCommand,
+    tables: Tables<'_>,
     output: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> Result<(), CommandError> {
     match command {
-        KeyCommand::Create(new) => create(&new, None, output, errors),
-        KeyCommand::Rotate { overlap, new } => create(&new, Some(overlap), output, errors),
+        KeyCommand::Create(new) => Changer::new(&new.change, &new.target, tables, output, errors)
+            .run(|changer| create(&new, None, changer)),
+        KeyCommand::Rotate { overlap, new } => Changer::new(&new.change, &new.target, tables, output, errors)
+            .run(|changer| create(&new, Some(overlap), changer)),
         KeyCommand::List { consumer, target } => {
             let mut keys = target.all(&collection(&target, &consumer)?)?;
             keys.sort_by_key(|key| key["created_at"].as_u64());
@@ -36,32 +43,53 @@ pub(super) fn run(
                 output,
             )
         }
-        KeyCommand::Remove { consumer, id, target } => {
-            let keys = collection(&target, &consumer)?;
-            let removed = match target.find(&keys, &id)? {
-                Some(key) => {
-                    let mut batch = Batch::default();
-                    batch.delete("key", &keys, id_of(&key));
-                    batch.send(&target, errors)?;
-                    key["id"].clone()
-                }
-                None => remove_pending(&target, &keys, &id)?.ok_or_else(|| {
-                    CommandError::Inapplicable(format!(
-                        "{consumer} has no such key (`troop key list` shows the ids)"
-                    ))
-                })?,
-            };
-            let text = |done: &Value| format!("removed the key {}\n", cell(done.get("removed")));
-            print(target.output, &json!({"removed": removed}), text, output)
-        }
+        KeyCommand::Remove {
+            consumer,
+            id,
+            change,
+            target,
+        } => Changer::new(&change, &target, tables, output, errors)
+            .run(|changer| remove(&consumer, &id, changer)),
     }
 }
 
-/// Aborts a roll-out that would create the key. Its name may be its value, so the result does not repeat it.
-fn remove_pending(target: &Target, keys: &str, name: &str) -> Result<Option<Value>, CommandError> {
-    match target.delete(&member(keys, name)) {
-        Ok(_) => Ok(Some(json!("of a roll-out, which was aborted"))),
-        Err(CommandError::Refused { status: 404, .. }) => Ok(None),
+fn remove(consumer: &str, name: &str, changer: &mut Changer<'_>) -> Result<(), CommandError> {
+    let (target, mut batch) = (changer.target, Batch::default());
+    let keys = collection(target, consumer)?;
+    let text = |removed: &Value| format!("removed the key {}\n", cell(Some(removed)));
+    let Some(key) = target.find(&keys, name)? else {
+        if changer.args.dry_run || !remove_pending(changer, &member(&keys, name))? {
+            return Err(CommandError::Inapplicable(format!(
+                "{consumer} has no such key (`troop key list` shows the ids)"
+            )));
+        }
+        // The name of the key may be its value, so the result does not repeat it.
+        let removed = json!("of a roll-out, which was aborted");
+        return print(
+            target.output,
+            &json!({"removed": removed}),
+            |_| text(&removed),
+            changer.output,
+        );
+    };
+    batch.delete(ENTITY, target.read_again(&keys, &key)?);
+    let Some(committed) = changer.commit(batch)? else {
+        return Ok(());
+    };
+    changer.finish(&committed, json!({"removed": key["id"]}), text(&key["id"]))
+}
+
+/// Aborts a roll-out that would create the key. Returns whether there was one.
+fn remove_pending(changer: &Changer<'_>, path: &str) -> Result<bool, CommandError> {
+    let removed = changer.target.successful(Request {
+        method: "DELETE",
+        path,
+        body: None,
+        comment: changer.args.comment.as_deref(),
+    });
+    match removed {
+        Ok(_) => Ok(true),
+        Err(CommandError::Refused { status: 404, .. }) => Ok(false),
         Err(error) => Err(error),
     }
 }
@@ -71,25 +99,20 @@ fn collection(target: &Target, consumer: &str) -> Result<String, CommandError> {
     Ok(format!("/consumers/{}/key-auth", id_of(&consumer)))
 }
 
-fn create(
-    args: &NewKeyArgs,
-    overlap_s: Option<u64>,
-    output: &mut dyn Write,
-    errors: &mut dyn Write,
-) -> Result<(), CommandError> {
+fn create(args: &NewKeyArgs, overlap_s: Option<u64>, changer: &mut Changer<'_>) -> Result<(), CommandError> {
     let target = &args.target;
     let keys = collection(target, &args.consumer)?;
     let mut batch = Batch::default();
-    let new = batch.create("key", &keys, json!({"ttl": args.ttl}));
+    let new = batch.create(ENTITY, &keys, json!({"ttl": args.ttl}));
     let mut replaced = Vec::new();
     if let Some(overlap_s) = overlap_s {
         for key in target.all(&keys)? {
             // A second rotation must not prolong what the first one has ended.
             let sooner = key["ttl"].as_u64().filter(|left| *left <= overlap_s);
             if overlap_s == 0 {
-                batch.delete("key", &keys, id_of(&key));
+                batch.delete(ENTITY, target.read_again(&keys, &key)?);
             } else if sooner.is_none() {
-                batch.update("key", &keys, id_of(&key), json!({"ttl": overlap_s}));
+                batch.update(ENTITY, target.read_again(&keys, &key)?, json!({"ttl": overlap_s}));
             }
             replaced.push(json!({"id": key["id"], "ttl": sooner.unwrap_or(overlap_s)}));
         }
@@ -103,7 +126,11 @@ fn create(
             return Err(CommandError::Inapplicable(reason));
         }
     }
-    let made = batch.send(target, errors)?;
+    changer.reserve_output_for_secret();
+    let Some(committed) = changer.commit(batch)? else {
+        return Ok(());
+    };
+    let made = &committed.response;
     let key = made.body(new);
     let document = json!({
         "id": key["id"],
@@ -112,17 +139,12 @@ fn create(
         "replaced": replaced,
         "revision": made.revision,
     });
-    print(
-        target.output,
-        &document,
-        |new| cell(new.get("key")) + "\n",
-        output,
-    )?;
+    changer.finish(&committed, document, cell(key.get("key")) + "\n")?;
     for old in &replaced {
         let id = escaped(id_of(old));
         match overlap_s {
-            Some(0) => writeln!(errors, "troop: removed the key {id}")?,
-            _ => writeln!(errors, "troop: the key {id} expires in {}s", old["ttl"])?,
+            Some(0) => writeln!(changer.errors, "troop: removed the key {id}")?,
+            _ => writeln!(changer.errors, "troop: the key {id} expires in {}s", old["ttl"])?,
         }
     }
     Ok(())

@@ -23,6 +23,11 @@ impl Pending {
         })
     }
 
+    /// Whether it is certain that no change is pending.
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.as_ref().is_ok_and(Vec::is_empty)
+    }
+
     /// Adds the member `pending` or `pending_error` to the JSON document of a command.
     pub(super) fn add_to(&self, document: &mut Value) {
         let (name, value) = match &self.0 {

@@ -24,18 +24,20 @@ pub(super) fn run(
 ) -> Result<(), CommandError> {
     let target = &args.target;
     let mut body = json!({
-        "to": args.to, "only": args.only, "entities": args.entities, "comment": args.comment,
+        "to": args.to, "only": args.only, "entities": args.entities, "comment": args.change.comment,
     });
     let (document, impact) = dry_run(args, &body)?;
     let preview = complete(target, &document)?;
-    let impact = impact.filter(|_| preview.counts.total() > 0);
+    let impact = (preview.counts.total() > 0).then_some(impact);
     let planned = planned(&preview, impact.as_ref());
-    let allowed = impact.map_or(Ok(()), |impact| impact::check(&impact, args.impact));
+    let allowed = impact
+        .as_ref()
+        .map_or(Ok(()), |impact| impact::check(impact, args.change.impact));
     if preview.counts.total() == 0 {
         // Whoever finds nothing to roll back may be looking for a change that is not committed yet.
         errors.write_all(pending::Pending::fetch(target, false).lines().as_bytes())?;
     }
-    if args.dry_run || allowed.is_err() {
+    if args.change.dry_run || allowed.is_err() {
         print(target.output, &document, |_| planned, output)?;
         return allowed;
     }
@@ -50,25 +52,28 @@ pub(super) fn run(
     if target.output == Output::Text {
         output.write_all(planned.as_bytes())?;
         output.flush()?;
-    } else if !args.yes {
+    } else if !args.change.yes {
         // Whoever is asked has to see it. The output is for a program.
         errors.write_all(planned.as_bytes())?;
     }
-    if !args.yes && !is_confirmed("Make these changes? [y/N] ", errors)? {
+    if !args.change.yes && !is_confirmed("Make these changes? [y/N] ", errors)? {
         return Err(CommandError::Inapplicable("not confirmed".to_owned()));
+    }
+    if let Some(impact) = impact.as_ref().filter(|_| args.change.yes) {
+        impact::warn(impact, errors)?;
     }
     body["if_revision"] = preview.head.revision.into();
     // An age would mean a later revision by now.
     if args.to.is_some() {
         body["to"] = preview.head.point.into();
     }
-    let query = guard::query(args.guard, target)?;
+    let query = guard::query(args.change.guard, target)?;
     let document = target.post(&format!("{PATH}{query}"), &body)?;
     let made: RolledBack = target.parse(&document)?;
     let revision = made.head.revision;
     let text = format!("done at revision {revision}\n");
     // Somebody else may have made the same changes meanwhile.
-    let guard = Some(args.guard).filter(|_| made.counts.total() > 0);
+    let guard = Some(args.change.guard).filter(|_| made.counts.total() > 0);
     guard::finish(
         guard.unwrap_or_default(),
         target,
@@ -79,13 +84,10 @@ pub(super) fn run(
     )
 }
 
-/// What would change, and its impact if somebody or something waits for it. A rollback may be needed because nodes
+/// What would change, and its impact. A rollback may be needed because nodes
 /// are in trouble, so it does not fail when they cannot tell the impact.
-fn dry_run(args: &RollbackArgs, body: &Value) -> Result<(Value, Option<Impact>), CommandError> {
+fn dry_run(args: &RollbackArgs, body: &Value) -> Result<(Value, Impact), CommandError> {
     let (target, path) = (&args.target, format!("{PATH}?dry_run=1"));
-    if args.yes && !args.dry_run && !args.impact.fail_on_impact {
-        return Ok((target.post(&path, body)?, None));
-    }
     let (mut document, impact) = match target.post(&format!("{path}&impact=1"), body) {
         Err(error @ CommandError::Refused { status: 503, .. }) => {
             (target.post(&path, body)?, impact::unknown(&error.to_string()))
@@ -99,7 +101,7 @@ fn dry_run(args: &RollbackArgs, body: &Value) -> Result<(Value, Option<Impact>),
     if let Some(members) = document.as_object_mut() {
         members.insert("impact".to_owned(), json!(impact));
     }
-    Ok((document, Some(impact)))
+    Ok((document, impact))
 }
 
 fn planned(preview: &ChangeList<RollbackHead>, impact: Option<&Impact>) -> String {

@@ -1,4 +1,4 @@
-//! `troop route add | explain`, and the commands that all entities have.
+//! `troop route add | split | explain`, and the commands that all entities have.
 
 mod add;
 mod conditions;
@@ -6,28 +6,36 @@ mod explain;
 mod https;
 mod service;
 mod set;
+mod split;
 mod stream;
 
 use std::io::Write;
 
-use crate::args::{EntityCommand, RouteCommand, StoredCommand};
-use crate::command::{acme_domains::retried, entity};
+use crate::args::{EntityCommand, RouteCommand, StoredCommand, Tables};
+use crate::command::{change::Changer, entity};
 use crate::error::CommandError;
 
 pub(super) fn run(
     command: RouteCommand,
+    tables: Tables<'_>,
     output: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> Result<(), CommandError> {
     match command {
-        RouteCommand::Add(args) => retried(|| add::run(&args, output, errors)),
+        RouteCommand::Add(args) => Changer::new(&args.change, &args.target, tables, output, errors)
+            .run(|changer| add::run(&args, changer)),
+        RouteCommand::Split(args) => Changer::new(&args.change, &args.target, tables, output, errors)
+            .run(|changer| split::run(&args, changer)),
         RouteCommand::Stored(StoredCommand::Set {
             name,
             fields,
-            guard,
+            change,
             target,
-        }) => set::run(&name, fields, guard, &target, output, errors),
-        RouteCommand::Stored(command) => entity::run("route", EntityCommand::Stored(command), output, errors),
+        }) => Changer::new(&change, &target, tables, output, errors)
+            .run(|changer| set::run(&name, &fields, changer)),
+        RouteCommand::Stored(command) => {
+            entity::run("route", EntityCommand::Stored(command), tables, output, errors)
+        }
         RouteCommand::Explain(args) => explain::run(args, output),
     }
 }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use troop_api_types::backups::Backup;
 use troop_backup::{SnapshotReader, verify};
 
-use crate::args::{GuardArgs, ImpactArgs, Output, SnapshotCommand, Tables, Target};
+use crate::args::{Output, SnapshotCommand, Tables, Target};
 use crate::columns::{cell, print};
 use crate::command::config::apply::ApplyMode;
 use crate::command::status::scoped;
@@ -35,18 +35,17 @@ pub(super) fn run(
         SnapshotCommand::Save { file, local, target } => save(&file, local, &target, output, errors),
         SnapshotCommand::Apply {
             file,
-            dry_run,
-            yes,
             key,
+            change,
             target,
         } => changes::apply(
             &SnapshotRecords::read(&file, &key)?,
             ApplyMode {
-                dry_run,
-                impact: ImpactArgs::default(),
-                yes,
-                comment: None,
-                guard: GuardArgs::default(),
+                dry_run: change.dry_run,
+                impact: change.impact,
+                yes: change.yes,
+                comment: change.comment.as_deref(),
+                guard: change.guard,
             },
             tables,
             &target,

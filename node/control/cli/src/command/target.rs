@@ -4,40 +4,42 @@
 use std::io::Write;
 
 use serde_json::{Value, json};
-use troop_schema::Record;
 use troop_stdx::escaped;
 
+use super::change::Changer;
+use super::fields::Fields;
 use super::references::upstream_name;
-use super::{fields, guard, target_health};
-use crate::args::{Target, TargetArgs, TargetCommand};
+use super::{schemas, target_health};
+use crate::args::{Tables, Target, TargetArgs, TargetCommand};
 use crate::batch::Batch;
 use crate::columns::{cell, print};
+use crate::edit::Edit;
 use crate::error::CommandError;
 use crate::records::{id_of, name_of, targets_path};
 
 pub(super) fn run(
     command: TargetCommand,
+    tables: Tables<'_>,
     output: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    match command {
-        TargetCommand::List { upstream, node } => list(upstream.as_deref(), &node, output),
+    let (args, action) = match &command {
+        TargetCommand::List { upstream, node } => return list(upstream.as_deref(), node, output),
         TargetCommand::Add { target, fields } => {
-            add(&target, fields::to_record("targets", &fields)?, output, errors)
+            return Changer::new(&target.change, &target.node, tables, output, errors)
+                .run(|changer| add(target, fields, changer));
         }
-        TargetCommand::Set { target, fields } => change(
-            &target,
-            Change::Set(fields::to_record("targets", &fields)?),
-            output,
-            errors,
-        ),
-        TargetCommand::Drain(target) => change(&target, Change::Drain, output, errors),
-        TargetCommand::Remove(target) => change(&target, Change::Remove, output, errors),
-    }
+        TargetCommand::Set { target, fields } => (target, Change::Set(fields)),
+        TargetCommand::Drain(target) => (target, Change::Drain),
+        TargetCommand::Remove(target) => (target, Change::Remove),
+    };
+    Changer::new(&args.change, &args.node, tables, output, errors)
+        .run(|changer| change(args, action, changer))
 }
 
-enum Change {
-    Set(Record),
+#[derive(Clone, Copy)]
+enum Change<'a> {
+    Set(&'a [Edit]),
     Drain,
     Remove,
 }
@@ -76,14 +78,9 @@ fn list(name: Option<&str>, node: &Target, output: &mut dyn Write) -> Result<(),
     )
 }
 
-fn add(
-    args: &TargetArgs,
-    mut fields: Record,
-    output: &mut dyn Write,
-    errors: &mut dyn Write,
-) -> Result<(), CommandError> {
+fn add(args: &TargetArgs, edits: &[Edit], changer: &mut Changer<'_>) -> Result<(), CommandError> {
     let (node, mut batch, mut text) = (&args.node, Batch::default(), String::new());
-    if fields.insert("target".to_owned(), json!(args.address)).is_some() {
+    if edits.iter().any(|edit| edit.field() == "target") {
         return Err(CommandError::Usage(
             "the address of the target is given twice".to_owned(),
         ));
@@ -92,9 +89,13 @@ fn add(
         Owner::Upstream(upstream) => name_of(&upstream).to_owned(),
         Owner::ServiceWithoutUpstream(service) => {
             let (name, address) = (upstream_name(name_of(&service)), address_of(&service));
-            batch.create("upstream", "/upstreams", json!({"name": name}));
-            batch.create("target", &targets_path(&name), json!({"target": address}));
-            batch.update("service", "/services", id_of(&service), json!({"host": name}));
+            batch.create("upstreams", "/upstreams", json!({"name": name}));
+            batch.create("targets", &targets_path(&name), json!({"target": address}));
+            batch.update(
+                "services",
+                node.read_again("/services", &service)?,
+                json!({"host": name}),
+            );
             text = line(&format!(
                 "created the upstream {name} for the service {}, with the target {address}",
                 name_of(&service)
@@ -102,22 +103,24 @@ fn add(
             name
         }
     };
-    let position = batch.create("target", &targets_path(&upstream), fields.into());
-    let (made, guarded) = batch.send_with(node, &guard::query(args.guard, node)?, errors)?;
-    let added = made.body(position).clone();
+    let (registry, edits) = (
+        schemas::built_in(),
+        [edits, &[Edit::set("target", args.address.as_str())]].concat(),
+    );
+    let position =
+        Fields::of("targets", &registry, node)?.create(&targets_path(&upstream), &edits, &mut batch)?;
+    let Some(committed) = changer.commit(batch)? else {
+        return Ok(());
+    };
+    let added = committed.response.body(position).clone();
     text += &line(&format!(
         "added the target {} to the upstream {upstream}",
         name_of(&added)
     ));
-    guard::finish_write(args.guard, node, guarded, (added, text), output, errors)
+    changer.finish(&committed, added, text)
 }
 
-fn change(
-    args: &TargetArgs,
-    change: Change,
-    output: &mut dyn Write,
-    errors: &mut dyn Write,
-) -> Result<(), CommandError> {
+fn change(args: &TargetArgs, change: Change<'_>, changer: &mut Changer<'_>) -> Result<(), CommandError> {
     let node = &args.node;
     let upstream = upstream(node, &args.upstream)?;
     let (path, upstream) = (targets_path(id_of(&upstream)), name_of(&upstream));
@@ -133,9 +136,17 @@ fn change(
         .iter()
         .all(|other| id_of(other) == id || other["weight"] == 0);
     let done = |verb: &str| line(&format!("{verb} the target {address} of the upstream {upstream}"));
-    let (fields, text) = match change {
-        Change::Set(fields) => (Some(fields.into()), done("changed")),
-        Change::Remove => (None, done("removed")),
+    let (current, mut batch) = (node.read_again(&path, &stored)?, Batch::default());
+    let (position, text) = match change {
+        Change::Set(edits) => {
+            let registry = schemas::built_in();
+            let position = Fields::of("targets", &registry, node)?.update(current, edits, &mut batch)?;
+            (Some(position), done("changed"))
+        }
+        Change::Remove => {
+            batch.delete("targets", current);
+            (None, done("removed"))
+        }
         Change::Drain => {
             let mut text = line(&format!(
                 "the target {address} of the upstream {upstream} gets no new requests"
@@ -145,26 +156,24 @@ fn change(
                     "To bring it back: troop target set {upstream} {address} weight={weight}"
                 ));
             }
-            (Some(json!({"weight": 0})), text)
+            (Some(batch.update("targets", current, json!({"weight": 0}))), text)
         }
     };
-    let mut batch = Batch::default();
-    let position = fields.map(|fields| batch.update("target", &path, id, fields));
-    if position.is_none() {
-        batch.delete("target", &path, id);
-    }
-    let (made, guarded) = batch.send_with(node, &guard::query(args.guard, node)?, errors)?;
+    let Some(committed) = changer.commit(batch)? else {
+        return Ok(());
+    };
+    let made = &committed.response;
     let changed = position.map(|position| made.body(position).clone());
     if is_last && changed.as_ref().is_none_or(|changed| changed["weight"] == 0) {
         writeln!(
-            errors,
+            changer.errors,
             "troop: warning: no target of the upstream {upstream} has a weight above 0, so its requests get 503"
         )?;
     }
     let document = changed.unwrap_or_else(
         || json!({"removed": [{"entity": "target", "id": id, "name": address}], "revision": made.revision}),
     );
-    guard::finish_write(args.guard, node, guarded, (document, text), output, errors)
+    changer.finish(&committed, document, text)
 }
 
 fn upstream(node: &Target, name: &str) -> Result<Value, CommandError> {

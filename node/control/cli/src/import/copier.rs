@@ -158,6 +158,7 @@ impl<'a> Copier<'a> {
             method,
             path: &path,
             body: Some(&self.body(record)),
+            comment: None,
         })
     }
 

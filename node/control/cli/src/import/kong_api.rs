@@ -307,6 +307,7 @@ impl KongApi {
             method: "GET",
             path,
             body: None,
+            comment: None,
         })
     }
 

@@ -17,23 +17,40 @@ fn a_list_has_the_entities_of_all_pages_by_name() {
 }
 
 #[test]
-fn warnings_of_a_write_go_to_standard_error() {
+fn warnings_of_a_write_go_to_standard_error_once() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let response =
-        b"HTTP/1.1 200 X\r\nX-Troop-Warning: a\r\nX-Troop-Warning: b\r\nContent-Length: 2\r\n\r\n{}";
+    let body = r#"{"revision":1,"results":[{"status":201,"body":{}}]}"#;
+    let head = "HTTP/1.1 200 X\r\nX-Troop-Warning: a\r\nX-Troop-Warning: b\r\nContent-Length";
     let node = std::thread::spawn(move || {
-        [(); 2].map(|()| {
+        [(); 3].map(|()| {
             let (mut connection, _) = listener.accept().unwrap();
             let sent = request(&mut connection);
-            connection.write_all(response).unwrap();
+            write!(connection, "{head}: {}\r\n\r\n{body}", body.len()).unwrap();
             sent
         })
     });
     let result = run_command(&["consumer", "add", "a&b", "--output", "json", "--admin", &address]);
     assert_eq!(result.errors, "troop: warning: a\ntroop: warning: b\n");
     assert_eq!(result.output, "{}\n");
-    assert_eq!(node.join().unwrap()[1], "POST /consumers username=a%26b");
+    assert!(
+        node.join().unwrap()[2].starts_with(r#"POST /troop/batch {"operations":[{"body":{"username":"a&b"}"#)
+    );
+}
+
+#[test]
+fn a_change_goes_on_if_the_node_cannot_tell_its_impact_unless_it_must_know() {
+    const MADE: (u16, &str) = (200, r#"{"revision":1,"results":[{"status":201,"body":{}}]}"#);
+    let planning = [(200, "{}"), (503, r#"{"message":"busy"}"#), MADE];
+    for (flag, commit, code) in [
+        ("--yes", &[MADE][..], exit::OK),
+        ("--fail-on-impact", &[], exit::UNKNOWN_IMPACT),
+    ] {
+        let (address, node) = node([&planning[..], commit].concat());
+        let result = run_command(&["consumer", "add", "a", flag, "--admin", &address]);
+        assert_eq!(result.code, code, "{}", result.errors);
+        assert!(node.join().unwrap()[2].starts_with("POST /troop/batch?dry_run=1 "));
+    }
 }
 
 #[test]
@@ -43,6 +60,12 @@ fn a_role_that_cannot_wait_for_a_certificate_gets_a_warning() {
         (200, "{}"), // no service of this name
         (200, r#"{"data":[]}"#),
         (200, r#"{"data":[]}"#),
+        (403, "{}"), // no uploaded code of the plugin acme
+        (200, "{}"), // the node is a troop
+        (
+            200,
+            r#"{"revision":1,"results":[{"status":201,"body":{}},{"status":201,"body":{}},{"status":201,"body":{}}]}"#,
+        ), // the dry run
         (
             200,
             r#"{"revision":1,"results":[{"status":201,"body":{}},{"status":201,"body":{}},{"status":201,"body":{}}]}"#,

@@ -41,14 +41,14 @@ fn a_rollback_makes_exactly_the_changes_that_it_has_shown() {
     let command = ["rollback", "--to", "2h", "--yes", "-m", "why"];
     let (result, requests) = run(&command, vec![(200, PREVIEW), (200, made)]);
     assert!(
-        requests[0].starts_with("POST /troop/history/rollback?dry_run=1 {"),
+        requests[0].starts_with("POST /troop/history/rollback?dry_run=1&impact=1 {"),
         "{requests:?}"
     );
     assert!(
         requests[1].contains("\"if_revision\":7") && requests[1].contains("\"comment\":\"why\""),
         "{requests:?}"
     );
-    let text = "+ routes r (x)\n1 created, 0 updated, 0 deleted\nnot rolled back: oauth2_tokens\ndone at revision 8\n";
+    let text = "+ routes r (x)\n\nthe impact is unknown: the node is of a version without a sample of requests\n\n1 created, 0 updated, 0 deleted\nnot rolled back: oauth2_tokens\ndone at revision 8\n";
     assert_eq!(
         (result.code, result.output.as_str()),
         (0, text),

@@ -3,7 +3,7 @@
 
 use clap::{Arg, Args, Command, CommandFactory};
 
-use crate::args::{Cli, GuardArgs, Target};
+use crate::args::{ChangeArgs, Cli, Target};
 
 const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/src/reference/cli.md");
 
@@ -29,9 +29,9 @@ fn page() -> String {
     let mut page = format!("{INTRODUCTION}\n{}", overview(&cli));
     page += "\n## Connection options\n\nEvery command that talks to a node has these options:\n\n";
     page += &table(&arguments(&shared.connection));
-    page += "\n## Roll-out options\n\nMany commands that change the configuration have these options. With them, the cluster \
-             can [undo a harmful change automatically](../guides/safe-changes.md):\n\n";
-    page += &table(&arguments(&shared.rollout));
+    page += "\n## Change options\n\nEvery command that [changes the configuration](../guides/commands.md#see-what-a-command-does) has these \
+             options:\n\n";
+    page += &table(&arguments(&shared.change));
     for command in cli.get_subcommands() {
         page += &section(command, &shared, "##");
     }
@@ -41,16 +41,16 @@ fn page() -> String {
 /// The groups of options that the page lists once.
 struct Shared {
     connection: Command,
-    rollout: Command,
+    change: Command,
 }
 
 impl Shared {
     fn new() -> Self {
         let mut connection = Target::augment_args(Command::new("connection"));
-        let mut rollout = GuardArgs::augment_args(Command::new("rollout"));
+        let mut change = ChangeArgs::augment_args(Command::new("change"));
         connection.build();
-        rollout.build();
-        Shared { connection, rollout }
+        change.build();
+        Shared { connection, change }
     }
 }
 
@@ -94,11 +94,7 @@ fn options(command: &Command, groups: &Shared) -> String {
             &groups.connection,
             "the [connection options](#connection-options)",
         ),
-        (
-            "guard",
-            &groups.rollout,
-            "the [roll-out options](#roll-out-options)",
-        ),
+        ("rollout", &groups.change, "the [change options](#change-options)"),
     ] {
         if own.iter().any(|arg| arg.get_id() == marker) {
             let common = arguments(group);

@@ -15,6 +15,7 @@ macro_rules! rollout {
 }
 
 const KNOWN: (u16, &str) = (400, r#"{"message":"invalid option (rollout: expected a time)"}"#);
+const NEW: (u16, &str) = (404, r#"{"message":"no such code"}"#);
 const UPLOADED: &str = r#"{"name":"p","version":"2","priority":1,"revision":8,"missing":[]}"#;
 const FIRST_STAGE: &str = rollout!(r#""state":"pending","is_comparing":true"#, "]");
 
@@ -47,7 +48,7 @@ fn each_stage_is_shown_once_and_the_exit_code_is_that_of_a_guard() {
                 r#",{"nodes":[{"id":1,"name":"a"},{"id":2,"name":"b"}],"percent":100}]"#
             ),
             exit::OK,
-            "stage 2: a, b\nroll-out 8 has begun\nroll-out 8 was committed at revision 20: why\n",
+            "stage 2: a, b\n+ handler.lua\n+ schema.lua\nroll-out 8 has begun\nroll-out 8 was committed at revision 20: why\n",
         ),
         (
             rollout!(r#""state":"undone","is_comparing":false"#, "]"),
@@ -71,9 +72,9 @@ fn each_stage_is_shown_once_and_the_exit_code_is_that_of_a_guard() {
             "is aborted in 9s unless you run `troop guard confirm 8`",
         ),
     ] {
-        let (result, requests) = upload(vec![KNOWN, (202, UPLOADED), (200, FIRST_STAGE), (200, end)]);
+        let (result, requests) = upload(vec![KNOWN, NEW, (202, UPLOADED), (200, FIRST_STAGE), (200, end)]);
         assert!(
-            requests[1].starts_with("PUT /troop/plugins/p?rollout=30s "),
+            requests[2].starts_with("PUT /troop/plugins/p?rollout=30s "),
             "{requests:?}"
         );
         let printed = format!("{}{}", result.errors, result.output);
@@ -87,7 +88,7 @@ fn each_stage_is_shown_once_and_the_exit_code_is_that_of_a_guard() {
 
 #[test]
 fn an_upload_that_changes_nothing_is_not_followed() {
-    let (result, _) = upload(vec![KNOWN, (200, UPLOADED)]);
+    let (result, _) = upload(vec![KNOWN, NEW, (200, UPLOADED)]);
     assert_eq!(result.code, exit::OK, "{}", result.errors);
 }
 

@@ -1,15 +1,17 @@
-//! `list` and `show`. Text has names in place of ids, and `show` names fields as `set` does.
+//! `list` and `show`. Text has names in place of ids, and `show` prints the fields as arguments for `set`.
 
 use std::collections::HashMap;
 use std::io::Write;
 
 use serde_json::{Value, json};
 use troop_schema::{Entity, Registry, backend_services};
+use troop_stdx::escaped;
 use troop_web::query::encoded;
 
 use crate::args::{Output, Target};
-use crate::columns::{Column, cell, print, render, with_escaped_strings};
-use crate::command::target_health;
+use crate::columns::{Column, cell, print, render};
+use crate::command::{schemas, target_health};
+use crate::edit::words;
 use crate::error::CommandError;
 use crate::records::{id_of, name_of};
 
@@ -71,18 +73,25 @@ pub(super) fn show(
     output: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let path = format!("/{}/{}", entity.admin_path(), id_of(&record));
+    let mut lines = Vec::new();
+    if target.output == Output::Text {
+        name_references(entity, std::slice::from_mut(&mut record), target)?;
+        let schema = schemas::of_entity(target, entity.name())?;
+        let fields = record.as_object().into_iter().flatten();
+        lines.extend(fields.flat_map(|(name, value)| words(name, schema.member(name), value)));
+    }
     let children = registry.children(entity.name()).iter();
     for child in children.filter(|child| CHILDREN.contains(&child.entity)) {
         let mut found = target.all(&format!("{path}/{}", child.entity))?;
         found.retain(|child| child["enabled"] != false);
         let mut names: Vec<&str> = found.iter().map(name_of).collect();
         names.sort_unstable();
+        if !names.is_empty() {
+            lines.push(format!("# {}: {}", child.entity, escaped(&names.join(", "))));
+        }
         record[child.entity] = json!(names);
     }
-    if target.output == Output::Text {
-        name_references(entity, std::slice::from_mut(&mut record), target)?;
-    }
-    let mut text = lines("", &with_escaped_strings(&record));
+    let mut text = lines.join("\n") + "\n";
     if entity.name() == "upstreams" {
         let targets = target_health::targets(id_of(&record), target)?;
         text = text + "\n" + &target_health::text(&targets);
@@ -120,8 +129,11 @@ fn row(record: &Value) -> Value {
                 let services = record.as_object().into_iter().flat_map(backend_services);
                 json!(services.collect::<Vec<_>>().join(", "))
             }
-            ("headers", headers @ Value::Object(_)) => {
-                json!(lines("", headers).trim_end().replace('\n', "; "))
+            ("headers", Value::Object(headers)) => {
+                let header = |(name, values): (&String, &Value)| {
+                    format!("{name}: {}", joined(values.as_array().map_or(&[], Vec::as_slice)))
+                };
+                json!(headers.iter().map(header).collect::<Vec<_>>().join("; "))
             }
             (_, Value::Array(list)) => json!(joined(list)),
             (_, value) => value.clone(),
@@ -129,29 +141,6 @@ fn row(record: &Value) -> Value {
         (field, value)
     });
     cells.collect()
-}
-
-/// One line for each field that has a value.
-pub(crate) fn lines(name: &str, value: &Value) -> String {
-    match value {
-        Value::Null => String::new(),
-        Value::Object(members) => {
-            let dot = if name.is_empty() { "" } else { "." };
-            let members = members.iter();
-            members
-                .map(|(member, value)| lines(&format!("{name}{dot}{member}"), value))
-                .collect()
-        }
-        Value::Array(list) if list.iter().all(Value::is_object) => {
-            let elements = list.iter().enumerate();
-            elements
-                .map(|(at, value)| lines(&format!("{name}[{}]", at + 1), value))
-                .collect()
-        }
-        Value::Array(list) => format!("{name}: {}\n", joined(list)),
-        Value::String(text) => format!("{name}: {text}\n"),
-        other => format!("{name}: {other}\n"),
-    }
 }
 
 fn joined(list: &[Value]) -> String {

@@ -1,15 +1,14 @@
 //! `remove`, which undoes `route add`: a route goes with the service of its name, and that with its upstream, unless
 //! something else uses them. A service with plugins stays, so that a new route to it is still protected.
 
-use std::io::Write;
-
 use serde_json::{Value, json};
+use troop_schema::{Entity, MEMBERSHIPS, OnDelete, Registry};
 
-use crate::args::{GuardArgs, Target};
+use crate::args::Target;
 use crate::batch::Batch;
 use crate::columns::cell;
 use crate::command::acme_domains::release;
-use crate::command::guard;
+use crate::command::change::Changer;
 use crate::command::references::{own_upstream, user_of_service, user_of_upstream};
 use crate::error::CommandError;
 use crate::records::{id_of, name_of};
@@ -17,11 +16,10 @@ use crate::records::{id_of, name_of};
 pub(super) fn run(
     noun: &'static str,
     name: &str,
-    guard: GuardArgs,
-    target: &Target,
-    output: &mut dyn Write,
-    errors: &mut dyn Write,
+    registry: &Registry,
+    changer: &mut Changer<'_>,
 ) -> Result<(), CommandError> {
+    let target = changer.target;
     let record = target.existing(noun, name)?;
     let user = match noun {
         "service" => user_of_service(target, &record, None)?,
@@ -37,7 +35,13 @@ pub(super) fn run(
     let domains = release(target, &record, &mut batch)?;
     let mut next = Some((noun, record));
     while let Some((noun, record)) = next {
-        batch.delete(noun, &format!("/{noun}s"), id_of(&record));
+        let entity = registry
+            .entity(&format!("{noun}s"))
+            .expect("invariant: each noun has a schema");
+        batch.delete(entity.name(), target.read_again(&format!("/{noun}s"), &record)?);
+        batch
+            .cascaded
+            .extend(children(target, registry, entity, &record)?);
         removed.push(json!({"entity": noun, "id": record["id"], "name": name_of(&record)}));
         next = match noun {
             "route" => own_service(target, &record)?.map(|service| ("service", service)),
@@ -50,7 +54,9 @@ pub(super) fn run(
             .iter()
             .map(|name| json!({"entity": "acme domain", "name": name})),
     );
-    let (made, guarded) = batch.send_with(target, &guard::query(guard, target)?, errors)?;
+    let Some(committed) = changer.commit(batch)? else {
+        return Ok(());
+    };
     let line = |one: &Value| {
         format!(
             "removed the {} {}\n",
@@ -58,11 +64,37 @@ pub(super) fn run(
             cell(one.get("name"))
         )
     };
-    let report = (
-        json!({"removed": removed, "revision": made.revision}),
-        removed.iter().map(line).collect(),
-    );
-    guard::finish_write(guard, target, guarded, report, output, errors)
+    let document = json!({"removed": removed, "revision": committed.response.revision});
+    changer.finish(&committed, document, removed.iter().map(line).collect())
+}
+
+/// The plugins, credentials and targets that the node removes together with an entity.
+fn children(
+    target: &Target,
+    registry: &Registry,
+    parent: &Entity,
+    record: &Value,
+) -> Result<Vec<(&'static str, Value)>, CommandError> {
+    let cascading = registry.children(parent.name()).iter();
+    let cascading =
+        cascading.filter(|child| child.on_delete == OnDelete::Cascade && child.entity != MEMBERSHIPS);
+    let mut found = Vec::new();
+    for child in cascading.filter_map(|child| registry.entity(child.entity)) {
+        if !child.has_endpoints() || child.is_made_at_run_time() {
+            continue;
+        }
+        match target.all(&format!(
+            "/{}/{}/{}",
+            parent.admin_path(),
+            id_of(record),
+            child.nested_path()
+        )) {
+            // A node of an earlier release lacks some kinds of credentials.
+            Err(CommandError::Refused { status: 404, .. }) => {}
+            records => found.extend(records?.into_iter().map(|record| (child.name(), record))),
+        }
+    }
+    Ok(found)
 }
 
 fn own_service(target: &Target, route: &Value) -> Result<Option<Value>, CommandError> {

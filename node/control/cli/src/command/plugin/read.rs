@@ -6,12 +6,14 @@ use std::slice;
 
 use serde_json::{Value, json};
 use troop_api_types::plugins::{Plugin, PluginList, PluginWithCode};
+use troop_stdx::escaped;
 
+use super::names::typed_name;
 use super::scope::{self, Scope};
-use super::secrets;
 use crate::args::{ScopeArgs, ShowPluginArgs, Tables, Target};
 use crate::columns::{Column, print, render, with_escaped_strings};
-use crate::command::entity::lines;
+use crate::command::schemas;
+use crate::edit::{FieldSchema, words};
 use crate::error::CommandError;
 use crate::records::{member, name_of};
 
@@ -77,17 +79,27 @@ pub(super) fn show(
         ),
     };
     if instances.is_empty() && upload.is_none() {
-        return Err(scope::not_configured(name));
+        return Err(scope::not_configured(name, target));
     }
-    let has_hidden_values = !args.show_secrets
-        && !instances.is_empty()
-        && secrets::hide(&secrets::registry(name, tables, target)?, &mut instances);
+    let mut has_hidden_values = false;
+    if !args.show_secrets && !instances.is_empty() {
+        let registry = schemas::with_plugin(name, tables, target)?;
+        for instance in &mut instances {
+            let shown = schemas::masked(&registry, "plugins", instance);
+            has_hidden_values |= shown != *instance;
+            *instance = shown;
+        }
+    }
     scope::add_names(&mut instances, target)?;
     let mut sections = Vec::new();
     if let Some(upload) = &upload {
         sections.push(files_text(&target.parse(&with_escaped_strings(upload))?));
     }
-    sections.extend(instances.iter().map(instance_text));
+    let schema = match schemas::of_plugin(target, name)? {
+        Some(document) => FieldSchema::parse(&document),
+        None => schemas::of_entity(target, "plugins")?,
+    };
+    sections.extend(instances.iter().map(|instance| instance_text(&schema, instance)));
     print(
         target.output,
         &document(upload, instances),
@@ -109,15 +121,18 @@ fn document(uploads: Option<Value>, instances: Vec<Value>) -> Value {
     document
 }
 
-fn instance_text(instance: &Value) -> String {
-    let mut fields = with_escaped_strings(instance);
-    let heading = format!("{} for {}\n", name_of(&fields), scope::text_of(instance));
-    if let Some(fields) = fields.as_object_mut() {
-        fields.retain(|field, _| field != "name" && !scope::FIELDS.contains(&field.as_str()));
-    }
-    lines("", &fields)
-        .lines()
-        .fold(heading, |text, line| text + "  " + line + "\n")
+/// A comment that names the instance, and its fields as arguments for `plugin set`.
+fn instance_text(schema: &FieldSchema, instance: &Value) -> String {
+    let heading = format!(
+        "# {} for {}\n",
+        escaped(name_of(instance)),
+        scope::text_of(instance)
+    );
+    let fields = instance.as_object().into_iter().flatten();
+    fields
+        .filter(|(field, _)| *field != "name" && !scope::FIELDS.contains(&field.as_str()))
+        .flat_map(|(field, value)| words(&typed_name(schema, field), schema.member(field), value))
+        .fold(heading, |text, word| text + "  " + &word + "\n")
 }
 
 fn uploads_text(uploads: &PluginList) -> String {

@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, HashMap};
 use serde_json::{Value, json};
 use troop_stdx::escaped;
 
+use super::names;
 use crate::args::{ScopeArgs, Target};
 use crate::error::CommandError;
 use crate::records::{id_of, name_of};
@@ -63,17 +64,17 @@ impl Scope {
     pub(super) fn existing(&self, plugin: &str, target: &Target) -> Result<Value, CommandError> {
         self.find(plugin, target)?.ok_or_else(|| {
             CommandError::Document(format!(
-                "{plugin} has no instance for {}; `troop plugin list` shows all instances",
-                self.text()
+                "{plugin} has no instance for {}; {}",
+                self.text(),
+                names::hint(plugin, target)
+                    .unwrap_or_else(|| "`troop plugin list` shows all instances".to_owned())
             ))
         })
     }
 
-    /// The fields that put a new instance into this scope.
-    pub(super) fn form(&self) -> impl Iterator<Item = (String, String)> {
-        self.0
-            .iter()
-            .map(|(field, entity)| (format!("{field}.id"), id_of(entity).to_owned()))
+    /// The fields that put a new instance into this scope, each with the id to which it refers.
+    pub(super) fn references(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        self.0.iter().map(|(field, entity)| (*field, id_of(entity)))
     }
 
     pub(super) fn text(&self) -> String {
@@ -88,10 +89,12 @@ pub(super) fn instances_of(plugin: &str, target: &Target) -> Result<Vec<Value>, 
     Ok(instances)
 }
 
-pub(super) fn not_configured(plugin: &str) -> CommandError {
-    CommandError::Document(format!(
-        "the plugin {plugin} is not configured anywhere; see `troop plugin list` and `troop plugin enable`"
-    ))
+pub(super) fn not_configured(plugin: &str, target: &Target) -> CommandError {
+    let hint = names::hint(plugin, target);
+    let hint = hint
+        .as_deref()
+        .unwrap_or("see `troop plugin list` and `troop plugin enable`");
+    CommandError::Document(format!("the plugin {plugin} is not configured anywhere; {hint}"))
 }
 
 /// Adds a `name` beside the `id` in each reference, and sorts the instances by plugin and scope. A reference to an entity

@@ -1,88 +1,85 @@
 //! `troop plugin enable | disable | set`, and `remove` with a scope. Each changes the instance of a plugin in exactly one
 //! scope. Fields that the command does not name keep their values.
 
-use std::io::Write;
-use std::slice;
-
 use serde_json::{Value, json};
 
+use super::names::{self, full_name};
 use super::scope::{self, Scope};
-use super::secrets;
-use crate::args::{InstanceArgs, Output, Tables, Target};
+use crate::args::{InstanceArgs, Target};
 use crate::batch::Batch;
-use crate::command::guard;
+use crate::command::change::{Changer, Committed};
+use crate::command::fields::Fields;
+use crate::command::schemas;
+use crate::edit::{Edit, FieldSchema};
 use crate::error::CommandError;
-use crate::records::{Written, id_of, member};
-
-/// These names mean fields of the instance, unless the plugin's configuration has a field of the same name.
-const BESIDE_CONFIG: [&str; 4] = ["enabled", "instance_name", "protocols", "tags"];
 
 pub(super) fn enable(
     args: &InstanceArgs,
     enabled: bool,
-    fields: Vec<(String, String)>,
-    output: &mut dyn Write,
-    errors: &mut dyn Write,
+    edits: &[Edit],
+    changer: &mut Changer<'_>,
 ) -> Result<(), CommandError> {
     let InstanceArgs { name, target, .. } = args;
     let scope = Scope::read(&args.scope, target)?.expect("invariant: these commands require a scope");
-    let (stored, done) = if enabled {
+    let (found, done) = if enabled {
         (scope.find(name, target)?, "enabled")
     } else {
         (Some(scope.existing(name, target)?), "disabled")
     };
-    let mut form = form(args, fields)?;
-    form.push(("enabled".to_owned(), enabled.to_string()));
-    form.extend(scope.form());
-    let made = send(args, stored.as_ref(), &form, errors)?;
-    let report = (made.document, format!("{done} {name} for {}\n", scope.text()));
-    guard::finish_write(args.guard, target, made.guard, report, output, errors)
+    let mut own = vec![Edit::set("name", name.as_str()), Edit::set("enabled", enabled)];
+    own.extend(
+        scope
+            .references()
+            .map(|(field, id)| Edit::set(field, json!({ "id": id }))),
+    );
+    let Some((committed, instance)) = write(name, found.as_ref(), edits, &own, changer)? else {
+        return Ok(());
+    };
+    changer.finish(
+        &committed,
+        instance,
+        format!("{done} {name} for {}\n", scope.text()),
+    )
 }
 
 pub(super) fn set(
     args: &InstanceArgs,
-    fields: Vec<(String, String)>,
-    tables: Tables<'_>,
-    output: &mut dyn Write,
-    errors: &mut dyn Write,
+    edits: &[Edit],
+    changer: &mut Changer<'_>,
 ) -> Result<(), CommandError> {
     let InstanceArgs { name, target, .. } = args;
-    let (stored, place) = match Scope::read(&args.scope, target)? {
+    let (found, place) = match Scope::read(&args.scope, target)? {
         Some(scope) => (scope.existing(name, target)?, scope.text()),
         None => only_instance(name, target)?,
     };
-    // The schema is loaded first, so that nothing can fail after the change. The text output has no fields.
-    let registry = (target.output != Output::Text)
-        .then(|| secrets::registry(name, tables, target))
-        .transpose()?;
-    let mut made = send(args, Some(&stored), &form(args, fields)?, errors)?;
-    if let Some(registry) = registry {
-        secrets::hide(&registry, slice::from_mut(&mut made.document));
-    }
-    let state = if made.document["enabled"] == false {
+    let Some((committed, instance)) = write(name, Some(&found), edits, &[], changer)? else {
+        return Ok(());
+    };
+    let state = if instance["enabled"] == false {
         ", where it is disabled"
     } else {
         ""
     };
-    let report = (made.document, format!("changed {name} for {place}{state}\n"));
-    guard::finish_write(args.guard, target, made.guard, report, output, errors)
+    changer.finish(
+        &committed,
+        instance,
+        format!("changed {name} for {place}{state}\n"),
+    )
 }
 
-pub(super) fn remove(
-    args: &InstanceArgs,
-    scope: &Scope,
-    output: &mut dyn Write,
-    errors: &mut dyn Write,
-) -> Result<(), CommandError> {
-    let InstanceArgs { name, target, .. } = args;
-    let (stored, mut batch) = (scope.existing(name, target)?, Batch::default());
-    batch.delete("plugin", "/plugins", id_of(&stored));
-    let (made, guarded) = batch.send_with(target, &guard::query(args.guard, target)?, errors)?;
-    let report = (
-        json!({"removed": name, "id": stored["id"], "revision": made.revision}),
+pub(super) fn remove(name: &str, scope: &Scope, changer: &mut Changer<'_>) -> Result<(), CommandError> {
+    let (target, mut batch) = (changer.target, Batch::default());
+    let found = scope.existing(name, target)?;
+    batch.delete("plugins", target.read_again("/plugins", &found)?);
+    let Some(committed) = changer.commit(batch)? else {
+        return Ok(());
+    };
+    let document = json!({"removed": name, "id": found["id"], "revision": committed.response.revision});
+    changer.finish(
+        &committed,
+        document,
         format!("removed {name} for {}\n", scope.text()),
-    );
-    guard::finish_write(args.guard, target, guarded, report, output, errors)
+    )
 }
 
 /// Returns the instance, and its scope in words.
@@ -95,48 +92,60 @@ fn only_instance(plugin: &str, target: &Target) -> Result<(Value, String), Comma
         )));
     }
     scope::add_names(&mut instances, target)?;
-    let instance = instances.pop().ok_or_else(|| scope::not_configured(plugin))?;
+    let instance = instances
+        .pop()
+        .ok_or_else(|| scope::not_configured(plugin, target))?;
     let place = scope::text_of(&instance);
     Ok((instance, place))
 }
 
-fn send(
-    args: &InstanceArgs,
-    stored: Option<&Value>,
-    form: &[(String, String)],
-    errors: &mut dyn Write,
-) -> Result<Written, CommandError> {
-    let (method, path) = match stored {
-        Some(stored) => ("PATCH", member("/plugins", id_of(stored))),
-        None => ("POST", "/plugins".to_owned()),
+/// Creates or changes an instance with the user's edits and the command's `own` edits. Returns the instance without its
+/// secrets, or `None` after a dry run.
+fn write(
+    plugin: &str,
+    found: Option<&Value>,
+    edits: &[Edit],
+    own: &[Edit],
+    changer: &mut Changer<'_>,
+) -> Result<Option<(Committed, Value)>, CommandError> {
+    let (target, mut batch) = (changer.target, Batch::default());
+    let registry = changer.registry(Some(plugin))?;
+    let schema = match schemas::of_plugin(target, plugin)? {
+        Some(document) => FieldSchema::parse(&document),
+        None => {
+            // The node's refusal says how to turn on a bundled plugin, and what replaces a plugin of Kong Enterprise.
+            let is_explained = registry.plugin(plugin).is_some() || registry.plugin_hint(plugin).is_some();
+            if let Some(hint) = names::hint(plugin, target).filter(|_| !is_explained && found.is_none()) {
+                return Err(CommandError::Document(format!(
+                    "there is no plugin '{plugin}'; {hint}"
+                )));
+            }
+            schemas::of_entity(target, "plugins")?
+        }
     };
-    let path = path + &guard::query(args.guard, &args.target)?;
-    args.target.send_fields(method, &path, form, errors)
-}
-
-fn form(args: &InstanceArgs, fields: Vec<(String, String)>) -> Result<Vec<(String, String)>, CommandError> {
-    let mut form = vec![("name".to_owned(), args.name.clone())];
-    for (field, value) in fields {
-        form.push((full_name(&args.target, &args.name, field)?, value));
-    }
-    Ok(form)
-}
-
-fn full_name(target: &Target, plugin: &str, field: String) -> Result<String, CommandError> {
-    let is_full = if BESIDE_CONFIG.contains(&field.as_str()) {
-        let schema = target.get(&member("/schemas/plugins", plugin))?;
-        declared(&schema, "config")
-            .and_then(|config| declared(config, &field))
-            .is_none()
-    } else {
-        field.starts_with("config.")
-    };
-    Ok(if is_full { field } else { format!("config.{field}") })
-}
-
-fn declared<'s>(schema: &'s Value, name: &str) -> Option<&'s Value> {
-    schema["fields"]
-        .as_array()?
+    let mut edits: Vec<Edit> = edits.iter().map(|edit| full_name(&schema, edit)).collect();
+    if let Some(edit) = edits
         .iter()
-        .find_map(|field| field.get(name))
+        .find(|edit| own.iter().any(|own| own.field() == edit.field()))
+    {
+        return Err(CommandError::Inapplicable(format!(
+            "this command sets {} by itself; use `troop plugin set`",
+            edit.name
+        )));
+    }
+    edits.extend_from_slice(own);
+    let fields = Fields {
+        entity: "plugins",
+        schema,
+        registry: &registry,
+        target,
+    };
+    let position = match found {
+        Some(found) => fields.update(target.read_again("/plugins", found)?, &edits, &mut batch)?,
+        None => fields.create("/plugins", &edits, &mut batch)?,
+    };
+    Ok(changer.commit(batch)?.map(|committed| {
+        let instance = schemas::masked(&registry, "plugins", committed.response.body(position));
+        (committed, instance)
+    }))
 }

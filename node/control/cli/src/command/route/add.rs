@@ -1,32 +1,27 @@
 //! `troop route add`: a service and a route of one name in one batch, and a `curl` command that reaches them.
 
-use std::io::Write;
-
 use serde_json::{Value, json};
 
 use super::{conditions, https, service, stream};
 use crate::args::AddArgs;
 use crate::batch::Batch;
 use crate::columns::{cell, with_escaped_strings};
-use crate::command::{fields, guard};
+use crate::command::change::Changer;
 use crate::connect::AdminAddress;
+use crate::edit::quoted;
 use crate::error::CommandError;
 use crate::listeners::{Listener, listeners};
 
-pub(super) fn run(
-    args: &AddArgs,
-    output: &mut dyn Write,
-    errors: &mut dyn Write,
-) -> Result<(), CommandError> {
+pub(super) fn run(args: &AddArgs, changer: &mut Changer<'_>) -> Result<(), CommandError> {
     let target = &args.target;
     if args.name.contains('=') {
         return Err(CommandError::Usage(
             "the name of the route comes before its fields".to_owned(),
         ));
     }
-    let fields = fields::to_record("routes", &args.fields)?;
-    let has_backends = fields.get("backends").is_some_and(Value::is_array);
     let (mut batch, mut document) = (Batch::default(), json!({}));
+    let fields = conditions::typed_fields(args, &mut batch)?;
+    let has_backends = fields.get("backends").is_some_and(Value::is_array);
     if let Some(name) = &args.service {
         document["service"] = target.existing("service", name)?;
     }
@@ -70,8 +65,11 @@ pub(super) fn run(
         route["preserve_port"] = json!(true);
     }
     let options = conditions::curl_options(&route);
-    let route = batch.create("route", "/routes", route);
-    let (made, guarded) = batch.send_with(target, &guard::query(args.guard, target)?, errors)?;
+    let route = batch.create("routes", "/routes", route);
+    let Some(committed) = changer.commit(batch)? else {
+        return Ok(());
+    };
+    let made = &committed.response;
     let mut service_status = None;
     if let Some(positions) = positions {
         service_status = made.results.get(positions.service).map(|result| result.status);
@@ -94,7 +92,7 @@ pub(super) fn run(
         }
     };
     if let Some(tls) = tls {
-        words = tls.finish(args, &mut document, errors)?;
+        words = tls.finish(args, &mut document, changer.errors)?;
     }
     document["curl"] = json!(
         words
@@ -103,7 +101,7 @@ pub(super) fn run(
     );
     let shown = with_escaped_strings(&document);
     let text = https::how_to_trust(&shown, target) + &text(&shown, service_status) + &host_hint(&shown);
-    guard::finish_write(args.guard, target, guarded, (document, text), output, errors)
+    changer.finish(&committed, document, text)
 }
 
 /// What to know about a route for a host that does not pass the host on. The built-in echo does not care.
@@ -180,16 +178,6 @@ fn host_of(admin: &AdminAddress) -> String {
     match address.rsplit_once(':') {
         Some(("127.0.0.1", _)) | None => "localhost".to_owned(),
         Some((host, _)) => host.to_owned(),
-    }
-}
-
-/// As one word of a shell.
-fn quoted(word: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:%".contains(letter);
-    if word.chars().all(is_plain) {
-        word.to_owned()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
     }
 }
 

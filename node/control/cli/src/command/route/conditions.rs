@@ -5,6 +5,8 @@ use serde_json::{Value, json};
 use troop_schema::Record;
 
 use crate::args::AddArgs;
+use crate::batch::Batch;
+use crate::command::{fields::Fields, schemas};
 use crate::error::CommandError;
 
 /// The command chooses values for these fields by itself, so an argument may replace them.
@@ -45,14 +47,24 @@ pub(super) fn of_http(args: &AddArgs) -> Result<Value, CommandError> {
     Ok(route)
 }
 
+/// The fields that the `NAME=VALUE` arguments set.
+pub(super) fn typed_fields(args: &AddArgs, batch: &mut Batch) -> Result<Record, CommandError> {
+    if args.fields.is_empty() {
+        return Ok(Record::new());
+    }
+    if args.fields.iter().any(|edit| edit.field() == "service") {
+        return Err(CommandError::Usage(
+            "name the service of a new route with --service".to_owned(),
+        ));
+    }
+    let registry = schemas::built_in();
+    let route = Fields::of("routes", &registry, &args.target)?.edited(&json!({}), &args.fields, batch)?;
+    Ok(route.as_object().cloned().unwrap_or_default())
+}
+
 /// Adds the `NAME=VALUE` arguments to the route. A field that another argument has set is refused.
 pub(super) fn add_fields(route: &mut Value, fields: Record) -> Result<(), CommandError> {
     for (name, value) in fields {
-        if name == "service" {
-            return Err(CommandError::Usage(
-                "name the service of a new route with --service".to_owned(),
-            ));
-        }
         if !route[&name].is_null() && !REPLACEABLE.contains(&name.as_str()) {
             return Err(CommandError::Usage(format!(
                 "the field {name} is already set by another argument of this command"

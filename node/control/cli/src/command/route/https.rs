@@ -56,7 +56,7 @@ pub(super) fn prepare(
     if !names.is_empty() {
         let acme = Acme::read(target)?;
         let is_reachable = flags.https_port.is_some() || port == 443 || plain.contains(&80);
-        let config = changes(flags, &acme.plugin, &names, is_reachable)?;
+        let config = changes(flags, acme.plugin(), &names, is_reachable)?;
         has_local_ca = config["local_domains"].is_array();
         acme.write(&config, batch);
     }
@@ -115,7 +115,7 @@ pub(super) fn wait(
     target.timeout = target.timeout.max(ORDER_TIMEOUT);
     let is_wildcard = |name: &str| name.contains('*');
     let plugin = match names.iter().any(|name| is_wildcard(name)) {
-        true => Acme::read(&target)?.plugin,
+        true => Acme::read(&target)?.plugin().clone(),
         false => Value::Null,
     };
     let config = &plugin["config"];
@@ -133,8 +133,7 @@ pub(super) fn wait(
             continue;
         }
         writeln!(errors, "troop: waiting for the certificate of {name}")?;
-        let body = json!({"host": name}).to_string();
-        match target.send_change("POST", "/acme", &body, errors) {
+        match target.post("/acme", &json!({"host": name})) {
             Ok(_) => {}
             Err(CommandError::Refused { status: 403, .. }) => writeln!(
                 errors,

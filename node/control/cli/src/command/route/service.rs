@@ -7,7 +7,7 @@ use crate::args::AddArgs;
 use crate::batch::Batch;
 use crate::command::references::{own_upstream, upstream_name, user_of_service};
 use crate::error::CommandError;
-use crate::records::{id_of, targets_path};
+use crate::records::targets_path;
 
 pub(super) const ECHO: &str = "echo.troop.internal";
 
@@ -35,7 +35,7 @@ pub(super) fn add(args: &AddArgs, node: &Value, batch: &mut Batch) -> Result<Pos
             )));
         }
         if let Some(upstream) = own_upstream(target, left)? {
-            batch.delete("upstream", "/upstreams", id_of(&upstream));
+            batch.delete("upstreams", target.read_again("/upstreams", &upstream)?);
         }
     }
     let (mut url, mut upstream) = (urls[0].clone(), None);
@@ -46,7 +46,7 @@ pub(super) fn add(args: &AddArgs, node: &Value, batch: &mut Batch) -> Result<Pos
         if let Some(health_path) = &args.health_path {
             body["healthchecks"] = json!({"active": active_checks(scheme, health_path, node)?});
         }
-        upstream = Some(batch.create("upstream", "/upstreams", body));
+        upstream = Some(batch.create("upstreams", "/upstreams", body));
         let targets = targets_path(&host);
         for backend in urls {
             let (own_scheme, address, own_path) = parts(backend);
@@ -54,13 +54,17 @@ pub(super) fn add(args: &AddArgs, node: &Value, batch: &mut Batch) -> Result<Pos
                 let reason = "the values of --url may differ only in host and port";
                 return Err(CommandError::Usage(reason.to_owned()));
             }
-            batch.create("target", &targets, json!({"target": address}));
+            batch.create("targets", &targets, json!({"target": address}));
         }
         url = format!("{scheme}://{host}{path}");
     }
     let service = match left {
-        Some(left) => batch.update("service", "/services", id_of(&left), json!({"url": url})),
-        None => batch.create("service", "/services", json!({"name": name, "url": url})),
+        Some(left) => batch.update(
+            "services",
+            target.read_again("/services", &left)?,
+            json!({"url": url}),
+        ),
+        None => batch.create("services", "/services", json!({"name": name, "url": url})),
     };
     Ok(Positions { service, upstream })
 }

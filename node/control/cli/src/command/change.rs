@@ -1,0 +1,246 @@
+//! The one way in which a command changes entities: it asks the node for the plan of a batch, shows the plan, asks before
+//! a harmful change, and commits. If somebody else changes one of the entities meanwhile, the command starts again
+//! from the new state, so the other change is not overwritten.
+
+mod difference;
+
+use std::io::Write;
+use std::rc::Rc;
+
+use serde_json::{Value, json};
+use troop_api_types::changes::BatchResponse;
+use troop_api_types::impact::Impact;
+use troop_schema::Registry;
+
+use self::difference::Difference;
+use super::{guard, impact, pending, schemas};
+use crate::args::{ChangeArgs, Output, Tables, Target};
+use crate::batch::{Batch, Sent};
+use crate::columns::print;
+use crate::error::CommandError;
+
+/// One command wins each round, so this many commands may change one entity at the same time.
+const ATTEMPTS_MAX: usize = 32;
+
+/// What a command needs to make a change.
+pub(super) struct Changer<'a> {
+    pub(super) args: &'a ChangeArgs,
+    pub(super) target: &'a Target,
+    pub(super) output: &'a mut dyn Write,
+    pub(super) errors: &'a mut dyn Write,
+    tables: Tables<'a>,
+    /// The schemas that say which values are secrets. Those of plugins take time to load.
+    with_plugins: Option<Rc<Registry>>,
+    /// Whether standard output is reserved for a new secret, which a script captures.
+    prints_secret: bool,
+}
+
+pub(super) struct Committed {
+    pub(super) response: BatchResponse,
+    guard: Option<u64>,
+    is_unchanged: bool,
+}
+
+impl<'a> Changer<'a> {
+    pub(super) fn new(
+        args: &'a ChangeArgs,
+        target: &'a Target,
+        tables: Tables<'a>,
+        output: &'a mut dyn Write,
+        errors: &'a mut dyn Write,
+    ) -> Self {
+        Changer {
+            args,
+            target,
+            output,
+            errors,
+            tables,
+            with_plugins: None,
+            prints_secret: false,
+        }
+    }
+
+    /// Runs a command that reads entities and commits a batch, and repeats it after a concurrent change.
+    pub(super) fn run(
+        mut self,
+        mut command: impl FnMut(&mut Self) -> Result<(), CommandError>,
+    ) -> Result<(), CommandError> {
+        for _ in 1..ATTEMPTS_MAX {
+            match command(&mut self) {
+                Err(CommandError::ConcurrentChange) => {}
+                ended => return ended,
+            }
+        }
+        command(&mut self)
+    }
+
+    pub(super) fn reserve_output_for_secret(&mut self) {
+        self.prints_secret = true;
+    }
+
+    /// The schemas of all entities, and of `plugin`.
+    pub(super) fn registry(&mut self, plugin: Option<&str>) -> Result<Rc<Registry>, CommandError> {
+        if let (None, Some(plugin)) = (&self.with_plugins, plugin) {
+            self.with_plugins = Some(Rc::new(schemas::with_plugin(plugin, self.tables, self.target)?));
+        }
+        Ok(self
+            .with_plugins
+            .clone()
+            .unwrap_or_else(|| Rc::new(schemas::built_in())))
+    }
+
+    /// Returns `None` after a dry run, which has printed its result.
+    pub(super) fn commit(&mut self, mut batch: Batch) -> Result<Option<Committed>, CommandError> {
+        let (args, target) = (self.args, self.target);
+        let registry = self.registry(plugin_of(&batch))?;
+        let query = guard::query(args.guard, target)?;
+        let (mut plan, impact) = self.plan(&mut batch, &query)?;
+        let planned = Difference::of(&batch, &plan.response, &registry);
+        let impact = (!planned.is_empty()).then_some(impact);
+        let allowed = impact
+            .as_ref()
+            .map_or(Ok(()), |impact| impact::check(impact, args.impact));
+        if args.dry_run || allowed.is_err() {
+            self.tell(&plan.warnings, &batch.notes)?;
+            show_plan(&planned, impact.as_ref(), target.output, self.output)?;
+            return allowed.map(|()| None);
+        }
+        // A write of the present values still ends a pending roll-out of other values.
+        if planned.is_empty() && pending::Pending::fetch(target, false).is_empty() {
+            self.tell(&plan.warnings, &[])?;
+            for (result, operation) in plan.response.results.iter_mut().zip(&batch.operations) {
+                result.body = json!(operation.before.as_ref().map(|stored| &stored.record));
+            }
+            return Ok(Some(Committed {
+                response: plan.response,
+                guard: None,
+                is_unchanged: true,
+            }));
+        }
+        let question = impact
+            .as_ref()
+            .filter(|impact| impact::needs_question(impact, args, target.output));
+        if let Some(impact) = question {
+            self.output.write_all(planned.text().as_bytes())?;
+            self.output.flush()?;
+            self.tell(&plan.warnings, &batch.notes)?;
+            impact::ask(impact, self.output)?;
+        }
+        let mut made = batch.send(target, &query, args.comment.as_deref())?;
+        if question.is_some() {
+            made.warnings.retain(|warning| !plan.warnings.contains(warning));
+            self.tell(&made.warnings, &[])?;
+        } else {
+            // The plan has other ids for new entities.
+            self.show(&Difference::of(&batch, &made.response, &registry))?;
+            self.tell(&made.warnings, &batch.notes)?;
+            impact
+                .iter()
+                .try_for_each(|impact| impact::warn(impact, self.errors))?;
+        }
+        Ok(Some(Committed {
+            response: made.response,
+            guard: made.guard,
+            is_unchanged: false,
+        }))
+    }
+
+    /// Prints the result of the command as a document or as text, and waits for a guard or a roll-out.
+    pub(super) fn finish(
+        &mut self,
+        committed: &Committed,
+        document: Value,
+        text: String,
+    ) -> Result<(), CommandError> {
+        let (args, target) = (self.args.guard, self.target);
+        let text = if committed.is_unchanged {
+            "nothing to change\n".to_owned()
+        } else {
+            text
+        };
+        let Some(revision) = committed.guard else {
+            return print(target.output, &document, |_| text, self.output);
+        };
+        if !self.prints_secret || target.output != Output::Text {
+            return guard::finish(args, target, revision, (document, text), self.output, self.errors);
+        }
+        print(target.output, &document, |_| text, self.output)?;
+        let mut state = Vec::new();
+        let ended = guard::finish(
+            args,
+            target,
+            revision,
+            (document, String::new()),
+            &mut state,
+            self.errors,
+        );
+        self.errors.write_all(&state)?;
+        ended
+    }
+
+    /// A change may be needed because nodes are in trouble, so it goes on if they cannot tell its impact.
+    fn plan(&self, batch: &mut Batch, query: &str) -> Result<(Sent, Impact), CommandError> {
+        let dry_run = format!("{query}{}dry_run=1", if query.is_empty() { '?' } else { '&' });
+        let mut send = |query: &str| {
+            let sent = batch.send(self.target, query, self.args.comment.as_deref());
+            sent.map_err(CommandError::of_dry_run)
+        };
+        match send(&format!("{dry_run}&impact=1")) {
+            Ok(plan) => {
+                let impact = impact::in_response(self.target, &plan.document);
+                Ok((plan, impact))
+            }
+            Err(CommandError::Refused {
+                status: 429 | 500..,
+                message,
+                ..
+            }) => Ok((send(&dry_run)?, impact::unknown(&message))),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// A program that asks for JSON or YAML gets only the document of the command.
+    fn show(&mut self, difference: &Difference<'_>) -> Result<(), CommandError> {
+        match (self.target.output, self.prints_secret) {
+            (Output::Text, true) => self.errors.write_all(difference.text().as_bytes())?,
+            (Output::Text, false) => self.output.write_all(difference.text().as_bytes())?,
+            _ => {}
+        }
+        Ok(self.output.flush()?)
+    }
+
+    fn tell(&mut self, warnings: &[String], notes: &[String]) -> Result<(), CommandError> {
+        for warning in warnings {
+            writeln!(self.errors, "troop: warning: {warning}")?;
+        }
+        for note in notes {
+            writeln!(self.errors, "troop: note: {note}")?;
+        }
+        Ok(())
+    }
+}
+
+/// The name of the plugin that the batch configures. No command configures two plugins.
+fn plugin_of(batch: &Batch) -> Option<&str> {
+    let operation = batch
+        .operations
+        .iter()
+        .find(|operation| operation.entity == "plugins")?;
+    let stored = operation.before.as_ref().map(|stored| &stored.record);
+    stored.or(operation.body.as_ref())?["name"].as_str()
+}
+
+/// In the form of `config diff`.
+fn show_plan(
+    planned: &Difference<'_>,
+    impact: Option<&Impact>,
+    format: Output,
+    output: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let (mut document, mut text) = (planned.to_json(), planned.text() + &planned.counts());
+    if let Some(impact) = impact {
+        document["impact"] = json!(impact);
+        text = impact::before_counts(&text, impact);
+    }
+    print(format, &document, |_| text, output)
+}

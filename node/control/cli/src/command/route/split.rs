@@ -1,0 +1,128 @@
+//! `troop route split`: the weights of a route's `backends` as percentages. A route with a single `service` gets
+//! `backends`, of which that service is the first. The other fields of each backend stay as they are.
+
+use serde_json::{Value, json};
+use troop_stdx::escaped;
+
+use crate::args::{SplitArgs, Target};
+use crate::batch::Batch;
+use crate::command::change::Changer;
+use crate::error::CommandError;
+use crate::records::{id_of, name_of};
+
+const ALL_PERCENT: u64 = 100;
+
+pub(super) fn run(args: &SplitArgs, changer: &mut Changer<'_>) -> Result<(), CommandError> {
+    let (target, mut batch) = (&args.target, Batch::default());
+    let stored = target.stored("route", &args.name)?;
+    let mut backends = stored.record["backends"].as_array().cloned().unwrap_or_default();
+    let has_service = stored.record["service"].is_object();
+    if has_service {
+        let service = target.existing("service", id_of(&stored.record["service"]))?;
+        backends.push(new_backend(target, &service)?);
+    }
+    let mut shares = vec![None; backends.len()];
+    for (name, percent) in &args.shares {
+        let at = position(target, &mut backends, name)?;
+        shares.resize(backends.len(), None);
+        if shares[at].replace(*percent).is_some() {
+            return Err(CommandError::Usage(format!("the service {name} is given twice")));
+        }
+    }
+    let old: Vec<u64> = backends
+        .iter()
+        .map(|backend| backend["weight"].as_u64().unwrap_or(1))
+        .collect();
+    let mut parts = Vec::new();
+    for (backend, weight) in backends.iter_mut().zip(weights(&old, &shares)?) {
+        backend["weight"] = json!(weight);
+        parts.push(format!(
+            "{weight} % to {}",
+            backend["service"].as_str().unwrap_or("no service")
+        ));
+    }
+    let position = batch.update("routes", stored, json!({"service": null, "backends": backends}));
+    if has_service {
+        batch.allow_tag(position);
+    }
+    let Some(committed) = changer.commit(batch)? else {
+        return Ok(());
+    };
+    let route = committed.response.body(position);
+    let text = format!("the route {} sends {}", name_of(route), parts.join(", "));
+    changer.finish(&committed, route.clone(), format!("{}\n", escaped(&text)))
+}
+
+/// The position of the backend for a service, which is added if necessary.
+fn position(target: &Target, backends: &mut Vec<Value>, name: &str) -> Result<usize, CommandError> {
+    let find = |key: &str| backends.iter().position(|backend| backend["service"] == key);
+    // This also finds the backend of a service that has been deleted, so that its share can be taken away.
+    if let Some(at) = find(name) {
+        return Ok(at);
+    }
+    let service = target.existing("service", name)?;
+    if let Some(at) = find(id_of(&service)).or_else(|| find(name_of(&service))) {
+        return Ok(at);
+    }
+    backends.push(new_backend(target, &service)?);
+    Ok(backends.len() - 1)
+}
+
+/// A role that is limited to some entities cannot list the nodes, and must name the services of backends by their ids.
+fn new_backend(target: &Target, service: &Value) -> Result<Value, CommandError> {
+    let key = match target.get_if_visible("/troop/nodes")? {
+        Some(_) => name_of(service),
+        None => id_of(service),
+    };
+    Ok(json!({ "service": key }))
+}
+
+/// Weights that add up to 100. The backends without a share divide the rest in the proportion of their `old` weights, or
+/// equally if all these weights are 0.
+fn weights(old: &[u64], shares: &[Option<u64>]) -> Result<Vec<u64>, CommandError> {
+    let given: u64 = shares.iter().flatten().sum();
+    let others = || old.iter().zip(shares).filter(|(_, share)| share.is_none());
+    if given > ALL_PERCENT || (given < ALL_PERCENT && others().count() == 0) {
+        return Err(CommandError::Inapplicable(format!(
+            "the shares of the route's services add up to {given} %, not to 100 %"
+        )));
+    }
+    let are_equal = others().all(|(weight, _)| *weight == 0);
+    let claim = |weight: u64| if are_equal { 1 } else { weight };
+    let (mut rest, mut claims) = (
+        ALL_PERCENT - given,
+        others().map(|(weight, _)| claim(*weight)).sum::<u64>(),
+    );
+    let weights = old.iter().zip(shares).map(|(weight, share)| {
+        share.unwrap_or_else(|| {
+            let part = (rest * claim(*weight) + claims / 2)
+                .checked_div(claims)
+                .unwrap_or(0);
+            (rest, claims) = (rest - part, claims - claim(*weight));
+            part
+        })
+    });
+    Ok(weights.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_other_backends_share_the_rest_in_their_proportion() {
+        let check = |old: &[u64], shares: &[Option<u64>]| weights(old, shares).ok();
+        assert_eq!(check(&[9, 1], &[None, Some(25)]), Some(vec![75, 25]));
+        assert_eq!(check(&[0, 100], &[None, Some(0)]), Some(vec![100, 0]));
+        assert_eq!(
+            check(&[2, 1, 0, 1], &[None, None, None, Some(10)]),
+            Some(vec![60, 30, 0, 10])
+        );
+        assert_eq!(
+            check(&[1, 1, 1, 1], &[None, None, None, Some(0)]),
+            Some(vec![33, 34, 33, 0])
+        );
+        assert_eq!(check(&[1, 1], &[Some(9), Some(1)]), None);
+        assert_eq!(check(&[1, 1, 1], &[Some(90), Some(20), None]), None);
+    }
+}

@@ -1,0 +1,83 @@
+//! The schemas that commands use. The node's schemas give edits their types. The schemas of this binary say which values
+//! are secrets; if they lack a plugin, every value of its configuration counts as a secret.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use troop_api_types::plugins::PluginWithCode;
+use troop_schema::{Flavor, Registry};
+use troop_web::query::encoded;
+
+use crate::args::{KnownPlugins, Tables, Target};
+use crate::edit::FieldSchema;
+use crate::error::CommandError;
+use crate::records::member;
+
+/// Routes of this flavor have the fields of all other flavors too.
+const FLAVOR: Flavor = Flavor::Expressions;
+
+/// The schemas of the built-in entities.
+pub(super) fn built_in() -> Registry {
+    Registry::of_flavor(FLAVOR, Vec::new()).expect("invariant: the built-in schemas are consistent")
+}
+
+/// Also has the schemas of the bundled plugins.
+pub(crate) fn bundled(tables: Tables<'_>) -> Result<Registry, CommandError> {
+    tables(FLAVOR, KnownPlugins::Bundled).map_err(CommandError::Document)
+}
+
+/// Also has the schemas of the bundled plugins, and the schema of `plugin` if its code was uploaded.
+pub(super) fn with_plugin(
+    plugin: &str,
+    tables: Tables<'_>,
+    target: &Target,
+) -> Result<Registry, CommandError> {
+    if let Some(uploaded) = target.get_if_visible(&member("/troop/plugins", plugin))? {
+        let uploaded: PluginWithCode = target.parse(&uploaded)?;
+        let code = BTreeMap::from([(uploaded.name, uploaded.files)]);
+        if let Ok(registry) = tables(FLAVOR, KnownPlugins::OfCluster(&code)) {
+            return Ok(registry);
+        }
+    }
+    bundled(tables)
+}
+
+/// The node's schema of an entity.
+pub(super) fn of_entity(target: &Target, entity: &str) -> Result<FieldSchema, CommandError> {
+    Ok(FieldSchema::parse(
+        &target.get(&format!("/schemas/{entity}?unlisted=1"))?,
+    ))
+}
+
+/// The node's document about the instances of a plugin. Returns `None` if the node does not have the plugin.
+pub(crate) fn of_plugin(target: &Target, plugin: &str) -> Result<Option<Value>, CommandError> {
+    target.get_if_visible(&format!(
+        "/schemas/plugins?unlisted=1&subschema={}",
+        encoded(plugin)
+    ))
+}
+
+/// The entity with asterisks in the place of its secrets.
+pub(super) fn masked(registry: &Registry, entity: &str, record: &Value) -> Value {
+    let entity = registry
+        .entity(entity)
+        .expect("invariant: commands name built-in entities");
+    registry
+        .redacted(entity, record.as_object().cloned().unwrap_or_default())
+        .into()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use troop_schema::MASK;
+
+    use super::*;
+
+    #[test]
+    fn every_value_of_a_plugin_without_a_schema_is_hidden() {
+        let instance = json!({"name": "unknown", "config": {"pin": 1234, "login": {"as": "root"}}});
+        let shown = masked(&built_in(), "plugins", &instance);
+        assert_eq!(shown["config"], json!({"pin": MASK, "login": MASK}));
+    }
+}
