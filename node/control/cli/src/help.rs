@@ -1,6 +1,14 @@
-//! The help of `troop` itself, with the commands grouped by job. clap has headings only for arguments.
+//! What the help has beyond the texts of the arguments: the commands grouped by job, an example before each command that
+//! changes the configuration, the syntax of fields, and the fields of a plugin.
+
+mod examples;
+mod plugin_fields;
 
 use clap::Command;
+
+pub(crate) use self::examples::EXAMPLES;
+pub(crate) use self::plugin_fields::plugin_fields;
+use crate::args::EDITS;
 
 /// A command that is not named here is listed in the last group.
 const GROUPS: [(&str, &str); 7] = [
@@ -16,7 +24,38 @@ const GROUPS: [(&str, &str); 7] = [
     ("Other", ""),
 ];
 
-pub(crate) fn grouped(cli: Command) -> Command {
+/// The definition of the commands from which the help is printed.
+pub(crate) fn with_help(cli: Command) -> Command {
+    grouped(
+        EXAMPLES
+            .iter()
+            .fold(cli, |cli, example| with_example(cli, example, example)),
+    )
+}
+
+/// `rest` is the part of the example after the name of `command`.
+fn with_example(command: Command, example: &str, rest: &str) -> Command {
+    if command.has_subcommands() {
+        let (name, rest) = rest.split_once(' ').unwrap_or((rest, ""));
+        return command.mut_subcommands(|inner| match inner.get_name() == name {
+            true => with_example(inner, example, rest),
+            false => inner,
+        });
+    }
+    let takes_fields = command.get_arguments().any(|arg| arg.get_id() == "fields");
+    let about = command
+        .get_about()
+        .filter(|_| takes_fields)
+        .map(|about| format!("{about}.\n\n{EDITS}"));
+    let command = command.before_help(format!("Example: troop {example}"));
+    match about {
+        Some(about) => command.long_about(about),
+        None => command,
+    }
+}
+
+/// clap has headings only for arguments.
+fn grouped(cli: Command) -> Command {
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n\n".to_owned();
     for (at, (heading, _)) in GROUPS.iter().enumerate() {
         let members = cli.get_subcommands().filter_map(|command| {

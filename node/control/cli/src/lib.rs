@@ -37,7 +37,7 @@ use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
 
 pub use args::{KnownPlugins, Tables};
-use clap::{CommandFactory, Parser};
+use clap::{CommandFactory, Parser, error::ErrorKind};
 pub use command::{FoundPlugin, Inspect, LOG_FILE, Need, PluginCheck, PluginNeeds, set_commit};
 pub use connect::AdminAddress;
 pub use error::CommandError;
@@ -124,9 +124,11 @@ fn begin_with(
         Ok(Cli { command }) => command,
         Err(usage) => {
             // Parsed again, so that commands that run do not pay for rendering the groups.
-            let grouped = help::grouped(Cli::command()).try_get_matches_from(&args);
+            let grouped = help::with_help(Cli::command()).try_get_matches_from(&args);
             let usage = with_escaped_arguments(grouped.err().unwrap_or(usage), &args);
-            return Begin::Done(print_usage(&usage, output, errors));
+            let is_help = usage.kind() == ErrorKind::DisplayHelp;
+            let fields = is_help.then(|| help::plugin_fields(&args, tables)).flatten();
+            return Begin::Done(print_usage(&usage, fields, output, errors));
         }
     };
     let printed = match &command {
@@ -167,9 +169,18 @@ fn with_escaped_arguments(usage: clap::Error, args: &[OsString]) -> clap::Error 
     })
 }
 
-/// Help and version go to standard output, errors to standard error.
-fn print_usage(usage: &clap::Error, output: &mut dyn Write, errors: &mut dyn Write) -> u8 {
-    let text = usage.render().to_string();
+/// Help and version go to standard output, errors to standard error. The `fields` of a plugin stand before the options.
+fn print_usage(
+    usage: &clap::Error,
+    fields: Option<String>,
+    output: &mut dyn Write,
+    errors: &mut dyn Write,
+) -> u8 {
+    let mut text = usage.render().to_string();
+    if let Some(fields) = fields {
+        let options = text.find("\nOptions:").unwrap_or(text.len());
+        text.insert_str(options, &format!("\n{fields}"));
+    }
     let (result, code) = if usage.use_stderr() {
         (errors.write_all(text.as_bytes()), exit::USAGE)
     } else {
