@@ -1,5 +1,6 @@
 //! Whole commands against a fake node with prepared responses.
 
+mod changes;
 mod config;
 mod entities;
 mod errors;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueEnum};
 use troop_schema::Code;
 
-use super::guard::GuardArgs;
+use super::change::ChangeArgs;
 use super::history::{HistoryArgs, RollbackArgs};
 use super::id::id;
 use super::impact::ImpactArgs;
@@ -38,26 +38,14 @@ pub(crate) enum ConfigCommand {
     Apply {
         #[command(flatten)]
         file: DocumentArgs,
-        /// Show the changes without applying them.
-        #[arg(long)]
-        dry_run: bool,
-        #[command(flatten)]
-        impact: ImpactArgs,
-        /// Do not ask for confirmation, even if most of the configuration would be deleted. The prompt appears only
-        /// when the command runs in a terminal.
-        #[arg(long)]
-        yes: bool,
         /// Keep entities that are not in the file, instead of deleting them.
         #[arg(long)]
         keep_others: bool,
         /// Leave consumers, their credentials and their plugins as they are.
         #[arg(long)]
         skip_consumers: bool,
-        /// Reason for the change. The text is recorded in the configuration history.
-        #[arg(long, short = 'm', value_name = "TEXT")]
-        comment: Option<String>,
         #[command(flatten)]
-        guard: GuardArgs,
+        change: ChangeArgs,
         #[command(flatten)]
         target: Target,
     },

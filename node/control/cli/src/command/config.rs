@@ -19,7 +19,7 @@ use troop_api_types::changes::{ChangeSetState, Selection};
 use troop_declarative::{Document, LoadedFiles, Outside};
 use troop_schema::Flavor;
 
-use self::apply::{ApplyMode, Difference, apply, preview, warn_of_refusal};
+use self::apply::{Difference, apply, preview, warn_of_refusal};
 use self::file::Texts;
 use self::inventory::Inventory;
 use self::messages::warn;
@@ -89,25 +89,14 @@ pub(super) fn run(
         }
         ConfigCommand::Apply {
             file,
-            dry_run,
-            impact,
-            yes,
             keep_others,
             skip_consumers,
-            comment,
-            guard,
+            change,
             target,
         } => {
             let texts = Texts::read(&file, errors)?;
-            let mode = ApplyMode {
-                dry_run,
-                impact,
-                yes,
-                comment: comment.as_deref(),
-                guard,
-            };
             let mut has_warned = false;
-            apply(mode, &target, output, errors, |errors| {
+            apply(&change, &target, output, errors, |errors| {
                 let (difference, warnings) = compare(&texts, tables, &target, keep_others, skip_consumers)?;
                 if !std::mem::replace(&mut has_warned, true) {
                     warn(&warnings, errors)?;

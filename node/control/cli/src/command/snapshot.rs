@@ -15,7 +15,6 @@ use troop_backup::{SnapshotReader, verify};
 
 use crate::args::{Output, SnapshotCommand, Tables, Target};
 use crate::columns::{cell, print};
-use crate::command::config::apply::ApplyMode;
 use crate::command::status::scoped;
 use crate::error::CommandError;
 use crate::exit;
@@ -40,13 +39,7 @@ pub(super) fn run(
             target,
         } => changes::apply(
             &SnapshotRecords::read(&file, &key)?,
-            ApplyMode {
-                dry_run: change.dry_run,
-                impact: change.impact,
-                yes: change.yes,
-                comment: change.comment.as_deref(),
-                guard: change.guard,
-            },
+            &change,
             tables,
             &target,
             output,

@@ -56,7 +56,8 @@ pub(super) fn run(
         ["db_import", file, ..] => {
             parse(file, errors)?;
             writeln!(output, "parse successful, beginning import")?;
-            let apply = ["config", "apply", "--keep-others", "--", file];
+            // Kong: the import asks no question.
+            let apply = ["config", "apply", "--keep-others", "--yes", "--", file];
             on_node(&apply, prefix, tables, &mut io::sink(), errors)?;
             writeln!(output, "import successful")?;
         }

@@ -243,24 +243,23 @@ fn a_file_is_applied_on_the_revision_that_it_was_compared_with() {
     let file = TempFile::new("apply.yaml", ONE_SERVICE);
     let responses = vec![
         (200, EMPTY),
+        NO_IMPACT,
         OPENED,
         ADDED,
         (200, "{\"revision\":9,\"changes\":1}"),
     ];
     let (result, requests) = run(&["apply", file.path()], responses);
-    assert_eq!(
-        result.output, "1 created, 0 updated, 0 deleted, at revision 9\n",
-        "{}",
-        result.errors
-    );
+    let (listed, counts) = result.output.split_once('\n').unwrap_or_default();
+    assert!(listed.starts_with("+ services s ("), "{}", result.errors);
+    assert_eq!(counts, "1 created, 0 updated, 0 deleted, at revision 9\n");
     assert_eq!(result.code, 0);
-    assert_eq!(requests[1], "POST /troop/changes {\"revision\":7}");
+    assert_eq!(requests[2], "POST /troop/changes {\"revision\":7}");
     assert!(
-        requests[2].starts_with("POST /troop/changes/a1 {\"changes\":[{\"after\":{"),
+        requests[3].starts_with("POST /troop/changes/a1 {\"changes\":[{\"after\":{"),
         "{}",
-        requests[2]
+        requests[3]
     );
-    assert_eq!(requests[3], "POST /troop/changes/a1/commit {}");
+    assert_eq!(requests[4], "POST /troop/changes/a1/commit {}");
 }
 
 #[test]
@@ -270,16 +269,18 @@ fn a_file_is_compared_again_when_others_changed_the_configuration() {
     let created = (200, "{\"revision\":9}");
     let responses = vec![
         (200, EMPTY),
+        NO_IMPACT,
         OPENED,
         ADDED,
         refused,
         (200, EMPTY),
+        NO_IMPACT,
         OPENED,
         ADDED,
         created,
     ];
     let (result, requests) = run(&["apply", file.path()], responses);
-    assert_eq!((result.code, requests.len()), (0, 8), "{}", result.errors);
+    assert_eq!((result.code, requests.len()), (0, 10), "{}", result.errors);
 }
 
 #[test]
@@ -288,10 +289,10 @@ fn a_refused_change_set_is_deleted() {
     let refused = (400, "{\"message\":\"operation 0: schema violation\"}");
     let (result, requests) = run(
         &["apply", file.path()],
-        vec![(200, EMPTY), OPENED, refused, (204, "")],
+        vec![(200, EMPTY), NO_IMPACT, OPENED, refused, (204, "")],
     );
     assert_eq!(
-        (result.code, requests[3].as_str()),
+        (result.code, requests[4].as_str()),
         (1, "DELETE /troop/changes/a1")
     );
     assert!(

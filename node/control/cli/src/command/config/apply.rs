@@ -11,7 +11,7 @@ use troop_declarative::ChangeSet;
 use troop_schema::Registry;
 
 use super::send::{Envelope, dry_run, send};
-use crate::args::{GuardArgs, ImpactArgs, Output, Target};
+use crate::args::{ChangeArgs, ImpactArgs, Output, Target};
 use crate::columns::print;
 use crate::command::guard;
 use crate::command::impact;
@@ -21,6 +21,10 @@ use crate::error::CommandError;
 
 /// How often the records are compared, at most, when others change the configuration at the same time.
 const ATTEMPTS_MAX: u32 = 5;
+
+/// More changes are previewed only on request, and are not listed after they were applied. Both take memory in
+/// proportion to the changes, and nobody reads such a list.
+const REVIEWED_MAX_CHANGES: usize = 10_000;
 
 /// What has to change in the records that a cluster had at a revision.
 pub(crate) struct Difference {
@@ -48,21 +52,9 @@ impl Difference {
     }
 }
 
-#[derive(Clone, Copy)]
-pub(crate) struct ApplyMode<'a> {
-    /// Only show the changes.
-    pub(crate) dry_run: bool,
-    pub(crate) impact: ImpactArgs,
-    /// Do not ask before most records are deleted.
-    pub(crate) yes: bool,
-    /// Why it is done, for the history.
-    pub(crate) comment: Option<&'a str>,
-    pub(crate) guard: GuardArgs,
-}
-
 /// Makes the changes that `compare` finds, all of them or none.
 pub(crate) fn apply(
-    mode: ApplyMode<'_>,
+    args: &ChangeArgs,
     target: &Target,
     output: &mut dyn Write,
     errors: &mut dyn Write,
@@ -72,16 +64,15 @@ pub(crate) fn apply(
     loop {
         attempts += 1;
         let difference = compare(errors)?;
-        if mode.dry_run {
-            match check(&difference, mode, target, errors) {
+        if args.dry_run {
+            match check(&difference, args, target, errors) {
                 Err(CommandError::Refused { status: 409, .. }) if attempts < ATTEMPTS_MAX => continue,
                 checked => checked?,
             }
-            return preview(&difference, mode.impact, target, output, errors);
+            return preview(&difference, args.impact, target, output, errors);
         }
         let Difference {
             revision,
-            ref registry,
             ref changes,
             records,
             ref overruling,
@@ -91,25 +82,19 @@ pub(crate) fn apply(
             let (document, text) = report(changes, revision);
             return print(target.output, &document, |_| text, output);
         }
-        if mode.impact.fail_on_impact && !changes.is_empty() {
-            let impact = impact::of_changes(target, changes);
-            if let Err(stopped) = impact::check(&impact, mode.impact) {
-                show_with(&impact, changes, registry, target.output, output)?;
-                return Err(stopped);
-            }
-        }
+        let review = review(&difference, args, target, output, errors)?;
         let (_, _, deleted) = changes.counts();
-        if !mode.yes && deleted > confirmed.max(records / 2) {
+        if !args.yes && !review.is_confirmed && deleted > confirmed.max(records / 2) {
             confirm(
                 &format!("This deletes {deleted} of the {records} entities of the cluster. Go on?"),
                 errors,
             )?;
             confirmed = deleted;
         }
-        let query = guard::query(mode.guard, target)?;
+        let query = guard::query(args.guard, target)?;
         if !overruling.is_empty() {
             // A file that will be refused must not abort a roll-out.
-            match check(&difference, mode, target, &mut io::sink()) {
+            match check(&difference, args, target, &mut io::sink()) {
                 Err(CommandError::Refused { status: 409, .. }) if attempts < ATTEMPTS_MAX => continue,
                 checked => checked?,
             }
@@ -126,15 +111,20 @@ pub(crate) fn apply(
                 }
             }
         }
-        match send(target, difference.envelope(mode.comment, &query), changes) {
+        match send(
+            target,
+            difference.envelope(args.comment.as_deref(), &query),
+            changes,
+        ) {
             Err(CommandError::Refused { status: 409, .. }) if attempts < ATTEMPTS_MAX => {}
             sent => {
                 let committed = sent?;
                 for warning in &committed.warnings {
                     writeln!(errors, "troop: warning: {}", troop_stdx::escaped(warning))?;
                 }
+                review.show_unless_confirmed(&difference, target.output, output, errors)?;
                 let made = committed.revision;
-                return guard::finish(mode.guard, target, made, report(changes, made), output, errors);
+                return guard::finish(args.guard, target, made, report(changes, made), output, errors);
             }
         }
     }
@@ -143,7 +133,7 @@ pub(crate) fn apply(
 /// Fails with the refusal that the node would give to the changes.
 fn check(
     difference: &Difference,
-    mode: ApplyMode<'_>,
+    args: &ChangeArgs,
     target: &Target,
     errors: &mut dyn Write,
 ) -> Result<(), CommandError> {
@@ -152,12 +142,12 @@ fn check(
     }
     // The roll-outs that would be in the way of a new one are aborted before the changes are sent.
     let query = match difference.overruling.is_empty() {
-        true => guard::query(mode.guard, target)?,
+        true => guard::query(args.guard, target)?,
         false => String::new(),
     };
     if !dry_run(
         target,
-        difference.envelope(mode.comment, &query),
+        difference.envelope(args.comment.as_deref(), &query),
         &difference.changes,
     )? {
         writeln!(
@@ -191,6 +181,70 @@ pub(crate) fn warn_of_refusal(
         )?;
     }
     Ok(())
+}
+
+/// What is known about changes before they are applied.
+struct Review {
+    impact: Option<Impact>,
+    /// Whether a person has seen the changes with their impact, and wants them.
+    is_confirmed: bool,
+}
+
+/// Runs the preview, and asks before a harmful change. Fails if the change must not be made.
+fn review(
+    Difference {
+        changes, registry, ..
+    }: &Difference,
+    args: &ChangeArgs,
+    target: &Target,
+    output: &mut dyn Write,
+    errors: &mut dyn Write,
+) -> Result<Review, CommandError> {
+    let is_skipped = changes.changes().len() > REVIEWED_MAX_CHANGES && !args.impact.fail_on_impact;
+    if is_skipped {
+        writeln!(
+            errors,
+            "troop: note: more than {REVIEWED_MAX_CHANGES} changes are listed and previewed only with --dry-run"
+        )?;
+    }
+    let impact = (!is_skipped && !changes.is_empty()).then(|| impact::of_changes(target, changes));
+    let mut is_confirmed = false;
+    if let Some(impact) = &impact {
+        if let Err(stopped) = impact::check(impact, args.impact) {
+            show_with(impact, changes, registry, target.output, output)?;
+            return Err(stopped);
+        }
+        if impact::needs_question(impact, args, target.output) {
+            show(changes, registry, target.output, output)?;
+            impact::ask(impact, output)?;
+            is_confirmed = true;
+        }
+    }
+    Ok(Review { impact, is_confirmed })
+}
+
+impl Review {
+    /// Lists the changes that were applied, and warns if they are harmful.
+    fn show_unless_confirmed(
+        &self,
+        Difference {
+            changes, registry, ..
+        }: &Difference,
+        format: Output,
+        output: &mut dyn Write,
+        errors: &mut dyn Write,
+    ) -> Result<(), CommandError> {
+        let Some(impact) = self.impact.as_ref().filter(|_| !self.is_confirmed) else {
+            return Ok(());
+        };
+        if format == Output::Text && changes.changes().len() <= REVIEWED_MAX_CHANGES {
+            // The report has the counts of the last line.
+            let text = changes.rendered(registry);
+            let counts = text.trim_end().rfind('\n').map_or(0, |end| end + 1);
+            output.write_all(&text.as_bytes()[..counts])?;
+        }
+        impact::warn(impact, errors)
+    }
 }
 
 /// Shows the changes, what they would do to recent requests, and the roll-outs that are pending.

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use troop_declarative::diff as differences;
 use troop_stdx::clock::now_ms;
 
-use crate::args::{Tables, Target};
-use crate::command::config::apply::{ApplyMode, Difference, apply as apply_changes, show};
+use crate::args::{ChangeArgs, Tables, Target};
+use crate::command::config::apply::{Difference, apply as apply_changes, show};
 use crate::command::config::inventory::Inventory;
 use crate::error::CommandError;
 use crate::exit;
@@ -16,13 +16,13 @@ use super::records::SnapshotRecords;
 
 pub(super) fn apply(
     wanted: &SnapshotRecords,
-    mode: ApplyMode<'_>,
+    args: &ChangeArgs,
     tables: Tables<'_>,
     target: &Target,
     output: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> Result<u8, CommandError> {
-    apply_changes(mode, target, output, errors, |_| {
+    apply_changes(args, target, output, errors, |_| {
         let changes_of = |Inventory {
                               registry,
                               records,
