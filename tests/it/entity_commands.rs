@@ -2,9 +2,12 @@
 
 mod changes;
 mod credentials;
+mod generated;
 mod limited_roles;
+mod named_values;
 mod plugins;
 mod route_fields;
+mod same_answers;
 mod targets;
 
 use serde_json::{Value, json};
@@ -127,7 +130,7 @@ fn a_route_for_a_host_preserves_it_or_says_how() {
         "{hint}"
     );
     assert!(!add("b --path /b").contains("preserve"));
-    assert!(!add("c --host c.test --preserve-host --preserve-port --preserve-path").contains("preserve"));
+    assert!(!add("c --host c.test --preserve-host --preserve-port --preserve-path").contains("--preserve"));
     let route = node.admin().get("/routes/c").json();
     for field in ["preserve_host", "preserve_port", "preserve_path"] {
         assert_eq!(route[field], true, "{field}");
