@@ -82,6 +82,7 @@ pages! {
     start_other_proxies_works: "docs/src/start/other-proxies.md",
     guides_authentication_works: "docs/src/guides/authentication.md",
     guides_commands_works: "docs/src/guides/commands.md",
+    guides_canary_works: "docs/src/guides/canary.md",
     guides_caching_works: "docs/src/guides/caching.md",
     guides_declarative_works: "docs/src/guides/declarative.md",
     guides_grpc_works: "docs/src/guides/grpc.md",
