@@ -77,8 +77,9 @@ pub(super) fn run(
             let texts = Texts::read(&file, errors)?;
             let (difference, warnings) = compare(&texts, tables, &target, false, skip_consumers)?;
             warn(&warnings, errors)?;
+            let previewed = preview(&difference, impact, &target, output, errors);
             warn_of_refusal(&difference, &target, errors)?;
-            preview(&difference, impact, &target, output, errors)?;
+            previewed?;
             Ok(
                 if difference.changes.is_empty() && difference.overruling.is_empty() {
                     exit::OK

@@ -228,11 +228,31 @@ fn a_dry_run_changes_nothing() {
     let file = TempFile::new("dry.yaml", ONE_SERVICE);
     let (result, requests) = run(
         &["apply", file.path(), "--dry-run"],
-        vec![(200, EMPTY), NO_IMPACT],
+        vec![(200, EMPTY), OPENED, ADDED, (200, "{\"revision\":7}"), NO_IMPACT],
     );
-    assert!(requests[1].starts_with("POST /troop/impact {"), "{requests:?}");
+    let is_dry = |request: &String| request.contains("?dry_run=1 ");
+    assert!(requests[1..4].iter().all(is_dry), "{requests:?}");
+    assert!(requests[4].starts_with("POST /troop/impact {"), "{requests:?}");
     assert_eq!(result.code, 0, "{}", result.errors);
     assert!(result.output.contains("1 to create"), "{}", result.output);
+}
+
+#[test]
+fn a_dry_run_warns_if_the_node_is_too_old_to_check_the_changes() {
+    let file = TempFile::new("dry-old.yaml", ONE_SERVICE);
+    let old = (
+        400,
+        "{\"message\":\"invalid option (dry_run: POST /troop/changes does not have it)\"}",
+    );
+    let (result, _) = run(
+        &["apply", file.path(), "--dry-run"],
+        vec![(200, EMPTY), old, NO_IMPACT],
+    );
+    assert!(
+        result.code == 0 && result.errors.contains("too old"),
+        "{}",
+        result.errors
+    );
 }
 
 const OPENED: (u16, &str) = (201, "{\"id\":\"a1\"}");
