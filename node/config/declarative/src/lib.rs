@@ -74,5 +74,6 @@ pub use path::{Path, PathSegment, Position};
 pub use records::{NoId, Records};
 pub use render::{FieldChange, field_changes, record_name};
 pub use scope_error::ScopeError;
+pub use selection::Selection as TagSelection;
 pub use text::{Format, ReadError, from_yaml, to_yaml, top_level_keys};
 pub use warnings::{Lint, ValidDocument};

@@ -122,6 +122,11 @@ impl Document {
         &self.selection.select_tags
     }
 
+    /// The tags of the records that the document leaves to others.
+    pub fn ignore_tags(&self) -> &[String] {
+        &self.selection.ignore_tags
+    }
+
     pub fn warnings(&self) -> &[Diagnostic] {
         &self.warnings
     }

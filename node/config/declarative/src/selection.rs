@@ -5,11 +5,11 @@ use troop_schema::Record;
 
 /// The default selects every record.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Selection {
+pub struct Selection {
     /// A record must have all of these tags.
-    pub(crate) select_tags: Vec<String>,
+    pub select_tags: Vec<String>,
     /// A record must have none of these tags. A `*` at the end of one stands for any text.
-    pub(crate) ignore_tags: Vec<String>,
+    pub ignore_tags: Vec<String>,
 }
 
 impl Selection {
@@ -17,7 +17,7 @@ impl Selection {
         self.select_tags.is_empty() && self.ignore_tags.is_empty()
     }
 
-    pub(crate) fn contains(&self, record: &Record) -> bool {
+    pub fn contains(&self, record: &Record) -> bool {
         let has = |wanted: &String| tags_of(record).any(|tag| tag == wanted);
         self.select_tags.iter().all(has) && self.ignored_tag(record).is_none()
     }

@@ -31,6 +31,8 @@ pub struct RecordsHead {
 pub struct Selection {
     /// Only entities that have all of these tags were compared.
     pub select_tags: Vec<String>,
+    /// Entities that have one of these tags were not compared. A `*` at the end of a tag stands for any text.
+    pub ignore_tags: Vec<String>,
     /// Consumers and what belongs to them were not compared.
     pub skip_consumers: bool,
     /// Entities that the file lacks stay as they are, so only the changed ones matter.

@@ -15,6 +15,7 @@ use std::{
 };
 use troop_api_types::changes::Selection;
 use troop_catalog::{Conditions, UniqueKey, children_prefix, decode, parent_id};
+use troop_declarative::TagSelection;
 use troop_schema::{Entity, Record, Registry, managed};
 use troop_store::{
     Ensure, EventBody, Guard, Key, Op, ReadView, Revision, read, state_machine::RESTORED_CHANNEL,
@@ -217,9 +218,11 @@ fn is_selected(selection: &Selection, entity: &Entity, record: &Record) -> bool 
         .filter(|foreign| parent_id(record, foreign.field).is_some());
     let is_skipped = selection.skip_consumers
         && (is_of_consumers(entity.name()) || parents.any(|foreign| is_of_consumers(foreign.reference)));
-    let tags = record.get("tags").and_then(Value::as_array);
-    let has_tag = |tag: &String| tags.is_some_and(|own| own.iter().any(|own| own == tag));
-    !selection.keep_others && !is_skipped && selection.select_tags.iter().all(has_tag)
+    let by_tags = TagSelection {
+        select_tags: selection.select_tags.clone(),
+        ignore_tags: selection.ignore_tags.clone(),
+    };
+    !selection.keep_others && !is_skipped && by_tags.contains(record)
 }
 
 impl<'a> Rows<'a> {

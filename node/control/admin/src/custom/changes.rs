@@ -98,7 +98,7 @@ async fn open(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let selection = match request.payload.fields().get("selection") {
         None | Some(Value::Null) => Selection::default(),
         Some(selection) => Selection::deserialize(selection).map_err(|_| {
-            ApiError::bad("invalid option (selection: expected an object with select_tags, skip_consumers and keep_others)")
+            ApiError::bad("invalid option (selection: expected an object with select_tags, ignore_tags, skip_consumers or keep_others)")
         })?,
     };
     let id = api

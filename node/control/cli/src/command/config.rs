@@ -179,6 +179,7 @@ fn compare(
         } = texts.load(registry, outside, inventory.is_partial)?;
         let selection = Selection {
             select_tags: document.select_tags().to_vec(),
+            ignore_tags: document.ignore_tags().to_vec(),
             skip_consumers: skips_consumers,
             keep_others: keeps_others,
         };

@@ -131,6 +131,16 @@ async fn a_change_set_conflicts_with_writes_to_what_it_changes_or_has_compared()
             ("POST /services", tagged("more", "b")),
             409,
         ),
+        (
+            &json!({"ignore_tags": ["team-*"]}),
+            ("POST /services", tagged("more", "team-b")),
+            200,
+        ),
+        (
+            &json!({"ignore_tags": ["team-*"]}),
+            ("POST /services", tagged("more", "b")),
+            409,
+        ),
         (&Value::Null, consumer(), 409),
     ] {
         let cluster = shop().await;
