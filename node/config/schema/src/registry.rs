@@ -171,8 +171,7 @@ impl Registry {
         if let Some(hint) = enterprise_plugins::hint(name) {
             return Some(hint);
         }
-        let names = self.plugins().map(|plugin| plugin.name().to_owned());
-        troop_stdx::nearest(name, names).map(|nearest| format!("did you mean '{nearest}'?"))
+        crate::similar_plugins::hint_among(name, &self.plugins.keys().copied().collect::<Vec<_>>())
     }
 
     /// Sorted by name.

@@ -42,7 +42,6 @@ use std::io::Write;
 
 pub use self::detach::LOG_FILE;
 pub(crate) use self::detach::report_ready;
-pub(crate) use self::plugin::plugin_hint;
 pub use self::plugin::{FoundPlugin, Inspect, Need, PluginCheck, PluginNeeds};
 pub use self::version::set_commit;
 use crate::args::{Command, ConfigCommand, Tables};

@@ -15,7 +15,6 @@ use std::io::Write;
 
 pub use self::check::{Inspect, Need, PluginCheck, PluginNeeds};
 pub use self::files::FoundPlugin;
-pub(crate) use self::names::hint_among as plugin_hint;
 use self::scope::Scope;
 use super::change::Changer;
 use crate::args::{PluginCommand, Tables};

@@ -9,7 +9,7 @@ use serde_json::Value;
 use troop_stdx::escaped;
 
 use crate::args::{Cli, Tables, Target};
-use crate::command::{plugin_hint, schemas};
+use crate::command::schemas;
 
 /// The help must not hang if no node runs at the address.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -33,7 +33,8 @@ pub(crate) fn plugin_fields(args: &[OsString], tables: Tables<'_>) -> Option<Str
     let bundled = registry.document_with_unlisted(registry.entity("plugins")?, Some(plugin));
     let Some(document) = bundled.or_else(of_node) else {
         let names: Vec<&str> = registry.plugins().map(|plugin| plugin.name()).collect();
-        let hint = plugin_hint(plugin, &names).unwrap_or_else(|| "name its node with --admin".to_owned());
+        let hint = troop_schema::hint_among(plugin, &names)
+            .unwrap_or_else(|| "name its node with --admin".to_owned());
         return Some(format!("The fields of the plugin {plugin} are unknown; {hint}\n"));
     };
     let (_, config) = fields(&document).find(|(name, _)| *name == "config")?;

@@ -50,50 +50,6 @@ pub(super) fn typed_name(schema: &FieldSchema, field: &str) -> String {
 pub(super) fn hint(plugin: &str, target: &Target) -> Option<String> {
     let document = target.get("/plugins/enabled").ok()?;
     let names = document["enabled_plugins"].as_array()?.iter();
-    hint_among(
-        plugin,
-        &names.filter_map(|name| name.as_str()).collect::<Vec<_>>(),
-    )
-}
-
-/// Finds a typo, or else the shortest name that contains this name if hyphens are ignored.
-pub(crate) fn hint_among(plugin: &str, names: &[&str]) -> Option<String> {
-    if names.contains(&plugin) {
-        return None;
-    }
-    let bare = |name: &str| name.to_ascii_lowercase().replace(['-', '_'], "");
-    let containing = || {
-        let longer = names.iter().filter(|name| bare(name).contains(&bare(plugin)));
-        longer
-            .min_by_key(|name| name.len())
-            .map(|name| (*name).to_owned())
-    };
-    let nearest =
-        troop_stdx::nearest(plugin, names.iter().map(|name| (*name).to_owned())).or_else(containing)?;
-    Some(format!("did you mean '{nearest}'?"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_typo_or_a_part_of_a_name_leads_to_the_plugin() {
-        let names = [
-            "response-ratelimiting",
-            "rate-limiting-advanced",
-            "rate-limiting",
-            "key-auth",
-        ];
-        for (typed, meant) in [
-            ("ratelimit", Some("rate-limiting")),
-            ("Key_Auth", Some("key-auth")),
-            ("kay-auth", Some("key-auth")),
-            ("key-auth", None),
-            ("firewall", None),
-        ] {
-            let expected = meant.map(|name| format!("did you mean '{name}'?"));
-            assert_eq!(hint_among(typed, &names), expected, "{typed}");
-        }
-    }
+    let names: Vec<&str> = names.filter_map(|name| name.as_str()).collect();
+    troop_schema::hint_among(plugin, &names).filter(|_| !names.contains(&plugin))
 }
