@@ -3,17 +3,13 @@
 //! the batch changed would fail, and is not needed: the guards of the earlier write cover it. So only the
 //! first guard about each row is kept, and a prefix need not be empty if a later write adds to it.
 
-use crate::{error::ChangeError, plan::Plan};
+use crate::{error::ChangeError, pending_writes::PendingWrites, plan::Plan};
 use std::{
-    collections::BTreeMap,
     mem::take,
     sync::{Mutex, PoisonError},
 };
 use troop_catalog::{Conditions, PreparedWrite};
-use troop_store::{
-    Ensure, Guard, History, Key, Op, ReadView, Revision, Row, ViewError, state::merge_changes,
-};
-use uuid::Uuid;
+use troop_store::{Ensure, Op, ReadView};
 
 pub struct Batch(Mutex<Option<Collected>>);
 
@@ -21,13 +17,6 @@ struct Collected {
     plan: Plan,
     writes: PendingWrites,
     ensures: Vec<Ensure>,
-}
-
-/// What some ops would change.
-#[derive(Debug, Default)]
-pub struct PendingWrites {
-    rows: BTreeMap<Key, Option<Row>>,
-    ops: Vec<Op>,
 }
 
 impl Batch {
@@ -68,7 +57,7 @@ impl Batch {
         } = collected.expect("invariant: a batch is finished once");
         let guards = Vec::new();
         plan.rely_on(Conditions { guards, ensures });
-        (plan, writes.ops)
+        (plan, writes.into_ops())
     }
 }
 
@@ -83,105 +72,10 @@ impl Collected {
                 self.ensures
                     .retain(|Ensure::PrefixEmpty(prefix)| key.strip_prefix(prefix).is_none());
             }
-            self.writes.apply(&op, view.revision());
-            self.writes.ops.push(op);
+            self.writes.push(op, view.revision());
         }
         self.ensures.append(&mut prepared.ensures);
         Ok(())
-    }
-}
-
-impl PendingWrites {
-    /// Their rows get this revision.
-    pub(crate) fn of(ops: Vec<Op>, revision: Revision) -> Self {
-        let mut pending = PendingWrites::default();
-        for op in &ops {
-            pending.apply(op, revision);
-        }
-        PendingWrites { ops, ..pending }
-    }
-
-    pub fn ops(&self) -> &[Op] {
-        &self.ops
-    }
-
-    /// Each changed record once: its entity, its id, and its JSON unless it is deleted.
-    pub fn records(&self) -> impl Iterator<Item = (&str, Uuid, Option<&[u8]>)> {
-        self.rows.iter().filter_map(|(key, row)| {
-            let (entity, id) = key.as_record()?;
-            Some((
-                entity,
-                Uuid::from_slice(id).ok()?,
-                row.as_ref().map(|row| &row.value[..]),
-            ))
-        })
-    }
-
-    pub(crate) fn rows(&self) -> &BTreeMap<Key, Option<Row>> {
-        &self.rows
-    }
-
-    pub fn over<'a>(&'a self, view: &'a dyn ReadView) -> impl ReadView + 'a {
-        OverlayView { view, pending: self }
-    }
-
-    /// Whether an earlier write determines the outcome of the guard.
-    fn covers(&self, guard: &Guard) -> bool {
-        match guard {
-            Guard::Absent(key) | Guard::Present(key) | Guard::RevisionIs { key, .. } => {
-                self.rows.contains_key(key)
-            }
-            Guard::GlobalRevisionIs(_) | Guard::UnchangedSince(_) => false,
-        }
-    }
-
-    fn apply(&mut self, op: &Op, revision: Revision) {
-        match op {
-            Op::Put { key, value } => {
-                let row = Row {
-                    created: revision,
-                    modified: revision,
-                    value: value.clone(),
-                };
-                self.rows.insert(key.clone(), Some(row));
-            }
-            Op::Delete { key } => drop(self.rows.insert(key.clone(), None)),
-            Op::Emit { .. } | Op::CompactEvents { .. } | Op::Unstage { .. } | Op::Rewrite { .. } => {}
-        }
-    }
-}
-
-/// The stored state with the pending writes on top.
-struct OverlayView<'a> {
-    view: &'a dyn ReadView,
-    pending: &'a PendingWrites,
-}
-
-impl ReadView for OverlayView<'_> {
-    fn revision(&self) -> Revision {
-        self.view.revision()
-    }
-
-    fn get(&self, key: &Key) -> Result<Option<Row>, ViewError> {
-        match self.pending.rows.get(key) {
-            Some(row) => Ok(row.clone()),
-            None => self.view.get(key),
-        }
-    }
-
-    fn scan(&self, prefix: &Key, after: Option<&Key>, limit: usize) -> Result<Vec<(Key, Row)>, ViewError> {
-        let from = after.filter(|after| *after >= prefix);
-        let own = self.pending.rows.range(from.unwrap_or(prefix).clone()..);
-        let own = own
-            .take_while(|(key, _)| key.strip_prefix(prefix).is_some())
-            .filter(|(key, _)| Some(*key) != from)
-            .map(|(key, row)| (key.clone(), row.clone()));
-        merge_changes(own, limit, |limit| self.view.scan(prefix, after, limit))
-    }
-
-    /// Pending writes are in no history yet.
-    fn history(&self) -> History<'_> {
-        self.view.history()
     }
 }
 
@@ -192,7 +86,8 @@ mod tests {
     use std::sync::Arc;
     use troop_catalog::Catalog;
     use troop_schema::Registry;
-    use troop_store::{MemoryStore, read};
+    use troop_store::{Guard, Key, MemoryStore, Revision, read};
+    use uuid::Uuid;
 
     /// An empty batch on a store that has these records.
     fn batch_on(records: &[u8]) -> (Arc<MemoryStore>, Batch) {

@@ -5,7 +5,8 @@ use crate::{
     author::Author,
     error::{ChangeError, check_whole},
     idempotency::applied_rows,
-    plan::{Plan, Reads},
+    plan::Plan,
+    reads::Reads,
     writer::Writer,
 };
 use serde_json::Value;

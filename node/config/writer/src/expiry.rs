@@ -4,7 +4,10 @@
 //! Only the leader does it, so that nodes do not compete, and only for what has expired by the clocks of a majority.
 //! A failed attempt is repeated.
 
-use crate::{Author, ChangeError, ConfigStore, Plan, Writer, idempotency::stale_rows};
+use crate::{
+    author::Author, config_store::ConfigStore, error::ChangeError, idempotency::stale_rows, plan::Plan,
+    writer::Writer,
+};
 use std::{sync::Arc, time::Duration};
 use troop_catalog::{Catalog, CatalogError, CurrentCatalog, PreparedWrite};
 use troop_schema::Record;

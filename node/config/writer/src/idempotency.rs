@@ -4,7 +4,7 @@
 //! the same key is refused. Responses are removed after [`KEPT_MS`] ([`stale_rows`]). Errors are not stored: a refused
 //! request changed nothing.
 
-use crate::{error::ChangeError, plan::Plan, roles::Role};
+use crate::{error::ChangeError, roles::Role};
 use serde_json::{Value, json};
 use troop_schema::Record;
 use troop_stdx::clock::now_ms;
@@ -83,14 +83,13 @@ impl IdempotencyKey {
         }))
     }
 
-    /// Adds the key and the response, as this role gets it, to the plan of a write.
-    pub fn store_with(
+    /// The guards and ops that store the key, and the response as this role gets it, together with a write.
+    pub fn rows(
         &self,
-        plan: &mut Plan,
         view: &dyn ReadView,
         (record, warnings): (&Record, Value),
         role: &Role,
-    ) -> Result<(), ChangeError> {
+    ) -> Result<([Guard; 2], Vec<Op>), ChangeError> {
         let key = row_of(self.shared);
         let (used, unchanged) = match view.get(&key)?.filter(|row| self.is_of_another_sender(row)) {
             Some(Row {
@@ -98,7 +97,7 @@ impl IdempotencyKey {
             }) => (self.own, Guard::RevisionIs { key, revision }),
             None => (self.shared, Guard::Absent(key)),
         };
-        plan.require([unchanged, Guard::Absent(row_of(self.own))]);
+        let guards = [unchanged, Guard::Absent(row_of(self.own))];
         let response = json!({
             "request": self.request.to_string(),
             "sender": self.own.to_string(),
@@ -114,7 +113,7 @@ impl IdempotencyKey {
             key,
             value: value.into(),
         });
-        plan.add(view, ops.into())
+        Ok((guards, ops.into()))
     }
 
     /// Earlier releases did not store the sender, so their rows count as everybody's.

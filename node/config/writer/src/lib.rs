@@ -15,7 +15,9 @@ mod growth;
 pub mod guards;
 mod idempotency;
 pub mod managed;
+mod pending_writes;
 mod plan;
+mod reads;
 mod request_ids;
 pub mod retention;
 pub mod roles;
@@ -27,7 +29,7 @@ mod writer;
 
 pub use attempts::{Prepared, write};
 pub use author::Author;
-pub use batch::{Batch, PendingWrites};
+pub use batch::Batch;
 pub use change_sets::{ChangeSets, Committing, CompleteChangeSet, OpenChangeSet};
 pub use config_store::ConfigStore;
 pub use document::{
@@ -37,6 +39,8 @@ pub use document::{
 pub use error::{ChangeError, no_change};
 pub use growth::Growth;
 pub use idempotency::{IdempotencyKey, StoredResponse, applied_at, stale_rows};
-pub use plan::{Plan, Reads};
+pub use pending_writes::PendingWrites;
+pub use plan::Plan;
+pub use reads::Reads;
 pub use write_queues::WriteQueues;
 pub use writer::Writer;

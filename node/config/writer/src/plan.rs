@@ -4,24 +4,24 @@
 //! A plan is applied at one revision, and only if nothing that it has read was changed meanwhile ([`Reads`]).
 
 mod controller_writes;
-mod reads;
+mod dependencies;
 mod staging;
 
 use crate::{
     author::Author,
-    batch::PendingWrites,
     error::ChangeError,
     growth::Growth,
     guards::GuardRequest,
     managed,
+    pending_writes::PendingWrites,
+    reads::Reads,
     roles::{Approval, Role, refuse_masks},
     writer::Writer,
 };
-pub use reads::Reads;
-use reads::{Dependencies, guarded_key};
+use dependencies::{Dependencies, guarded_key};
 use staging::Staging;
 use std::{mem::take, sync::Arc, time::Duration};
-use troop_catalog::Conditions;
+use troop_catalog::{Conditions, PreparedWrite};
 use troop_store::{FailedCondition, Guard, Op, Outcome, ProposeError, ReadView, Revision, Store, Txn, read};
 
 /// A hundred thousand consumers with their keys are applied in some seconds.
@@ -48,8 +48,31 @@ pub struct Plan {
     within: Duration,
 }
 
+impl Writer {
+    /// An empty plan for a change that is worked out on the state of `since`.
+    pub fn plan(&self, author: Author, since: Revision, reads: Reads) -> Plan {
+        Plan::new(self.clone(), author, since, reads)
+    }
+
+    /// The plan of a write that the catalog has prepared on `view`. It takes the ops and conditions out of the write.
+    pub fn plan_write(
+        &self,
+        view: &dyn ReadView,
+        author: Author,
+        prepared: &mut PreparedWrite,
+    ) -> Result<Plan, ChangeError> {
+        let mut plan = self.plan(author, view.revision(), Reads::Guarded);
+        plan.rely_on(Conditions {
+            guards: take(&mut prepared.guards),
+            ensures: take(&mut prepared.ensures),
+        });
+        plan.add(view, take(&mut prepared.ops))?;
+        Ok(plan)
+    }
+}
+
 impl Plan {
-    pub(crate) fn new(writer: Writer, author: Author, since: Revision, reads: Reads) -> Self {
+    fn new(writer: Writer, author: Author, since: Revision, reads: Reads) -> Self {
         Plan {
             staging: Staging::new(Arc::clone(&writer.store), author),
             has_role: false,
@@ -220,7 +243,7 @@ impl Plan {
             guard.begin(
                 (view, registry),
                 written,
-                self.author(),
+                (&self.author().actor, self.author().comment.as_deref()),
                 &self.replaced_rollouts,
                 &mut ops,
             )

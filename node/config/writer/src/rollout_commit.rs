@@ -7,7 +7,8 @@ use crate::{
     document::joined,
     error::{ChangeError, no_change},
     guards::{PendingChange, StoredGuard},
-    plan::{Plan, Reads},
+    plan::Plan,
+    reads::Reads,
     writer::Writer,
 };
 use std::time::Duration;

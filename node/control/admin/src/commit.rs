@@ -93,7 +93,9 @@ impl ApiContext {
         if let Some(key) = &request.idempotency_key {
             let response = (record, json!(warnings));
             read(&*self.whole_store, |view| {
-                key.store_with(plan, view, response, &self.role)
+                let (guards, ops) = key.rows(view, response, &self.role)?;
+                plan.require(guards);
+                plan.add(view, ops)
             })?;
         }
         Ok(())

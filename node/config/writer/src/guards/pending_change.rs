@@ -3,7 +3,7 @@
 //! time. The rows are encrypted if records are.
 
 use super::stored::{StoredGuard, part_key};
-use crate::{batch::PendingWrites, error::ChangeError, plan::Reads};
+use crate::{error::ChangeError, pending_writes::PendingWrites, reads::Reads};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeSet;

@@ -5,7 +5,7 @@ use super::{
     pending_change::PendingChange,
     stored::{GuardRow, RolloutRow, StoredGuard, part_key, pending_prefix},
 };
-use crate::{author::Author, error::ChangeError, idempotency::stores_response};
+use crate::{error::ChangeError, idempotency::stores_response};
 use std::{collections::BTreeSet, ops::RangeInclusive, time::Duration};
 use troop_api_types::guards::{GuardState, Rollout};
 use troop_catalog::PLUGIN_CODE;
@@ -73,7 +73,7 @@ impl GuardRequest {
         &self,
         (view, registry): (&dyn ReadView, &Registry),
         entities: &BTreeSet<String>,
-        author: &Author,
+        (actor, comment): (&str, Option<&str>),
         ended: &[Revision],
         ops: &mut Vec<Op>,
     ) -> Result<Option<Guard>, ChangeError> {
@@ -102,9 +102,9 @@ impl GuardRequest {
         let row = GuardRow {
             version: GuardRow::VERSION,
             id: self.id,
-            actor: author.actor.clone(),
+            actor: actor.to_owned(),
             role: self.role.clone(),
-            comment: author.comment.clone(),
+            comment: comment.map(str::to_owned),
             at_ms: now_ms(),
             watch_ms: self.watch.map(|time| time.as_millis() as u64),
             confirm_ms: self.confirm_within.map(|time| time.as_millis() as u64),

@@ -2,7 +2,7 @@
 //! ([`troop_store::stage`]). Chunks that a crashed node left behind are removed by the leader.
 //! In a dry run each entry is checked as the store would check it, and none is proposed.
 
-use super::reads::guarded_key;
+use super::dependencies::guarded_key;
 use crate::{
     author::Author,
     config_store::ConfigStore,

@@ -5,7 +5,8 @@
 use super::controller_writes::{ControllerWrites, is_apart_since};
 use crate::{
     error::ChangeError,
-    roles::{Consulted, Role, sees},
+    reads::Reads,
+    roles::{Consulted, sees},
     writer::Writer,
 };
 use serde_json::Value;
@@ -24,34 +25,6 @@ use uuid::Uuid;
 
 /// Events read at a time. Each may have two values of up to a megabyte.
 const EVENTS_PER_READ: usize = 16;
-
-/// What the maker of a plan has looked at.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Reads {
-    /// Only the rows that its conditions name.
-    Guarded,
-    /// These rows, and all entities of the selection that its role includes.
-    Selection(Selection),
-    /// All instances and entities of plugins, and that their parents exist.
-    Plugins,
-    /// The whole configuration, without the entities of the Kubernetes controller.
-    Everything,
-}
-
-impl Reads {
-    /// Of a file that replaces the selected entities of a role.
-    pub(crate) fn of_file(role: &Role, selection: Selection) -> Self {
-        match role.limits().is_none_or(|rights| rights.all) && selection == Selection::default() {
-            true => Reads::Everything,
-            false => Reads::Selection(selection),
-        }
-    }
-
-    /// Whether the plan has a condition for each row that the validity of its change depends on.
-    pub(crate) fn has_guards(&self) -> bool {
-        matches!(self, Reads::Guarded | Reads::Selection(_))
-    }
-}
 
 pub(super) struct Dependencies {
     /// The revision of the state that the change was worked out on.
