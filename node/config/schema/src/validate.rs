@@ -95,7 +95,7 @@ impl<'r> Validator<'r> {
         if field.referenceable && is_vault_reference(value) {
             return Ok(()); // its value is not known yet
         }
-        if *value == crate::MASK && field.accepts_mask() {
+        if *value == crate::masking_rule::MASK && field.accepts_mask() {
             return Ok(());
         }
         if let Some(Rule::Eq(Value::Null)) = rules.clone().next() {

@@ -4,7 +4,10 @@
 //! The error of a field is searched only for the secrets of that field. Otherwise a client could have its own text
 //! quoted, and learn from the asterisks how a stored secret in another field begins.
 
-use super::{parts::hidden_parts, redact};
+use super::{
+    parts::hidden_parts,
+    records::{SECRET_MIN_BYTES, redact},
+};
 use crate::{
     field_errors::{FieldError, FieldErrors},
     layers::Layers,
@@ -14,9 +17,6 @@ use crate::{
 use serde_json::Value;
 use std::{cmp::Reverse, collections::BTreeSet};
 
-/// A shorter text protects nothing, and occurs in messages by chance. Kong: its messages have the value, and clients that
-/// compare messages use such short values.
-pub(super) const SECRET_MIN_BYTES: usize = 5;
 /// A shorter call or template has no room for a credential. Kong: its tests compare the errors about `print(` and `$(1 + )`.
 const CODE_MIN_BYTES: usize = 8;
 

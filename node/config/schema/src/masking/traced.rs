@@ -4,10 +4,13 @@
 //! readable unless its header, argument or body field is named like a credential, and so does the value of a standard
 //! header that never holds a credential.
 
-use super::{Place, Walk, parts::hidden_parts, texts::names_a_credential};
+use super::{
+    parts::hidden_parts,
+    records::{Place, Walk},
+};
 use crate::{
     entities::routes, entity::Entity, layers::Layers, masking_rule::Masking, plugin::PluginSchema,
-    record::Record,
+    record::Record, secret_texts::names_a_credential,
 };
 use serde_json::Value;
 use std::sync::LazyLock;

@@ -6,9 +6,9 @@
 use crate::{
     check::{Branch, Check},
     field::Field,
-    masking::with_secret_operands,
     masking_rule::{MASK, Masking},
     record::Record,
+    secret_texts::with_secret_operands,
 };
 use serde_json::Value;
 use troop_expression::{Expression, Subsystem};

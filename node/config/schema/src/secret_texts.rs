@@ -55,7 +55,7 @@ const URL_ENDINGS: [&str; 11] = [
 ];
 
 /// What is shown of a text; `None` if it has nothing to hide.
-pub(super) fn shown(text: &str, masking: Masking) -> Option<String> {
+pub(crate) fn shown(text: &str, masking: Masking) -> Option<String> {
     // Certificate and key are often kept in one file.
     if text.contains("PRIVATE KEY-----") {
         let name = text.split_once(':').filter(|_| is_pair(masking));
@@ -163,18 +163,18 @@ pub fn names_a_secret(name: &str) -> bool {
 }
 
 /// Whether a header, a query argument or a body field has the name of a credential.
-pub(super) fn names_a_credential(name: &str) -> bool {
+pub(crate) fn names_a_credential(name: &str) -> bool {
     let lower = name.to_ascii_lowercase().replace('_', "-");
     names_a_secret(name) || lower == "sig" || CREDENTIAL_ENDINGS.iter().any(|end| lower.ends_with(end))
 }
 
-pub(super) fn names_a_url(name: &str) -> bool {
+pub(crate) fn names_a_url(name: &str) -> bool {
     let last = words(name).last().unwrap_or_default();
     URL_ENDINGS.iter().any(|end| end.eq_ignore_ascii_case(last))
 }
 
 /// Whether a field has the name of headers with their values.
-pub(super) fn names_headers(name: &str) -> bool {
+pub(crate) fn names_headers(name: &str) -> bool {
     let has = |wanted: &str| words(name).any(|word| word.eq_ignore_ascii_case(wanted));
     has("headers") && !has("claims") && !has("names")
 }
