@@ -260,7 +260,10 @@ fn plugin_add_names_the_files_of_the_plugin_that_it_does_not_upload() {
     ]);
     files.link("p/lib", "gone");
     let uploaded = r#"{"name": "p", "version": "1.0.0", "priority": 1, "revision": 1}"#;
-    let node = HttpServer::start(|_| (200, Vec::new(), uploaded.to_owned()));
+    let node = HttpServer::start(|request| match request.method.as_str() {
+        "PUT" => (200, Vec::new(), uploaded.to_owned()),
+        _ => (404, Vec::new(), r#"{"message": "Not found"}"#.to_owned()),
+    });
     let added = program::run(&[
         "plugin",
         "add",
