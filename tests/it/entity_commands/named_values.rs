@@ -14,7 +14,7 @@ use std::process::Command;
 use troop_tests::{node::Node, ports, program};
 
 const ROUNDS: u64 = 24;
-/// How often a refused value is replaced by another one.
+/// The number of values that the test generates for a field while the node refuses them.
 const ATTEMPTS: usize = 6;
 
 /// These fields identify the entity in the command, are set by the node, or are the exception. A plugin stays

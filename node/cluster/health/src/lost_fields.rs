@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 /// One run of a tool deletes and creates the entity. A run over many thousands of entities takes minutes.
 const PAIR_WITHIN_MS: u64 = 10 * 60_000;
-/// After a day, a loss that nobody has repaired counts as intended.
+/// Fields that an entity lost when it was created again are reported for a day. After that, the loss counts as intended.
 const REPORTED_FOR_MS: u64 = 24 * 3_600_000;
 const DELETIONS_MAX: usize = 1_024;
 /// About 1 MiB.

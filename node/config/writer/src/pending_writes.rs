@@ -55,7 +55,7 @@ impl PendingWrites {
         }
     }
 
-    /// Adds an op whose row gets this revision.
+    /// Adds a pending write. Reads see its row as last modified at `revision`.
     pub(crate) fn push(&mut self, op: Op, revision: Revision) {
         self.apply(&op, revision);
         self.ops.push(op);

@@ -49,7 +49,7 @@ pub struct Plan {
 }
 
 impl Writer {
-    /// An empty plan for a change that is worked out on the state of `since`.
+    /// Begins an empty plan. `since` is the revision of the configuration from which the change was computed.
     pub fn plan(&self, author: Author, since: Revision, reads: Reads) -> Plan {
         Plan::new(self.clone(), author, since, reads)
     }

@@ -96,7 +96,7 @@ pub enum CommandError {
     Document(String),
     #[error("{0}; nothing was changed")]
     Inapplicable(String),
-    /// An entity is no longer as the command has read it.
+    /// Another client changed an entity between the command's read and its write.
     #[error("others keep changing the same entities; nothing was changed")]
     ConcurrentChange,
     #[error("the change would do harm; nothing was changed")]

@@ -17,7 +17,7 @@ use uuid::Uuid;
 pub(crate) struct Consulted {
     /// The routes, services, consumers and groups whose plugins were compared.
     pub(super) scopes: HashSet<Uuid>,
-    /// The names of budgets and counters that the role newly uses.
+    /// The names of shared budgets and counters that this change makes the role's plugins use.
     pub(super) shared_names: BTreeSet<String>,
 }
 
