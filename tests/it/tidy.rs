@@ -43,6 +43,26 @@ fn imports_go_strictly_down_the_layers() {
     }
 }
 
+/// The folders below `node/`, lowest first.
+const FOLDERS: [&str; 6] = ["base", "config", "cluster", "proxy", "plugins", "control"];
+
+#[test]
+fn a_folder_of_the_node_imports_only_lower_folders() {
+    let members = Workspace::read().members;
+    let rank = |member: &Member| {
+        let folder = member.path.strip_prefix("node/")?.split('/').next()?;
+        let rank = FOLDERS.iter().position(|own| *own == folder);
+        Some(rank.unwrap_or_else(|| panic!("node/{folder} is not among the folders")))
+    };
+    for member in members.iter().filter(|member| rank(member).is_some()) {
+        let imports = member.workspace_imports(&["dependencies", "build-dependencies"]);
+        for imported in members.iter().filter(|other| imports.contains(&other.name)) {
+            let (own, other) = (&member.path, &imported.path);
+            assert!(rank(imported) <= rank(member), "{own} imports {other}");
+        }
+    }
+}
+
 /// Workspaces of their own, in no layer.
 const OUTSIDE: [&str; 1] = ["proto/generator"];
 
@@ -275,7 +295,7 @@ fn pure_logic_does_not_read_the_clock() {
         "node/config/catalog/src/",
         "node/config/model/src/",
         "node/config/schema/src/",
-        "node/proxy/router/src/",
+        "node/config/router/src/",
         "raft-store/txn/src/",
     ];
     let mut checked = sources();
