@@ -157,11 +157,12 @@ fn only_the_client_the_gateway_and_the_peer_network_open_connections() {
 }
 
 /// What reasons about a configuration asks the descriptors of plugins.
-const WITHOUT_PLUGIN_NAMES: [&str; 5] = [
+const WITHOUT_PLUGIN_NAMES: [&str; 6] = [
     "node/config/lint/src/",
     "node/config/model/src/",
     "node/control/admin/src/guards/",
     "node/proxy/gateway/src/",
+    "node/proxy/http/src/",
     "node/proxy/impact/src/",
 ];
 

@@ -17,12 +17,11 @@ use crate::{
         udp_sessions::UdpSessions,
     },
     config::compile::Service,
-    http::error::Refusal,
-    limits::Limits,
     observe::metrics::WorkerMetrics,
     options::GatewayOptions,
 };
 use std::{cell::Cell, rc::Rc, sync::Arc};
+use troop_http::{error::Refusal, limits::Limits};
 use troop_plugin_api::Matched;
 use troop_telemetry::incident::{self, IncidentKind};
 

@@ -15,12 +15,6 @@ use crate::{
         request::{BodyFraming, ParsedRequest, parse as parse_request},
         response::{set_framing, write_head},
     },
-    http::{
-        chunked::{ChunkedDecoder, Decoded},
-        error::ProxyError,
-        header_overlay::HeaderOverlay,
-        host::HostCache,
-    },
     proxy::validate::{self, RequestTarget},
     upstream::http1::{
         request_head::{BodyLength, ForwardedHeaders, RequestHead},
@@ -30,6 +24,12 @@ use crate::{
 use bytes::{Bytes, BytesMut};
 use http::{Method, StatusCode};
 use httparse::Status;
+use troop_http::{
+    chunked::{ChunkedDecoder, Decoded},
+    error::ProxyError,
+    header_overlay::HeaderOverlay,
+    host::HostCache,
+};
 use troop_router::normalize_path;
 
 /// Smaller than in production, so that the limit is reached.

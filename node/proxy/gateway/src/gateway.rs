@@ -27,7 +27,6 @@ use crate::{
             default_certificate::{CertificateError, OwnCertificates, upstream_client_certificate},
         },
     },
-    http::body_files::BodyFiles,
     lookup::{
         ConsumerLookup, HasUpstream, LOOKUP_TIMEOUT, background_tasks::TaskSpawner, cache::LookupCache,
         record_writer::RecordWriter,
@@ -69,6 +68,7 @@ use tokio::{
 };
 use troop_api_types::routing::TriedRequest;
 use troop_catalog::Catalog;
+use troop_http::body_files::BodyFiles;
 use troop_impact::{Change, RecentRequests, Routing};
 use troop_model::Snapshot;
 use troop_plugin_api::{BackgroundTasks, HostNames};

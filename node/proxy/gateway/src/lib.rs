@@ -24,8 +24,7 @@
 //! | `lookup` | consumers and credentials: cache and store reader |
 //! | `balancing` | targets, DNS, health checks, hashing inputs |
 //! | `options` | the argument of [`Gateway::start`] |
-//! | `http` | headers, bodies, error responses, gRPC status, request ids |
-//! | the rest | TLS, stored records, limits, timers, overload detection |
+//! | the rest | TLS, stored records, overload detection |
 //!
 //! Workers own their connections, pools and counters and never wait for each other. Store reads, DNS and
 //! compilation of the configuration run on the control runtime. Workers get the result as one immutable
@@ -39,10 +38,8 @@ mod downstream;
 #[cfg(any(fuzzing, test))]
 pub mod fuzzing;
 mod gateway;
-mod http;
 mod in_place;
 pub mod kong_metrics;
-mod limits;
 mod lookup;
 mod observe;
 mod open_ports;
@@ -52,10 +49,8 @@ mod policy;
 mod proxy;
 mod records;
 pub mod sharing;
-mod slow_bodies;
 mod stream;
 mod subrequests;
-mod timer;
 mod tls;
 mod trial;
 mod upstream;
@@ -84,13 +79,6 @@ pub use crate::{
         Drained, Gateway, GatewayStatus, StartError,
         control::{NewLogs, ReloadError, WorkerControl},
     },
-    http::{
-        body_files::BodyFileOptions,
-        compression::CompressionOptions,
-        error_pages::{ERROR_TEMPLATE_MAX_BYTES, ErrorPages, ErrorTemplate, ErrorTemplateError},
-        real_ip::RealIp,
-    },
-    limits::Limits,
     lookup::pending::PendingRecords,
     observe::{
         access_log::{Reopen, loggers::AccessLogError},
@@ -109,6 +97,13 @@ pub use crate::{
         client_authorities::{ClientAuthorities, NoAuthority},
     },
     trial::TrialError,
+};
+pub use troop_http::{
+    body_files::BodyFileOptions,
+    compression::CompressionOptions,
+    error_pages::{ERROR_TEMPLATE_MAX_BYTES, ErrorPages, ErrorTemplate, ErrorTemplateError},
+    limits::Limits,
+    real_ip::RealIp,
 };
 pub use troop_settings::{AccessLog, Coding, DnsRecord, ErrorType, Headers, ProxiedCondition, RealIpHeader};
 pub use troop_writer::ConfigStore;

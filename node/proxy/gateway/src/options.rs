@@ -2,13 +2,6 @@
 //!
 //! Plain values; the `node` crate fills them from the settings. Defaults are Kong's.
 
-use crate::{
-    http::{
-        body_files::BodyFileOptions, compression::CompressionOptions, error_pages::ErrorPages,
-        real_ip::RealIp,
-    },
-    limits::Limits,
-};
 use ipnet::IpNet;
 use std::{
     cell::Cell,
@@ -23,6 +16,10 @@ use std::{
 };
 use troop_endpoints::EndpointTable;
 use troop_expression::Flavor;
+use troop_http::{
+    body_files::BodyFileOptions, compression::CompressionOptions, error_pages::ErrorPages, limits::Limits,
+    real_ip::RealIp,
+};
 use troop_plugin_api::Node;
 use troop_settings::{AccessLog, DnsRecord, Headers};
 use troop_stdx::{ClientAddr, ListenAddr, PemSource};

@@ -4,13 +4,13 @@
 //! new requests with 503, until a tick is on time. The tick waits in the same task queue as requests, so its
 //! delay is theirs. The time of routes that [take turns](crate::worker_time) does not count, since only they wait.
 
-use crate::timer::TICK;
 use std::{
     cell::Cell,
     sync::{Arc, atomic::Ordering::Relaxed},
     thread,
     time::{Duration, Instant},
 };
+use troop_http::timer::TICK;
 use troop_runtime::Activity;
 use troop_telemetry::incident::{self, IncidentKind};
 

@@ -10,10 +10,10 @@ pub(crate) mod redirect;
 pub(crate) mod weighted;
 
 use self::{cors::Cors, headers::HeaderFilter, path::NewPath, redirect::Redirect};
-use crate::{http::host::in_brackets, limits::Timeouts};
 use http::HeaderValue;
 use serde::{Deserialize, Deserializer, de::Error as _};
 use std::{sync::Arc, time::Duration};
+use troop_http::{host::in_brackets, limits::Timeouts};
 
 /// For the requests of a route, or for those of one of its backends.
 #[derive(Debug)]

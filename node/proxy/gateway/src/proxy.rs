@@ -70,15 +70,6 @@ pub(crate) mod worker;
 
 use crate::{
     config::compile::{Route, Service},
-    http::{
-        client_request::ClientRequest,
-        error::{ProxyError, Refusal},
-        header_overlay::HeaderOverlay,
-        header_scan::HeaderScan,
-        header_table::HeaderTable,
-        optional_body::OptionalBody,
-        request_id::RequestId,
-    },
     in_place::boxed,
     proxy::{
         client::Client,
@@ -94,12 +85,21 @@ use crate::{
         validate::RequestTarget,
         worker::ConfigHandle,
     },
-    timer::ConnectionState,
     upstream::retry::{AttemptLog, UpstreamResponse},
 };
 use http::Version;
 use std::{pin::pin, rc::Rc, time::Instant};
 use tokio::time::timeout_at;
+use troop_http::{
+    client_request::ClientRequest,
+    error::{ProxyError, Refusal},
+    header_overlay::HeaderOverlay,
+    header_scan::HeaderScan,
+    header_table::HeaderTable,
+    optional_body::OptionalBody,
+    request_id::RequestId,
+    timer::ConnectionState,
+};
 use troop_plugin_api::{
     AccessResult, Action, Client as PluginClient, Edits, Exchange, Identity, Peer, Phases, Reply,
     Request as PluginRequest, RequestEdits, RequestInfo, Scope, Shared, UriCapture,

@@ -4,7 +4,6 @@
 use crate::{
     config::listeners::ports::PortNumber,
     downstream::{client_io::ClientIo, http1},
-    http::body_memory::{BodyMemory, Demand, RESPONSE_COPIES, WAIT_MAX, length_up_to},
     proxy::{
         client::{Client, ClientSource},
         client_tls::TlsInfo,
@@ -28,6 +27,7 @@ use std::{
     rc::{Rc, Weak},
 };
 use tokio::{net::UnixStream, task::spawn_local};
+use troop_http::body_memory::{BodyMemory, Demand, RESPONSE_COPIES, WAIT_MAX, length_up_to};
 use troop_plugin_api::{
     Client as PluginClient, Exchange, RequestInfo, Scheme,
     gateway::{self, Gateway, Offer, Subrequest, SubrequestError, SubrequestFuture},

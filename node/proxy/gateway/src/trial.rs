@@ -15,7 +15,6 @@ use crate::{
         port_connection::PortConnection,
         worker::Worker,
     },
-    timer::TICK,
 };
 use bytes::Bytes;
 use futures_util::{StreamExt as _, future::join3, stream};
@@ -37,6 +36,7 @@ use tokio::{
     time::interval,
 };
 use troop_api_types::routing::{Step, StepResult, TriedRequest, TriedResponse};
+use troop_http::timer::TICK;
 use troop_plugin_api::Attempt;
 use troop_router::ExplainRequest;
 use troop_runtime::Socket;

@@ -8,7 +8,6 @@ mod progress;
 use crate::{
     config::{CompiledConfig, sites::Site},
     observe::traffic::table::TallySender,
-    timer::TICK,
 };
 use arc_swap::ArcSwap;
 use progress::{Progress, Sample, Stall};
@@ -25,6 +24,7 @@ use std::{
     thread::{self, Thread},
     time::{Duration, Instant},
 };
+use troop_http::timer::TICK;
 use troop_runtime::Activity;
 use troop_telemetry::incident::{self, IncidentKind};
 

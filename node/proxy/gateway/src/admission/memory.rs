@@ -49,7 +49,7 @@ impl MemoryWatch {
             }
             let is_near = percent.is_some_and(|percent| percent >= WATCH_PERCENT);
             tokio::time::sleep(if is_near {
-                crate::timer::TICK
+                troop_http::timer::TICK
             } else {
                 Duration::from_secs(1)
             })

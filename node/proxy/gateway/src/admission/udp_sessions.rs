@@ -3,11 +3,11 @@
 //! UDP has no end of a session, so a client that has its answer holds a socket until the timeout. Such sessions go
 //! first, then those without an answer, and then conversations. Of each kind, the one that was idle longest goes first.
 
-use crate::timer::ConnectionTimer;
 use std::{
     cell::{Cell, RefCell},
     rc::{Rc, Weak},
 };
+use troop_http::timer::ConnectionTimer;
 
 /// Resolvers ask again after this time, and a sender of logs or metrics expects no answer at all.
 const UNANSWERED_IDLE_MS: u64 = 2_000;
@@ -143,11 +143,11 @@ impl Drop for UdpActivity {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::timer::Timers;
+    use troop_http::timer::Timers;
 
     #[test]
     fn finished_sessions_go_at_once_and_conversations_last() {
-        let (sessions, timer) = (UdpSessions::default(), Timers::new().register());
+        let (sessions, timer) = (UdpSessions::default(), Timers::default().register());
         // `q` is a datagram of the client, and `a` one of the backend.
         let mut open = Vec::from(["qaqa", "qqa", "qa"].map(|datagrams| {
             let activity = sessions.begin_relay(&timer);

@@ -3,11 +3,12 @@
 //! The operator chooses what is hashed and a fallback for requests without it. A client without the
 //! configured cookie gets one in the response.
 
-use crate::{http::header_overlay::HeaderOverlay, records::HashingRecord};
+use crate::records::HashingRecord;
 use http::{HeaderName, HeaderValue};
 use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
 use troop_balancer::hash_key;
+use troop_http::header_overlay::HeaderOverlay;
 use troop_plugin_api::{Identity, UriCapture, hash_value::HashValue};
 use troop_stdx::ClientAddr;
 use troop_web::{

@@ -166,7 +166,7 @@ impl Resolver {
 
     /// Without endpoints.
     #[cfg(test)]
-    pub fn new(control: Handle, options: &DnsOptions, limits: &crate::limits::Limits) -> Arc<Self> {
+    pub fn new(control: Handle, options: &DnsOptions, limits: &troop_http::limits::Limits) -> Arc<Self> {
         let dns_client = DnsClient::new(options, limits.resolve_timeout);
         Resolver::with(dns_client, Arc::default(), control, options, limits.names_max)
     }

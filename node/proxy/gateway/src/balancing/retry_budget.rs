@@ -4,12 +4,12 @@
 //! While the service is silent, only a few requests are retried. The others wait for as long as their retries would have
 //! taken, and are retried as soon as any request gets a response.
 
-use crate::timer::TICK;
 use std::{
     sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
 use tokio::time::sleep;
+use troop_http::timer::TICK;
 
 /// A service is silent once attempts have failed for this long without any response. Until then retries are free, so
 /// those that go to another target, or that succeed at the second try, are never held back.

@@ -3,11 +3,12 @@
 //! The client stays there while the backend exists and is healthy, also with weight 0 and when others are added. The
 //! hash is the same on all nodes. Its key is the upstream's id, so that clients cannot tell the address.
 
-use crate::{http::header_overlay::HeaderOverlay, records::UpstreamRecord};
+use crate::records::UpstreamRecord;
 use http::HeaderValue;
 use siphasher::sip::SipHasher13;
 use std::net::IpAddr;
 use troop_balancer::{Backend, BackendId, Backends, Cursor, PickInput};
+use troop_http::header_overlay::HeaderOverlay;
 use troop_web::cookie;
 
 /// Stands for a client without the cookie. No backend has it.

@@ -3,8 +3,6 @@
 
 use crate::{
     balancing::{concurrency::ConcurrencyLimit, retry_budget::RetryBudget},
-    http::host::{in_brackets, split_host},
-    limits::Timeouts,
     policy::{Backend, Filters, Policy, Retry, RouteTimeouts, weighted::Weighted},
     records::{CompileError, EndpointRecord, RouteRecord, ServiceRecord},
     tls::verification::UpstreamTls,
@@ -16,6 +14,10 @@ use std::{
 };
 use troop_endpoints::visible_host;
 use troop_expression::{Expression, Flavor, Subsystem};
+use troop_http::{
+    host::{in_brackets, split_host},
+    limits::Timeouts,
+};
 use troop_plugin_api::{Matched, Scheme};
 use troop_router::{Channel, Endpoint, PathHandling, RouteFields, RouteSpec};
 use troop_schema::handshake_protocol;

@@ -14,13 +14,6 @@ use crate::{
         stream_body::StreamBody,
         websocket_over_http2,
     },
-    http::{
-        client_request::ClientRequest,
-        grpc::is_grpc,
-        known_header::KnownHeader,
-        optional_body::OptionalBody,
-        request_body::{ClientConnection, RequestBody},
-    },
     in_place::boxed,
     proxy::{self, client::Client, flush_tracker::FlushTracker, refused_head::log_unreadable_request},
 };
@@ -35,6 +28,13 @@ use std::{
     pin::Pin,
     rc::Rc,
     task::Poll,
+};
+use troop_http::{
+    client_request::ClientRequest,
+    grpc::is_grpc,
+    known_header::KnownHeader,
+    optional_body::OptionalBody,
+    request_body::{ClientConnection, RequestBody},
 };
 
 /// Initial window of a stream: a request body of usual size arrives without waiting for us.

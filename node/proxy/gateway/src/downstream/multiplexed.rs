@@ -6,7 +6,6 @@
 use crate::{
     downstream::{stream_body::StreamBody, stream_headers::response_map, stream_resets::ResetPace},
     proxy::{client::Client, client_response::ClientResponse},
-    timer::ConnectionState,
 };
 use http::{HeaderMap, HeaderValue, Response, header};
 use std::{
@@ -16,6 +15,7 @@ use std::{
     task::{Context, Poll},
     time::Duration,
 };
+use troop_http::timer::ConnectionState;
 
 /// How long a client may take to close after `GOAWAY`.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -4,12 +4,12 @@
 //! the same names and mostly the same values, so a worker keeps recent maps and replaces the values that differ.
 //! Every header is compared: the result never depends on what was kept.
 
-use crate::http::{
+use http::{HeaderMap, HeaderValue};
+use std::cell::RefCell;
+use troop_http::{
     header_table::HeaderTable,
     known_header::{KnownHeader, is_same_name},
 };
-use http::{HeaderMap, HeaderValue};
-use std::cell::RefCell;
 
 /// Maps that a worker keeps, by a hash of their names. A prime, so that all bits of the hash count.
 const SLOTS_COUNT: usize = 61;

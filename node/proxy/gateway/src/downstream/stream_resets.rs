@@ -3,8 +3,8 @@
 //! Such a stream costs the client nothing and the service a request, and it escapes the limit on concurrent streams.
 //! Resets are forgotten at the allowed rate, so a connection may have any number of them in its life.
 
-use crate::limits::Limits;
 use std::cell::Cell;
+use troop_http::limits::Limits;
 
 /// A stream that was open for this long has counted against the limit on concurrent streams, which limits the pace of
 /// such streams. The clock advances in ticks of 100 ms, so they were open for at least one tick.

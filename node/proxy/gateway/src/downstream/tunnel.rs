@@ -10,7 +10,6 @@ use crate::{
         client::{Client, Tunnel},
         exchange_log::ExchangeLog,
     },
-    timer::{ConnectionState, ConnectionTimer},
 };
 use bytes::{Buf, Bytes};
 use std::{
@@ -24,6 +23,7 @@ use std::{
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use troop_balancer::ActiveRequest;
+use troop_http::timer::{ConnectionState, ConnectionTimer};
 
 /// One TLS record, or one frame of HTTP/2.
 const READ_BYTES: usize = 16 * 1024;
@@ -234,9 +234,9 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Side<'a, S> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::timer::Timers;
     use std::{io, pin::pin};
     use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
+    use troop_http::timer::Timers;
 
     /// More than one piece of the copying, so that writing may fail before the end is read.
     static LAST_WORDS: [u8; 20_000] = [b'x'; 20_000];
@@ -283,7 +283,7 @@ mod tests {
 
     /// What the other side reads of one that breaks. It sends a text itself before it reads, and may end its half.
     async fn read_beside(breaks: Breaks, accepted_bytes: usize, sent: &str, ends: bool) -> Vec<u8> {
-        let timer = Timers::new().register();
+        let timer = Timers::default().register();
         let read_bytes = TunnelBytes::default();
         let early = EarlyBytes::default();
         let timeout = Duration::from_secs(60);
@@ -329,7 +329,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_idle_tunnel_keeps_no_buffer_of_its_handshake() {
-        let timer = Timers::new().register();
+        let timer = Timers::default().register();
         let read_bytes = TunnelBytes::default();
         let buffer = Bytes::from(vec![0; 1024]);
         let mut used = buffer.clone();
@@ -354,7 +354,7 @@ mod tests {
 
     #[tokio::test]
     async fn early_bytes_come_first_and_are_counted() {
-        let timer = Timers::new().register();
+        let timer = Timers::default().register();
         let read_bytes = TunnelBytes::default();
         let early = EarlyBytes {
             from_client: Bytes::from_static(b"early"),

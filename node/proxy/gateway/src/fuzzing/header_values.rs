@@ -1,13 +1,13 @@
 //! Values of headers that the gateway interprets. The headers of the request also serve as those of the response.
 
-use crate::http::{
+use http::StatusCode;
+use std::net::IpAddr;
+use troop_http::{
     client_request::ClientRequest,
     compression::CompressionOptions,
     conditions::{is_unmodified, range},
     real_ip::RealIp,
 };
-use http::StatusCode;
-use std::net::IpAddr;
 use troop_settings::{Coding, ProxiedCondition};
 
 pub(super) fn check(request: &ClientRequest) {

@@ -4,8 +4,8 @@
 //! workers.
 
 use super::{counter::Counter, response_times::WorkerResponseTimes};
-use crate::http::error::Refusal;
 use std::sync::Arc;
+use troop_http::error::Refusal;
 
 /// The counters of one worker.
 #[derive(Debug, Default)]

@@ -2,9 +2,9 @@
 //!
 //! A `*` is answered with what the browser asked for, which is valid with and without credentials.
 
-use crate::http::{header_table::HeaderTable, host::split_host};
 use http::{HeaderValue, Method, header, header::InvalidHeaderValue};
 use serde::Deserialize;
+use troop_http::{header_table::HeaderTable, host::split_host};
 use troop_plugin_api::Edits;
 
 const REQUEST_METHOD: &str = "access-control-request-method";

@@ -1,8 +1,8 @@
 //! The filter `redirect`: the URL of the request, with some of its parts replaced.
 
 use super::path::NewPath;
-use crate::http::host::in_brackets;
 use serde::Deserialize;
+use troop_http::host::in_brackets;
 
 #[derive(Debug, Deserialize)]
 pub(crate) struct Redirect {

@@ -5,11 +5,11 @@ use crate::{
     admission::Holder,
     balancing::concurrency::ConcurrencyLimit,
     config::compile::Route,
-    http::error::{ProxyError, Refusal},
     proxy::{RequestState, client::Client, routed_request::RoutedRequest, worker::ConfigHandle},
 };
 use std::{mem, rc::Rc, time::Duration};
 use tokio::time::timeout_at;
+use troop_http::error::{ProxyError, Refusal};
 
 impl RequestState<'_> {
     #[inline]

@@ -6,7 +6,6 @@
 
 use crate::{
     config::compile::Service,
-    http::{error::ProxyError, optional_body::OptionalBody, request_body::readers::RepeatedBody},
     in_place::boxed,
     policy::{Policy, Retry, millis},
     proxy::{
@@ -14,12 +13,15 @@ use crate::{
         response_body::{ReadAhead, ResponseSource},
         routed_request::RoutedRequest,
     },
-    timer::ConnectionState,
     upstream::retry::{UpstreamResponse, is_idempotent},
 };
 use bytes::Bytes;
 use std::{mem, time::Instant};
 use tokio::time::{sleep, sleep_until, timeout_at};
+use troop_http::{
+    error::ProxyError, optional_body::OptionalBody, request_body::readers::RepeatedBody,
+    timer::ConnectionState,
+};
 use troop_plugin_api::UpstreamFailure;
 use troop_traffic::{Cause, ErrorKind};
 

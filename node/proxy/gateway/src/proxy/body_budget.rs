@@ -2,17 +2,17 @@
 
 use crate::{
     config::CompiledConfig,
-    http::{
-        body_memory::MemorySource,
-        error::{ProxyError, Refusal},
-        optional_body::OptionalBody,
-    },
-    limits::Limits,
     proxy::{ProxyOutcome, RequestState, client::Client},
 };
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use std::sync::Arc;
+use troop_http::{
+    body_memory::MemorySource,
+    error::{ProxyError, Refusal},
+    limits::Limits,
+    optional_body::OptionalBody,
+};
 use troop_plugin_api::{Reply, ReplyBody, ScriptValue, Shared};
 use troop_stdx::budget::{Budget, Charge, Charged, Need, UNCHARGED_MAX_BYTES};
 use troop_telemetry::incident::{self, IncidentKind};

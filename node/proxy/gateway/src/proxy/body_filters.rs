@@ -3,10 +3,6 @@
 //! body nor a regular end is sent. The same holds if there is no memory for what filters hold back.
 
 use crate::{
-    http::{
-        body_memory::{BodyMemory, Demand, RESPONSE_COPIES, USUAL_MAX_BYTES, WAIT_MAX, length_up_to},
-        compressor::Compressor,
-    },
     proxy::{client::Client, plugins::PluginChain},
     upstream::http1::response_body::ResponseBodyError,
     worker_time::Ticket,
@@ -15,6 +11,10 @@ use bytes::Bytes;
 use std::{
     rc::Rc,
     task::{Context, Poll, ready},
+};
+use troop_http::{
+    body_memory::{BodyMemory, Demand, RESPONSE_COPIES, USUAL_MAX_BYTES, WAIT_MAX, length_up_to},
+    compressor::Compressor,
 };
 use troop_plugin_api::{Chunk, Phases, Shared, Source};
 use troop_stdx::budget::UNCHARGED_MAX_BYTES;

@@ -4,15 +4,11 @@
 use crate::{
     admission::{connections::ConnectionSlot, shares::Share},
     config::listeners::{listener::PublicScheme, ports::PortSettings},
-    http::{body_files::BodyFiles, early_hints::EarlyHints, host::HostCache, request_body::ClientConnection},
-    limits::Limits,
     options::CurrentOptions,
     proxy::{
         client_tls::TlsInfo, connection_limit::ConnectionPermit, exchange_log::ExchangeLog,
         flush_tracker::FlushTracker, min_rate::MinRate, port_connection::PortConnection, worker::Worker,
     },
-    slow_bodies::SlowBody,
-    timer::{ConnectionState, ConnectionTimer},
     upstream::{http1::request_head::ConnectionLines, io::UpstreamIo, pool::ClientPool},
 };
 use bytes::Bytes;
@@ -26,6 +22,15 @@ use std::{
 };
 use troop_api_types::signals::Signal;
 use troop_balancer::ActiveRequest;
+use troop_http::{
+    body_files::BodyFiles,
+    early_hints::EarlyHints,
+    host::HostCache,
+    limits::Limits,
+    request_body::ClientConnection,
+    slow_bodies::SlowBody,
+    timer::{ConnectionState, ConnectionTimer},
+};
 use troop_plugin_api::Scheme;
 use troop_router::Tls;
 use troop_stdx::ClientAddr;

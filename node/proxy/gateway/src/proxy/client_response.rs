@@ -1,11 +1,11 @@
 //! A response as the codecs get it: its head, and the body that is still to come.
 
 use crate::{
-    http::header_table::HeaderTable,
     proxy::{response_body::ResponseBody, response_headers::AfterResponse},
     upstream::http1::response_head::Framing,
 };
 use http::StatusCode;
+use troop_http::header_table::HeaderTable;
 
 pub(crate) struct ClientResponse {
     pub status: StatusCode,

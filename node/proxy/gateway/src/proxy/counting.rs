@@ -1,13 +1,11 @@
 //! Counts a request for its service, route and backend when the head of its response is known, and says whose error a
 //! 4xx or 5xx is. A request without an error costs a search in the worker's table and one addition.
 
-use crate::{
-    http::{client_request::ClientRequest, error::ProxyError, known_header::KnownHeader},
-    proxy::{ProxyOutcome, RequestState},
-};
+use crate::proxy::{ProxyOutcome, RequestState};
 use http::StatusCode;
 use std::{borrow::Cow, time::Duration};
 use troop_api_types::signals::Signal;
+use troop_http::{client_request::ClientRequest, error::ProxyError, known_header::KnownHeader};
 use troop_plugin_api::ReplyBody;
 use troop_traffic::{Cause, ErrorKind, latency};
 

@@ -2,15 +2,14 @@
 
 use crate::{
     config::compile::{Service, ServiceHost, with_port},
-    http::{grpc::is_grpc, optional_body::OptionalBody},
     in_place::boxed,
-    limits::Timeouts,
     proxy::{ProxyOutcome, RequestState, edited_tls, routed_request::RoutedRequest},
     tls::verification::DefaultTls,
     upstream::{pinning, retry::UpstreamResponse},
 };
 use std::{net::IpAddr, sync::Arc};
 use troop_endpoints::visible_host;
+use troop_http::{grpc::is_grpc, limits::Timeouts, optional_body::OptionalBody};
 use troop_plugin_api::{Destination, Phases, Scheme, Shared, UpstreamEdits};
 
 impl RequestState<'_> {

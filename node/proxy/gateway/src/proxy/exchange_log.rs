@@ -3,15 +3,15 @@
 
 use crate::{
     config::compile::Route,
-    http::{
-        client_request::ClientRequest, header_table::HeaderTable, known_header::KnownHeader,
-        request_id::RequestId,
-    },
     observe::access_log::loggers::RequestLogger,
     proxy::{client_tls::TlsInfo, plugins::PluginChain, trace::ExchangeTrace, worker::Worker},
 };
 use http::Version;
 use std::{rc::Rc, sync::Arc, time::Instant};
+use troop_http::{
+    client_request::ClientRequest, header_table::HeaderTable, known_header::KnownHeader,
+    request_id::RequestId,
+};
 use troop_plugin_api::{
     Attempt, Edits, Head, Identity, LogRecord, Matched, Phases, Scheme, Shared, Source, Timing,
 };

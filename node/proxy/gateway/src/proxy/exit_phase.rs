@@ -1,14 +1,12 @@
 //! The `exit` phase: plugins change a response that the gateway or a plugin has made, before any header filter.
 
-use crate::{
-    http::{client_request::ClientRequest, error::ProxyError, grpc},
-    proxy::{
-        ProxyOutcome, RequestState, late_info::Late, plugin_failed, response_headers::AfterResponse,
-        response_parts::ResponseParts,
-    },
+use crate::proxy::{
+    ProxyOutcome, RequestState, late_info::Late, plugin_failed, response_headers::AfterResponse,
+    response_parts::ResponseParts,
 };
 use http::{StatusCode, header::CONTENT_TYPE};
 use std::rc::Rc;
+use troop_http::{client_request::ClientRequest, error::ProxyError, grpc};
 use troop_plugin_api::{Exit, Phases, Reply, ReplyBody, Response, ScriptValue, Shared};
 
 impl RequestState<'_> {

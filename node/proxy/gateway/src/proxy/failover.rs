@@ -3,16 +3,18 @@
 
 use crate::{
     config::compile::Service,
-    http::{body_memory::BodyMemory, error::ProxyError, grpc::is_grpc, optional_body::OptionalBody},
     proxy::{
         ProxyOutcome, RequestState, client::Client, response_body::ResponseSource,
         routed_request::RoutedRequest,
     },
-    timer::ConnectionState,
     upstream::retry::UpstreamResponse,
 };
 use http::{HeaderMap, HeaderName, HeaderValue};
 use std::{mem, rc::Rc, time::Instant};
+use troop_http::{
+    body_memory::BodyMemory, error::ProxyError, grpc::is_grpc, optional_body::OptionalBody,
+    timer::ConnectionState,
+};
 use troop_plugin_api::{BodyCheck, Exchange, Head, Phases, Request, RequestInfo, UpstreamFailure};
 use troop_traffic::{Cause, ErrorKind};
 

@@ -4,10 +4,6 @@
 use crate::{
     balancing::affinity::HashInputs,
     config::compile::Service,
-    http::{
-        early_hints::EarlyHints, error::ProxyError, header_overlay::HeaderOverlay, header_scan::HeaderScan,
-        known_header::KnownHeader, optional_body::OptionalBody, request_id::RequestId,
-    },
     proxy::{
         ProxyOutcome, RequestState, admit::wait_for_turn, client::Client, routed_request::RoutedRequest,
     },
@@ -28,6 +24,10 @@ use crate::{
 };
 use http::{Method, Uri, Version};
 use std::borrow::Cow;
+use troop_http::{
+    early_hints::EarlyHints, error::ProxyError, header_overlay::HeaderOverlay, header_scan::HeaderScan,
+    known_header::KnownHeader, optional_body::OptionalBody, request_id::RequestId,
+};
 use troop_plugin_api::UpstreamEdits;
 use troop_telemetry::masked_target;
 

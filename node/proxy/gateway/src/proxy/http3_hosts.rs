@@ -5,9 +5,9 @@
 
 use crate::{
     config::{CompiledConfig, listeners::ports::PortNumber},
-    http::{client_request::ClientRequest, header_table::HeaderTable, host::split_host},
     proxy::client::Client,
 };
+use troop_http::{client_request::ClientRequest, header_table::HeaderTable, host::split_host};
 use troop_plugin_api::Head as _;
 
 const ALT_SVC: &[u8] = b"Alt-Svc";

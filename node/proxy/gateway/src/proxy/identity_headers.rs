@@ -3,14 +3,12 @@
 //! Plugins only name them. The chain removes the client's values, so it does not matter whether a plugin authenticates
 //! the client, lets it pass as anonymous, or does nothing. Most requests have none of them, which one test tells.
 
-use crate::{
-    config::plugins::PluginEntry,
-    http::{
-        header_table::HeaderTable,
-        known_header::KnownHeader::{self, Alias, Identity, OtherSpelling},
-    },
-};
+use crate::config::plugins::PluginEntry;
 use http::HeaderName;
+use troop_http::{
+    header_table::HeaderTable,
+    known_header::KnownHeader::{self, Alias, Identity, OtherSpelling},
+};
 use troop_plugin_api::{Edits, Request, is_same_field};
 
 /// Those of one chain.

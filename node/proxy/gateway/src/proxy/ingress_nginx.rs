@@ -3,10 +3,10 @@
 
 use crate::{
     config::{CompiledConfig, compile::Route},
-    http::client_request::ClientRequest,
     proxy::{RequestState, validate::RequestTarget},
 };
 use std::{borrow::Cow, mem};
+use troop_http::client_request::ClientRequest;
 use troop_router::{Match, normalize_path};
 
 /// nginx decodes these before it looks for a location, and Kong does not. `%`, `?` and `#` cannot be in a path as they are.

@@ -3,9 +3,9 @@
 //! An application builds such addresses from the `Host` header, which is the service's unless the route has
 //! `preserve_host`. The response is sent on unchanged.
 
-use crate::{
-    http::{client_request::ClientRequest, header_table::HeaderTable, known_header::KnownHeader, location},
-    proxy::RequestState,
+use crate::proxy::RequestState;
+use troop_http::{
+    client_request::ClientRequest, header_table::HeaderTable, known_header::KnownHeader, location,
 };
 use troop_telemetry::incident::{self, IncidentKind};
 

@@ -1,10 +1,8 @@
 //! What plugins may know of a request, in the phases of the response. The route is found again when a plugin
 //! asks: few do, and the other requests carry no copies.
 
-use crate::{
-    http::{client_request::ClientRequest, host::CheckedHost},
-    proxy::{RequestState, routed_request::RoutedRequest, validate::validate_head},
-};
+use crate::proxy::{RequestState, routed_request::RoutedRequest, validate::validate_head};
+use troop_http::{client_request::ClientRequest, host::CheckedHost};
 use troop_plugin_api::{Forwarded, LateInfo, RequestInfo};
 
 /// A request with its state.

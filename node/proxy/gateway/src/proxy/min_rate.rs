@@ -3,8 +3,8 @@
 //! A response may also be slow because the upstream is (an event stream, a long poll). So only time in which
 //! the client's socket accepted nothing counts; on an HTTP/2 stream, time in which the client left no window.
 
-use crate::limits::Limits;
 use std::{cell::Cell, time::Duration};
+use troop_http::limits::Limits;
 
 pub(crate) struct MinRate {
     grace_ms: Cell<u64>,

@@ -1,12 +1,12 @@
 //! How many copies of requests a worker has open for each mirror. A mirror that hangs reaches its own limit, and
 //! takes nothing from the others.
 
-use crate::http::request_body::readers::Backlog;
 use std::{
     cell::{Cell, RefCell},
     collections::HashMap,
     rc::Rc,
 };
+use troop_http::request_body::readers::Backlog;
 use uuid::Uuid;
 
 /// Each holds a connection. At 10,000 requests a second on one worker, a mirror may take 25 ms.

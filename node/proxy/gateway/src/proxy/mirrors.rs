@@ -7,21 +7,6 @@ use crate::{
     admission::{Holder, shares::Share},
     balancing::affinity::HashInputs,
     config::compile::Service,
-    http::{
-        body_files::BodyFiles,
-        body_memory::MemorySource,
-        error::ProxyError,
-        header_overlay::HeaderOverlay,
-        header_scan::HeaderScan,
-        header_table::HeaderTable,
-        optional_body::OptionalBody,
-        request_body::{
-            ClientConnection, RequestBody,
-            readers::{CopyOwner, RepeatedBody},
-        },
-        request_id::RequestId,
-    },
-    limits::Limits,
     policy::Policy,
     proxy::{
         RequestState,
@@ -31,8 +16,6 @@ use crate::{
         routed_request::RoutedRequest,
         worker::{ConfigHandle, Worker},
     },
-    slow_bodies::SlowBody,
-    timer::ConnectionTimer,
     upstream::{
         context::UpstreamRequest,
         http1::{
@@ -48,6 +31,23 @@ use crate::{
 use http::{HeaderValue, Method};
 use std::{future::poll_fn, rc::Rc, sync::Arc, time::Duration};
 use tokio::{task::spawn_local, time::timeout};
+use troop_http::{
+    body_files::BodyFiles,
+    body_memory::MemorySource,
+    error::ProxyError,
+    header_overlay::HeaderOverlay,
+    header_scan::HeaderScan,
+    header_table::HeaderTable,
+    limits::Limits,
+    optional_body::OptionalBody,
+    request_body::{
+        ClientConnection, RequestBody,
+        readers::{CopyOwner, RepeatedBody},
+    },
+    request_id::RequestId,
+    slow_bodies::SlowBody,
+    timer::ConnectionTimer,
+};
 use troop_plugin_api::{Edits, UpstreamEdits};
 use troop_stdx::{ClientAddr, budget::Charge};
 

@@ -6,7 +6,6 @@ use crate::{
         plugins::{PluginEntry, PluginInstances, Position},
         sites::{NO_ROUTE, route_tag, site_id},
     },
-    http::header_table::HeaderTable,
     in_place::boxed,
     proxy::identity_headers::{IdentityHeaders, remove_other_spellings},
     worker_time::{Ticket, WorkerTime},
@@ -20,6 +19,7 @@ use std::{
     sync::Arc,
     task::{Context, Poll, ready},
 };
+use troop_http::header_table::HeaderTable;
 use troop_plugin_api::{AccessResult, Action, Exchange, Phases, PluginError, Reply, Scope, Shared};
 use uuid::Uuid;
 

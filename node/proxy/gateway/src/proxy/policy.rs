@@ -5,7 +5,6 @@
 
 use crate::{
     config::recorder::snapshot::Snapshot,
-    http::{error::ProxyError, host::split_host, optional_body::OptionalBody},
     in_place::boxed,
     policy::{
         Policy,
@@ -23,6 +22,7 @@ use crate::{
 };
 use http::StatusCode;
 use std::{mem, rc::Rc};
+use troop_http::{error::ProxyError, host::split_host, optional_body::OptionalBody};
 use troop_plugin_api::{Phases, Reply, Request, Scope, Shared};
 
 impl RequestState<'_> {

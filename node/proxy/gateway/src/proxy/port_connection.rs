@@ -8,11 +8,11 @@ use crate::{
         listener::{Listener, Protocol},
         ports::{PortNumber, Ports},
     },
-    http::error::ProxyError,
     proxy::client_tls::TlsInfo,
     tls::listener_tls::ListenerTls,
 };
 use std::{cell::RefCell, sync::Arc};
+use troop_http::error::ProxyError;
 
 pub(crate) struct PortConnection {
     port: PortNumber,

@@ -1,11 +1,9 @@
 //! Logs requests whose head was refused: too large, malformed, or too slow. No phase runs for them.
 
-use crate::{
-    http::{client_request::ClientRequest, request_id::RequestId},
-    proxy::{RequestState, client::Client},
-};
+use crate::proxy::{RequestState, client::Client};
 use http::{Method, StatusCode, Version};
 use std::rc::Rc;
+use troop_http::{client_request::ClientRequest, request_id::RequestId};
 use troop_plugin_api::Scope;
 
 /// Stands for what cannot be read.

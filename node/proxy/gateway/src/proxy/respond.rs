@@ -3,18 +3,6 @@
 
 use crate::{
     config::plugins::PluginEntry,
-    http::{
-        body_memory::MemorySource as _,
-        client_request::ClientRequest,
-        compression,
-        compressor::Compressor,
-        error::{self, AcceptedFormat, ErrorResponse, ProxyError},
-        error_pages::ErrorPages,
-        grpc,
-        header_table::HeaderTable,
-        known_header::KnownHeader,
-        trailers,
-    },
     proxy::{
         ProxyOutcome, RequestState,
         body_filters::BodyFilters,
@@ -44,6 +32,18 @@ use std::{
     rc::Rc,
     sync::Arc,
     time::{Duration, Instant},
+};
+use troop_http::{
+    body_memory::MemorySource as _,
+    client_request::ClientRequest,
+    compression,
+    compressor::Compressor,
+    error::{self, AcceptedFormat, ErrorResponse, ProxyError},
+    error_pages::ErrorPages,
+    grpc,
+    header_table::HeaderTable,
+    known_header::KnownHeader,
+    trailers,
 };
 use troop_plugin_api::{Phases, Reply, Response, ResponseEdits, ScriptValue, Shared, Source};
 

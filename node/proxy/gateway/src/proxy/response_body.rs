@@ -5,11 +5,9 @@
 //! runs then.
 
 use crate::{
-    http::{body_memory::MemorySource as _, compressor::Compressor, spool::Spool, trailers::Trailers},
     proxy::{
         body_filters::BodyFilters, client::Client, exchange_log::ExchangeLog, response_buffering::PaceCheck,
     },
-    timer::ConnectionState,
     upstream::{
         http1::{
             response_body::{Http1ResponseBody, ResponseBodyError},
@@ -27,6 +25,10 @@ use std::{
 };
 use tokio::time::Sleep;
 use troop_api_types::signals::Signal;
+use troop_http::{
+    body_memory::MemorySource as _, compressor::Compressor, spool::Spool, timer::ConnectionState,
+    trailers::Trailers,
+};
 
 pub(crate) enum ResponseSource {
     Memory(Bytes),

@@ -3,12 +3,10 @@
 //! Every response begins as a stream. Only when the client has kept it waiting, and while its pace is slow, does the
 //! rest go through a temporary file. So small responses and fast clients pay nothing for it.
 
-use crate::{
-    http::{grpc::is_grpc, header_table::HeaderTable, known_header::KnownHeader, pace::is_fast},
-    proxy::client::Client,
-};
+use crate::proxy::client::Client;
 use std::{pin::Pin, task::Context, time::Duration};
 use tokio::time::{Instant, Sleep, sleep};
+use troop_http::{grpc::is_grpc, header_table::HeaderTable, known_header::KnownHeader, pace::is_fast};
 
 /// The sockets between service and client take a body of this size without the client's help.
 pub(super) const SMALL_MAX_BYTES: u64 = 64 * 1024;

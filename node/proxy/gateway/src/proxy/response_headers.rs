@@ -5,13 +5,13 @@
 //! third, the time it took to respond for the second.
 
 use crate::{
-    http::{
-        error::ErrorResponse, header_table::HeaderTable, known_header::KnownHeader, request_id::RequestId,
-    },
     options::Charset,
     proxy::{client::Client, worker::Worker},
 };
 use http::{HeaderName, HeaderValue, StatusCode, header::CONTENT_TYPE};
+use troop_http::{
+    error::ErrorResponse, header_table::HeaderTable, known_header::KnownHeader, request_id::RequestId,
+};
 use troop_plugin_api::ReplyBody;
 
 /// Which response it is, for the headers about it. Times are since the start of the request.

@@ -1,15 +1,13 @@
 //! A response before the `header_filter` phase, and how plugins change it.
 
-use crate::{
-    http::{error::ErrorResponse, header_table::HeaderTable, known_header::KnownHeader},
-    proxy::{
-        client::Tunnel,
-        response_body::ResponseSource,
-        response_headers::{self, AfterResponse, ResponseOrigin},
-    },
+use crate::proxy::{
+    client::Tunnel,
+    response_body::ResponseSource,
+    response_headers::{self, AfterResponse, ResponseOrigin},
 };
 use bytes::Bytes;
 use http::StatusCode;
+use troop_http::{error::ErrorResponse, header_table::HeaderTable, known_header::KnownHeader};
 use troop_plugin_api::{ResponseEdits, Source};
 
 pub(crate) struct ResponseParts {

@@ -1,11 +1,6 @@
 //! The `response` phase: plugins that need the whole response, before its head is sent.
 
 use crate::{
-    http::{
-        body_memory::{BodyMemory, Demand, RESPONSE_COPIES, WAIT_MAX, length_up_to},
-        client_request::ClientRequest,
-        error::{ProxyError, Refusal},
-    },
     proxy::{
         ProxyOutcome, RequestState,
         client::Client,
@@ -14,11 +9,16 @@ use crate::{
         response_body::{ReadAhead, ResponseSource},
         response_parts::ResponseParts,
     },
-    timer::ConnectionState,
     upstream::{http1::response_body::ResponseBodyError, retry::UpstreamResponse},
 };
 use bytes::{Bytes, BytesMut};
 use std::{future::poll_fn, rc::Rc, time::Instant};
+use troop_http::{
+    body_memory::{BodyMemory, Demand, RESPONSE_COPIES, WAIT_MAX, length_up_to},
+    client_request::ClientRequest,
+    error::{ProxyError, Refusal},
+    timer::ConnectionState,
+};
 use troop_plugin_api::{BodyCheck, Phases, Response, ScriptValue, Shared};
 
 impl RequestState<'_> {

@@ -3,14 +3,14 @@
 //! Kong: method, query and headers count as they were changed, `Host` among them. The path is always the client's: a
 //! new one is for the upstream only. Changes in `access` do not count, also when the route is found again.
 
-use crate::http::{
+use http::Method;
+use std::rc::Rc;
+use troop_http::{
     client_request::ClientRequest,
     error::ProxyError,
     header_table::HeaderTable,
     host::{CheckedHost, HostCache},
 };
-use http::Method;
-use std::rc::Rc;
 use troop_plugin_api::RequestEdits;
 
 pub(crate) struct RewrittenHead {

@@ -2,10 +2,6 @@
 
 use crate::{
     config::{CompiledConfig, compile::Route},
-    http::{
-        client_request::ClientRequest,
-        error::{ProxyError, Refusal},
-    },
     proxy::{
         RequestState,
         exchange_log::MatchedEntity,
@@ -16,6 +12,10 @@ use crate::{
 };
 use http::{HeaderName, HeaderValue};
 use std::{net::SocketAddr, sync::Arc};
+use troop_http::{
+    client_request::ClientRequest,
+    error::{ProxyError, Refusal},
+};
 use troop_plugin_api::Head as _;
 use troop_router::{Match, RequestHead, Router, Tls, UNSPECIFIED_ADDRESS, has_parent_segment};
 

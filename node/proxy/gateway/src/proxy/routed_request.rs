@@ -6,17 +6,17 @@ use crate::{
         CompiledConfig,
         compile::{Route, RouteProtocols, Service},
     },
-    http::{
-        client_request::ClientRequest,
-        error::ProxyError,
-        grpc::is_grpc,
-        header_table::HeaderTable,
-        host::{host_name, split_host},
-    },
     proxy::{client::Client, validate::RequestTarget},
 };
 use http::{StatusCode, Version};
 use std::borrow::Cow;
+use troop_http::{
+    client_request::ClientRequest,
+    error::ProxyError,
+    grpc::is_grpc,
+    header_table::HeaderTable,
+    host::{host_name, split_host},
+};
 use troop_plugin_api::{Scheme, UriCapture};
 use troop_router::{Match, preserved_path, upstream_path};
 

@@ -2,10 +2,10 @@
 
 use crate::{
     config::CompiledConfig,
-    http::{client_request::ClientRequest, grpc::is_grpc},
     proxy::{RequestState, routed_request::client_scheme, validate::RequestTarget},
 };
 use http::Version;
+use troop_http::{client_request::ClientRequest, grpc::is_grpc};
 use troop_impact::SampledRequest;
 use troop_plugin_api::Scheme;
 use troop_router::{RequestHead, UNSPECIFIED_ADDRESS};

@@ -2,7 +2,6 @@
 //! Conditions apply after the header filters, because the client knows the response as they left it.
 
 use crate::{
-    http::{client_request::ClientRequest, conditions, error::ProxyError, known_header::KnownHeader},
     proxy::{
         ProxyOutcome, RequestState,
         response_body::{ReadAhead, ResponseSource},
@@ -12,6 +11,7 @@ use crate::{
 };
 use bytes::Bytes;
 use http::{Method, StatusCode};
+use troop_http::{client_request::ClientRequest, conditions, error::ProxyError, known_header::KnownHeader};
 use troop_plugin_api::{Head, Phases, Shared, Source};
 use troop_traffic::{Cause, ErrorKind};
 

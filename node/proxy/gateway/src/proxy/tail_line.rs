@@ -1,10 +1,8 @@
 //! What `troop tail` shows of a request. Query, headers and body may have credentials, so they are never copied.
 
-use crate::{
-    http::{client_request::ClientRequest, known_header::KnownHeader},
-    proxy::{RequestState, exchange_log::millis_since},
-};
+use crate::proxy::{RequestState, exchange_log::millis_since};
 use troop_api_types::{tail::TailedRequest, traffic::TrafficEntity};
+use troop_http::{client_request::ClientRequest, known_header::KnownHeader};
 use troop_stdx::clock::now_ms;
 use troop_traffic::{Cause, ErrorKind};
 use uuid::Uuid;

@@ -4,15 +4,15 @@
 //! An upstream might read unusual input differently than the gateway does. So it is refused, not repaired.
 //! The parser checks the framing (contradictory lengths, chunks in HTTP/1.0).
 
-use crate::http::{
+use http::{Method, Version};
+use std::{borrow::Cow, rc::Rc};
+use troop_http::{
     client_request::{ClientRequest, TargetScheme},
     error::ProxyError,
     header_overlay::HeaderOverlay,
     header_scan::HeaderScan,
     host::{CheckedHost, HostCache, is_host},
 };
-use http::{Method, Version};
-use std::{borrow::Cow, rc::Rc};
 use troop_router::normalize_path;
 
 pub(crate) struct RequestTarget<'a> {

@@ -6,10 +6,6 @@ use crate::{
     admission::{Admission, Holder, memory::MemoryWatch, shares::Share},
     balancing::resolver::Resolver,
     config::CompiledConfig,
-    http::{
-        body_files::BodyFiles, compressor::Compressors, early_hints::EarlyHints, error::Refusal,
-        request_id::RequestIdGenerator,
-    },
     lookup::ConsumerLookup,
     observe::{
         access_log::loggers::AccessLoggers,
@@ -24,8 +20,6 @@ use crate::{
         mirror_load::MirrorLoads,
         plugins::{PluginChain, PluginChains},
     },
-    slow_bodies::SlowBodies,
-    timer::{ConnectionTimer, TICK, Timers, WallClock},
     tls::verification::DefaultTls,
     upstream::{context::UpstreamContext, http2::pool::Http2Pool, pool::Http1Pool},
     worker_time::WorkerTime,
@@ -43,6 +37,15 @@ use std::{
 };
 use tokio::{sync::watch, time::MissedTickBehavior};
 use troop_endpoints::Removals;
+use troop_http::{
+    body_files::BodyFiles,
+    compressor::Compressors,
+    early_hints::EarlyHints,
+    error::Refusal,
+    request_id::RequestIdGenerator,
+    slow_bodies::SlowBodies,
+    timer::{ConnectionTimer, TICK, Timers, WallClock},
+};
 use troop_impact::{RecentRequests, Sampler};
 use troop_runtime::coarse_ms;
 use troop_stdx::{budget::Budget, clock::now_us, descriptors};
@@ -177,7 +180,7 @@ impl Worker {
             metrics: parts.metrics,
             traffic: TrafficTable::new(parts.tallies),
             default_tls: parts.default_tls,
-            timers: Timers::new(),
+            timers: Timers::default(),
             sampler: Sampler::new(parts.recent_requests, Instant::now()),
             slow_bodies: SlowBodies::new(parts.options.limits.slow_bodies_max),
             connection_limiter: parts.connection_limiter,

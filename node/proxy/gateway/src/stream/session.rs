@@ -5,13 +5,7 @@ use crate::{
     balancing::affinity::HashInputs,
     config::{CompiledConfig, compile::Service, listeners::listener::Listener, stream_routes::StreamRoute},
     downstream::client_hello::ClientHello,
-    http::{
-        error::{ProxyError, Refusal},
-        header_overlay::HeaderOverlay,
-        header_table::HeaderTable,
-    },
     proxy::{client_tls::TlsInfo, plugins::PluginChain, worker::Worker},
-    timer::ConnectionTimer,
     upstream::{
         http1::send::UpstreamError,
         picker::{PickedBackend, Picker},
@@ -21,6 +15,12 @@ use crate::{
 use std::{io, net::SocketAddr, rc::Rc, sync::Arc, time::Instant};
 use thiserror::Error;
 use troop_balancer::ActiveRequest;
+use troop_http::{
+    error::{ProxyError, Refusal},
+    header_overlay::HeaderOverlay,
+    header_table::HeaderTable,
+    timer::ConnectionTimer,
+};
 use troop_plugin_api::{Action, Client, Phases, Reply, Scope, Session, Shared, UpstreamFailure};
 use troop_router::{ConnectionInfo, Protocols, UNSPECIFIED_ADDRESS};
 use troop_stdx::ClientAddr;

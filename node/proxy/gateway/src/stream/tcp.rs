@@ -21,7 +21,6 @@ use crate::{
     stream::session::{
         OF_INGRESS, RoutedSession, SessionBytes, SessionEnd, StreamError, StreamSession, Transport,
     },
-    timer::{ConnectionState, ConnectionTimer},
     upstream::{
         connect::connect_stream,
         http1::send::UpstreamError,
@@ -39,6 +38,7 @@ use std::{
 };
 use tokio::io::AsyncWriteExt as _;
 use troop_api_types::signals::Signal;
+use troop_http::timer::{ConnectionState, ConnectionTimer};
 use troop_plugin_api::{ReplyBody, Scope};
 use troop_router::{ConnectionInfo, Protocols, UNSPECIFIED_ADDRESS};
 use troop_runtime::Socket;

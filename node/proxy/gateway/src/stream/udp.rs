@@ -14,7 +14,6 @@ use crate::{
         session::{RoutedSession, SessionEnd, StreamError, StreamSession, Transport},
         udp_listener::{DATAGRAM_MAX_BYTES, Endpoints, UdpListener},
     },
-    timer::{ConnectionState, ConnectionTimer},
     upstream::{
         http1::send::UpstreamError,
         picker::{PickedBackend, has_left_endpoints},
@@ -37,6 +36,7 @@ use tokio::{
     net::UdpSocket,
     sync::mpsc::{self, Receiver, Sender},
 };
+use troop_http::timer::{ConnectionState, ConnectionTimer};
 use troop_router::Protocols;
 use troop_telemetry::incident::{self, IncidentKind};
 

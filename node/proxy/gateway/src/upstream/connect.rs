@@ -1,8 +1,6 @@
 //! Opens connections to backends, with or without TLS.
 
 use crate::{
-    limits::Timeouts,
-    timer::{ConnectionState, ConnectionTimer},
     tls::verification::tls_server_name,
     upstream::{
         http1::{connection::UpstreamConnection, send::UpstreamError},
@@ -14,6 +12,10 @@ use socket2::{SockRef, TcpKeepalive};
 use std::{io, time::Duration};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+use troop_http::{
+    limits::Timeouts,
+    timer::{ConnectionState, ConnectionTimer},
+};
 
 pub(crate) async fn connect(
     key: &ConnectionKey,
@@ -72,7 +74,7 @@ fn in_time<T>(connected: Option<io::Result<T>>) -> Result<T, UpstreamError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::timer::Timers;
+    use troop_http::timer::Timers;
 
     #[tokio::test]
     async fn quiet_connections_to_backends_are_kept_alive() {
@@ -87,7 +89,7 @@ mod tests {
             write: timeout,
             read: timeout,
         };
-        let timer = Timers::new().register();
+        let timer = Timers::default().register();
         let stream = connect_stream(&key, None, &timer, timeouts).await;
         let Ok(UpstreamIo::Plain(stream)) = stream else {
             panic!("a plain connection");

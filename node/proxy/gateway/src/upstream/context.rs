@@ -2,10 +2,7 @@
 
 use crate::{
     balancing::{affinity::HashInputs, resolver::Resolver},
-    http::{early_hints::EarlyHints, header_overlay::HeaderOverlay, header_scan::HeaderScan},
-    limits::Limits,
     observe::metrics::WorkerMetrics,
-    timer::{ConnectionTimer, WallClock},
     upstream::{
         http1::{
             request_head::{BodyLength, ForwardedHeaders, RequestHead},
@@ -17,6 +14,13 @@ use crate::{
 };
 use http::Method;
 use std::{rc::Rc, sync::Arc};
+use troop_http::{
+    early_hints::EarlyHints,
+    header_overlay::HeaderOverlay,
+    header_scan::HeaderScan,
+    limits::Limits,
+    timer::{ConnectionTimer, WallClock},
+};
 
 pub(crate) struct UpstreamContext<'a> {
     pub pool: &'a Http1Pool,

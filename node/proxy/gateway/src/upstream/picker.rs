@@ -17,11 +17,6 @@ use crate::{
         CompiledConfig,
         compile::{Service, ServiceHost, with_port},
     },
-    http::{
-        error::{ProxyError, Refusal},
-        host::host_name,
-    },
-    timer::{ConnectionState, ConnectionTimer},
     tls::certified_keys::CertifiedKeys,
     upstream::{context::UpstreamContext, http1::send::UpstreamError, pool::TlsKey},
 };
@@ -32,6 +27,11 @@ use troop_balancer::{
 };
 use troop_client::TrustGeneration;
 use troop_endpoints::EndpointName;
+use troop_http::{
+    error::{ProxyError, Refusal},
+    host::host_name,
+    timer::{ConnectionState, ConnectionTimer},
+};
 
 pub(crate) struct PickedBackend<'p> {
     pub address: SocketAddr,

@@ -6,9 +6,7 @@
 //! timeout=5`). If one still fails, the request is sent again on a new one where that is safe.
 
 use crate::{
-    http::{header_overlay::HeaderOverlay, known_header::KnownHeader},
     options::KeepaliveOptions,
-    timer::TICK,
     tls::{certified_keys::CertifiedKeys, verification::UpstreamTls},
     upstream::http1::connection::{LivenessCheck, UpstreamConnection},
 };
@@ -27,6 +25,7 @@ use std::{
 use troop_balancer::ActiveRequest;
 use troop_client::TrustGeneration;
 use troop_endpoints::RemovedAddresses;
+use troop_http::{header_overlay::HeaderOverlay, known_header::KnownHeader, timer::TICK};
 
 /// Connections with equal keys are interchangeable.
 #[derive(Clone, PartialEq, Eq, Hash)]

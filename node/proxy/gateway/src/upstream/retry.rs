@@ -7,9 +7,7 @@
 use crate::{
     balancing::{clock, retry_budget::RetryPermit},
     config::{CompiledConfig, compile::Service},
-    http::{error::ProxyError, location, request_body::RequestBody},
     in_place::boxed,
-    timer::{ConnectionState, WallClock},
     upstream::{
         connect::connect,
         context::{UpstreamContext, UpstreamRequest},
@@ -41,6 +39,12 @@ use std::{
     time::{Duration, Instant},
 };
 use troop_api_types::routing::ServiceRequest;
+use troop_http::{
+    error::ProxyError,
+    location,
+    request_body::RequestBody,
+    timer::{ConnectionState, WallClock},
+};
 use troop_plugin_api::{Attempt, UpstreamFailure};
 use troop_traffic::{Cause, ErrorKind};
 
@@ -641,8 +645,9 @@ pub(crate) async fn call_http2(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{http::request_body::RequestBodyError, upstream::http1::response_head::HeadError};
+    use crate::upstream::http1::response_head::HeadError;
     use std::io;
+    use troop_http::request_body::RequestBodyError;
 
     fn check(method: &str, error: UpstreamError, sent: bool, is_retried: bool) {
         let failed = FailedAttempt { error, sent };

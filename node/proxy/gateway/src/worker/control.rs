@@ -4,7 +4,6 @@ use crate::{
     observe::access_log::loggers::AccessLoggers,
     options::GatewayOptions,
     proxy::{client::DRAIN_GRACE, worker::Worker},
-    timer::TICK,
 };
 use std::rc::Rc;
 use tokio::{
@@ -12,6 +11,7 @@ use tokio::{
     task::spawn_local,
     time::sleep,
 };
+use troop_http::timer::TICK;
 
 /// The worker drops `done` when it has finished.
 pub(crate) enum Message {

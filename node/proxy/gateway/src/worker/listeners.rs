@@ -24,7 +24,6 @@ use crate::{
         tcp::{self, Inbound},
         udp,
     },
-    timer::ConnectionState,
     worker::{
         accept::{accept_tls, accept_until, local_address, serve_http, speaks_http2},
         quic::QuicPort,
@@ -43,6 +42,7 @@ use tokio::{
     sync::{mpsc, watch},
     task::spawn_local,
 };
+use troop_http::timer::ConnectionState;
 use troop_runtime::{BoundListener, Socket};
 
 /// One worker's socket on one address.

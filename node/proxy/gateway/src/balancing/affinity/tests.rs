@@ -1,9 +1,9 @@
 //! The hash key of a request.
 
 use super::*;
-use crate::http::header_table::HeaderTable;
 use serde_json::{Value, json};
 use std::sync::Arc;
+use troop_http::header_table::HeaderTable;
 use troop_plugin_api::Consumer;
 
 /// A request that has every kind of key.

@@ -7,7 +7,6 @@ use crate::{
         health_checks::{ActiveCheck, CheckRequest, CheckTls},
         upstream::Upstream,
     },
-    http::host::{host_name, in_brackets},
     tls::{
         certified_keys::CertifiedKeys,
         verification::{DefaultTls, tls_server_name},
@@ -32,6 +31,7 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 use troop_balancer::{Backend, Fault, health::Report};
+use troop_http::host::{host_name, in_brackets};
 use troop_runtime::running_timeout;
 
 /// A status line is far shorter; a server that sends more without a line end does not speak HTTP.
@@ -292,9 +292,7 @@ impl Body for EmptyHealthRequest {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        balancing::resolver::Resolver, limits::Limits, options::DnsOptions, records::UpstreamRecord,
-    };
+    use crate::{balancing::resolver::Resolver, options::DnsOptions, records::UpstreamRecord};
     use serde_json::json;
     use std::{future::pending, net::SocketAddr};
     use tokio::{
@@ -302,6 +300,7 @@ mod tests {
         runtime::Handle,
     };
     use troop_balancer::Target;
+    use troop_http::limits::Limits;
     use uuid::Uuid;
 
     /// Why a check of this type fails.

@@ -12,7 +12,6 @@ use crate::{
         lingering::linger,
         tunnel,
     },
-    http::error::{AcceptedFormat, ProxyError},
     proxy::{
         client::Client,
         refused_head::log_refused_head,
@@ -22,6 +21,7 @@ use crate::{
 use futures_util::future::LocalBoxFuture;
 use std::{future::poll_fn, rc::Rc, time::Duration};
 use tokio::io::AsyncWriteExt;
+use troop_http::error::{AcceptedFormat, ProxyError};
 
 /// How long a client may take to read the last response.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);

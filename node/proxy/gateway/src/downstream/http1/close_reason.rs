@@ -1,6 +1,6 @@
 //! Why an HTTP/1.1 connection ends.
 
-use crate::http::error::ProxyError;
+use troop_http::error::ProxyError;
 
 #[derive(Debug)]
 pub(super) enum CloseReason {

@@ -12,20 +12,20 @@ use crate::{
             request::{BodyFraming, ParsedRequest, parse},
         },
     },
-    http::{
-        chunked::{ChunkedDecoder, ChunkedError, Decoded, take_bytes},
-        optional_body::OptionalBody,
-        request_body::{BodyInput, BodyReader, ClientConnection, RequestBody, RequestBodyError},
-        trailers::Trailers,
-    },
     proxy::client::Client,
-    timer::ConnectionState,
 };
 use bytes::Bytes;
 use std::{
     cell::{RefCell, RefMut},
     rc::Rc,
     task::{Context, Poll, ready},
+};
+use troop_http::{
+    chunked::{ChunkedDecoder, Decoded, take_bytes},
+    optional_body::OptionalBody,
+    request_body::{BodyInput, BodyReader, ClientConnection, RequestBody, RequestBodyError},
+    timer::ConnectionState,
+    trailers::Trailers,
 };
 
 const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
@@ -271,15 +271,6 @@ impl ReadState {
                 Ok(0) | Err(_) => return Poll::Ready(Some(Err(RequestBodyError::Broken))),
                 Ok(_) => {}
             }
-        }
-    }
-}
-
-impl From<ChunkedError> for RequestBodyError {
-    fn from(error: ChunkedError) -> Self {
-        match error {
-            ChunkedError::Malformed => RequestBodyError::Broken,
-            ChunkedError::Trailers(error) => RequestBodyError::Trailers(error),
         }
     }
 }

@@ -3,15 +3,15 @@
 //! What could be read in two ways is refused, here or in `proxy/validate.rs`. Two things are rewritten: a later
 //! version 1.x is read as 1.1, and bytes beyond UTF-8 in the target are escaped, because nginx passes them.
 
-use crate::http::{
+use bytes::{Buf, BytesMut};
+use http::{Method, Version};
+use troop_http::{
     client_request::ClientRequest,
     error::ProxyError,
     header_parser::{DELETE, SyntaxError, is_cut_off, length_before, line_end},
     header_scan::strict_length,
     known_header::KnownHeader,
 };
-use bytes::{Buf, BytesMut};
-use http::{Method, Version};
 
 /// Headers of one request. Each costs time. Over HTTP/2, the limit for the size of a head allows about as many.
 const FIELDS_MAX: usize = 1000;

@@ -3,17 +3,17 @@
 
 use crate::{
     downstream::http1::{close_reason::CloseReason, connection::Http1Connection},
-    http::{
-        chunked::{write_end, write_size},
-        header_table::HeaderTable,
-        known_header::KnownHeader,
-    },
     proxy::{client_response::ClientResponse, response_body::ResponseBody, response_headers::AfterResponse},
-    timer::ConnectionState,
     upstream::http1::response_head::Framing,
 };
 use http::StatusCode;
 use std::task::{Context, Poll, ready};
+use troop_http::{
+    chunked::{write_end, write_size},
+    header_table::HeaderTable,
+    known_header::KnownHeader,
+    timer::ConnectionState,
+};
 
 /// Up to this size, copying costs less than a vector of buffers.
 const COPY_MAX_BYTES: usize = 4 * 1024;

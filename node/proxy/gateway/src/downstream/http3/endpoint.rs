@@ -1,11 +1,8 @@
 //! The QUIC endpoint of one worker on one address, and the transport parameters of its connections.
 
-use crate::{
-    downstream::http3::{
-        steering::SteeredSocket,
-        windows::{FIRST_RECEIVE_BYTES, FIRST_SEND_BYTES, STREAM_RECEIVE_BYTES},
-    },
-    limits::Limits,
+use crate::downstream::http3::{
+    steering::SteeredSocket,
+    windows::{FIRST_RECEIVE_BYTES, FIRST_SEND_BYTES, STREAM_RECEIVE_BYTES},
 };
 use quinn::{
     AsyncTimer, AsyncUdpSocket, Endpoint, EndpointConfig, Runtime, ServerConfig, TokioRuntime,
@@ -19,6 +16,7 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
+use troop_http::limits::Limits;
 
 /// One socket serves all clients of a worker, and the kernel's default of 208 KiB overflows in any burst. The kernel
 /// grants no more than `net.core.rmem_max` and `net.core.wmem_max`.

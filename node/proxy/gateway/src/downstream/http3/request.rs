@@ -2,15 +2,9 @@
 //!
 //! A service that speaks HTTP/1.1 relies on `Content-Length`, so a body never yields more or fewer bytes than that.
 
-use crate::{
-    downstream::{
-        http3::{transport::Receiver, windows::Upload},
-        lingering::read_in_background,
-    },
-    http::{
-        request_body::{BodyReader, RequestBodyError},
-        trailers::Trailers,
-    },
+use crate::downstream::{
+    http3::{transport::Receiver, windows::Upload},
+    lingering::read_in_background,
 };
 use bytes::{Buf, Bytes};
 use h3::server::RequestStream;
@@ -19,6 +13,10 @@ use std::{
     cell::{OnceCell, RefCell},
     rc::Rc,
     task::{Context, Poll, ready},
+};
+use troop_http::{
+    request_body::{BodyReader, RequestBodyError},
+    trailers::Trailers,
 };
 
 const CONNECTION_HEADERS: [HeaderName; 5] = [

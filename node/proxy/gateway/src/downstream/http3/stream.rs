@@ -9,15 +9,7 @@ use crate::{
         multiplexed::{join_cookies, stream_response},
         stream_body::StreamBody,
     },
-    http::{
-        client_request::ClientRequest,
-        grpc::is_grpc,
-        known_header::KnownHeader,
-        optional_body::OptionalBody,
-        request_body::{BodyInput, ClientConnection, RequestBody},
-    },
     proxy::{self, client::Client, refused_head::log_unreadable_request},
-    timer::ConnectionState,
 };
 use bytes::Bytes;
 use h3::{
@@ -28,6 +20,14 @@ use http::{Method, Response, Version, header};
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
 use std::{future::poll_fn, pin::pin, rc::Rc, task::Poll};
+use troop_http::{
+    client_request::ClientRequest,
+    grpc::is_grpc,
+    known_header::KnownHeader,
+    optional_body::OptionalBody,
+    request_body::{BodyInput, ClientConnection, RequestBody},
+    timer::ConnectionState,
+};
 use troop_stdx::budget::UNCHARGED_MAX_BYTES;
 
 pub(super) type Resolver = RequestResolver<QuicConnection, Bytes>;

@@ -1,14 +1,12 @@
 //! The request body as it is sent over HTTP/1.1.
 
-use crate::{
-    http::{
-        chunked::{write_end, write_size},
-        request_body::{RequestBody, RequestBodyError},
-    },
-    upstream::http1::{connection::UpstreamConnection, request_head::BodyLength},
-};
+use crate::upstream::http1::{connection::UpstreamConnection, request_head::BodyLength};
 use http::{Method, Version};
 use std::task::{Context, Poll};
+use troop_http::{
+    chunked::{write_end, write_size},
+    request_body::{RequestBody, RequestBodyError},
+};
 
 pub(crate) struct Http1RequestBody {
     body: Option<Box<RequestBody>>,

@@ -4,11 +4,11 @@
 //! Anybody can send `X-Forwarded-For: 10.0.0.1`. `X-Forwarded-*` headers are kept only if the connection
 //! comes from a trusted address; the list of addresses is continued in any case.
 
-use crate::http::{
-    header_overlay::HeaderOverlay, header_parser::is_control, header_scan::HeaderScan, trailers,
-};
 use percent_encoding::{CONTROLS, utf8_percent_encode};
 use std::{borrow::Cow, cell::OnceCell};
+use troop_http::{
+    header_overlay::HeaderOverlay, header_parser::is_control, header_scan::HeaderScan, trailers,
+};
 use troop_plugin_api::UpstreamEdits;
 
 /// Values of the headers that the gateway adds.

@@ -4,16 +4,9 @@
 //! After the last byte the connection returns to the pool, unless there are surplus bytes. A body
 //! that ends early also ends the client's connection, because the client was promised more.
 
-use crate::{
-    http::{
-        chunked::{ChunkedDecoder, Decoded, take_bytes},
-        trailers::{Trailers, TrailersError},
-    },
-    timer::{ConnectionState, ConnectionTimer},
-    upstream::{
-        http1::{connection::UpstreamConnection, request_body::Http1RequestBody, response_head::Framing},
-        pool::PoolGuard,
-    },
+use crate::upstream::{
+    http1::{connection::UpstreamConnection, request_body::Http1RequestBody, response_head::Framing},
+    pool::PoolGuard,
 };
 use bytes::{Buf, Bytes};
 use std::{
@@ -23,6 +16,11 @@ use std::{
     time::Duration,
 };
 use thiserror::Error;
+use troop_http::{
+    chunked::{ChunkedDecoder, Decoded, take_bytes},
+    timer::{ConnectionState, ConnectionTimer},
+    trailers::{Trailers, TrailersError},
+};
 
 #[derive(Debug, Error)]
 pub(crate) enum ResponseBodyError {
@@ -321,7 +319,6 @@ mod tests {
     use super::*;
     use crate::{
         options::KeepaliveOptions,
-        timer::Timers,
         upstream::{
             io::UpstreamIo,
             pool::{ConnectionKey, Http1Pool},
@@ -334,6 +331,7 @@ mod tests {
         task::Waker,
         thread,
     };
+    use troop_http::timer::Timers;
 
     /// A connection whose last bytes wait for the backend to read, the backend's end of it, and the size of the
     /// request.
@@ -377,7 +375,7 @@ mod tests {
             Some(Duration::MAX),
             request_body,
             timeouts,
-            Timers::new().register(),
+            Timers::default().register(),
         )
     }
 

@@ -7,16 +7,16 @@
 
 mod lenient;
 
-use crate::http::{
+use bytes::{Buf, BytesMut};
+use http::StatusCode;
+use std::time::Duration;
+use thiserror::Error;
+use troop_http::{
     header_parser::{SyntaxError, is_control, is_cut_off, line_end},
     header_scan::{list_contains, strict_length},
     header_table::HeaderTable,
     known_header::KnownHeader,
 };
-use bytes::{Buf, BytesMut};
-use http::StatusCode;
-use std::time::Duration;
-use thiserror::Error;
 
 /// The size limit of the head says how many there may be.
 const FIELDS_MAX: usize = usize::MAX;

@@ -1,16 +1,11 @@
 //! Sends a request on a connection and reads the response head. Both at the same time: an upstream may
 //! respond before it has read the whole body.
 
-use crate::{
-    http::{early_hints::EarlyHints, error::ProxyError, request_body::RequestBodyError},
-    limits::{Limits, Timeouts},
-    timer::{ConnectionState, ConnectionTimer},
-    upstream::http1::{
-        self,
-        connection::UpstreamConnection,
-        request_body::Http1RequestBody,
-        response_head::{Expected, HeadError, Parsed, ResponseHead},
-    },
+use crate::upstream::http1::{
+    self,
+    connection::UpstreamConnection,
+    request_body::Http1RequestBody,
+    response_head::{Expected, HeadError, Parsed, ResponseHead},
 };
 use std::{
     io,
@@ -18,6 +13,13 @@ use std::{
     task::{Context, Poll, ready},
 };
 use thiserror::Error;
+use troop_http::{
+    early_hints::EarlyHints,
+    error::ProxyError,
+    limits::{Limits, Timeouts},
+    request_body::RequestBodyError,
+    timer::{ConnectionState, ConnectionTimer},
+};
 use troop_traffic::{Cause, ErrorKind};
 
 #[derive(Debug, Error)]
@@ -271,9 +273,10 @@ impl FailedAttempt {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{timer::Timers, upstream::io::UpstreamIo};
+    use crate::upstream::io::UpstreamIo;
     use std::{io::Write, pin::pin, thread, time::Duration};
     use tokio::net::TcpStream;
+    use troop_http::timer::Timers;
 
     #[tokio::test]
     async fn a_response_in_time_counts_even_if_the_worker_polls_late() {
@@ -281,7 +284,7 @@ mod tests {
         let address = listener.local_addr().expect("an address");
         let stream = TcpStream::connect(address).await.expect("a connection");
         let (mut backend, _) = listener.accept().expect("a connection");
-        let (timers, short) = (Timers::new(), Duration::from_millis(1));
+        let (timers, short) = (Timers::default(), Duration::from_millis(1));
         let (timer, mut connection, mut request_body) = (
             timers.register(),
             UpstreamConnection::new(UpstreamIo::Plain(stream)),

@@ -3,16 +3,16 @@
 //! No byte is held back: the client gets what has arrived as fast as it reads, and then the end or the error. Service and
 //! client are awaited at the same time, so the service has a timer of its own.
 
-use crate::{
-    http::spool::Spool,
-    timer::{ConnectionState, ConnectionTimer},
-    upstream::http1::response_body::{Http1ResponseBody, ResponseBodyError},
-};
+use crate::upstream::http1::response_body::{Http1ResponseBody, ResponseBodyError};
 use bytes::Bytes;
 use std::{
     rc::Rc,
     task::{Context, Poll, ready},
     time::Duration,
+};
+use troop_http::{
+    spool::Spool,
+    timer::{ConnectionState, ConnectionTimer},
 };
 
 pub(crate) struct SpooledBody {

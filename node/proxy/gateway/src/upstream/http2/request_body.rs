@@ -5,10 +5,6 @@
 //! The read timeout applies once the client has ended its side; before that, PINGs show whether the client is
 //! alive. With the exchange the body ends too, even if the codec would go on reading.
 
-use crate::{
-    http::request_body::{RequestBody, RequestBodyError},
-    timer::{ConnectionState, ConnectionTimer},
-};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use std::{
@@ -17,6 +13,10 @@ use std::{
     rc::Rc,
     task::{Context, Poll, Waker, ready},
     time::Duration,
+};
+use troop_http::{
+    request_body::{RequestBody, RequestBodyError},
+    timer::{ConnectionState, ConnectionTimer},
 };
 
 /// Shared by all attempts of a request.

@@ -4,13 +4,9 @@
 //! [`Http1ResponseBody`](crate::upstream::http1::response_body::Http1ResponseBody). Trailers are never lost:
 //! they hold the gRPC status.
 
-use crate::{
-    http::trailers::Trailers,
-    timer::{ConnectionState, ConnectionTimer},
-    upstream::{
-        http1::response_body::{BodyTimeouts, ResponseBodyError},
-        http2::{pool::StreamPermit, request_body::BodyOwner},
-    },
+use crate::upstream::{
+    http1::response_body::{BodyTimeouts, ResponseBodyError},
+    http2::{pool::StreamPermit, request_body::BodyOwner},
 };
 use bytes::Bytes;
 use http_body::Body;
@@ -22,6 +18,10 @@ use std::{
     task::{Context, Poll},
 };
 use troop_balancer::ActiveRequest;
+use troop_http::{
+    timer::{ConnectionState, ConnectionTimer},
+    trailers::Trailers,
+};
 
 pub(crate) struct Http2ResponseBody {
     body: Incoming,

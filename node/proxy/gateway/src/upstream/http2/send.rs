@@ -6,7 +6,6 @@
 
 use crate::{
     config::compile::Service,
-    timer::ConnectionState,
     upstream::{
         connect::connect_stream,
         context::{UpstreamContext, UpstreamRequest},
@@ -33,6 +32,7 @@ use std::{
     rc::Rc,
     task::Poll,
 };
+use troop_http::timer::ConnectionState;
 use troop_plugin_api::Scheme;
 
 /// ALPN name.

@@ -1,8 +1,8 @@
 //! The request head that an upstream gets, byte for byte.
 
 use super::*;
-use crate::http::header_table::HeaderTable;
 use http::{HeaderName, HeaderValue};
+use troop_http::header_table::HeaderTable;
 use troop_plugin_api::Edits;
 
 fn forwarded() -> ForwardedHeaders<'static> {

@@ -1,0 +1,186 @@
+//! The head of a client's request, the same for all versions of HTTP.
+
+use crate::header_table::HeaderTable;
+use http::{Method, Version, request};
+
+#[derive(Default)]
+pub struct ClientRequest {
+    pub method: Method,
+    pub version: Version,
+    /// After the host and the target.
+    pub headers: HeaderTable,
+    scheme: TargetScheme,
+    host_length: usize,
+    target_length: usize,
+}
+
+/// The scheme in the request line, or in HTTP/2's `:scheme`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum TargetScheme {
+    #[default]
+    None,
+    Http,
+    Https,
+}
+
+/// The parts of a request line's target: `/path?query`, or `http://host/path?query`.
+#[derive(Debug, PartialEq, Eq)]
+struct TargetParts<'a> {
+    scheme: TargetScheme,
+    host: &'a str,
+    /// Path and query.
+    rest: &'a str,
+}
+
+impl<'a> TargetParts<'a> {
+    /// Any other form stays in one piece, without a slash at its start.
+    fn split(text: &'a str) -> Self {
+        // RFC 9112 §3.2: a target has no fragment.
+        let text = if text.as_bytes().contains(&b'#') {
+            text.split_once('#').map_or(text, |(text, _)| text)
+        } else {
+            text
+        };
+        let whole = TargetParts {
+            scheme: TargetScheme::None,
+            host: "",
+            rest: text,
+        };
+        if text.starts_with('/') {
+            return whole;
+        }
+        let Some((scheme, rest)) = text.split_once("://") else {
+            return whole;
+        };
+        let scheme = match scheme {
+            _ if scheme.eq_ignore_ascii_case("http") => TargetScheme::Http,
+            _ if scheme.eq_ignore_ascii_case("https") => TargetScheme::Https,
+            _ => return whole,
+        };
+        let (host, rest) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+        TargetParts { scheme, host, rest }
+    }
+}
+
+impl ClientRequest {
+    /// A request without headers. `target` is as in the request line of HTTP/1.1.
+    pub fn new(method: Method, version: Version, target: &str) -> Self {
+        let parts = TargetParts::split(target);
+        ClientRequest::from_target_parts(method, version, &parts)
+    }
+
+    /// One whose path and query will be the first text in `headers`.
+    #[inline(always)]
+    pub fn without_text(method: Method, version: Version, target_length: usize) -> Self {
+        ClientRequest {
+            method,
+            version,
+            headers: HeaderTable::default(),
+            scheme: TargetScheme::None,
+            host_length: 0,
+            target_length,
+        }
+    }
+
+    /// `replaced_target` is the path and query that the client sent, if `parts` has something else.
+    pub fn from_stream(parts: &request::Parts, replaced_target: Option<&str>) -> Self {
+        let target = TargetParts {
+            scheme: match parts.uri.scheme_str() {
+                Some("http") => TargetScheme::Http,
+                Some("https") => TargetScheme::Https,
+                _ => TargetScheme::None,
+            },
+            host: parts.uri.authority().map_or("", |host| host.as_str()),
+            rest: replaced_target
+                .unwrap_or_else(|| parts.uri.path_and_query().map_or("", |target| target.as_str())),
+        };
+        let mut request = ClientRequest::from_target_parts(parts.method.clone(), parts.version, &target);
+        request.headers.extend(&parts.headers);
+        request
+    }
+
+    fn from_target_parts(method: Method, version: Version, target: &TargetParts<'_>) -> Self {
+        // RFC 9112 §3.2.2: a URL may end with its host.
+        let lacks_slash = !target.host.is_empty() && matches!(target.rest.bytes().next(), None | Some(b'?'));
+        let mut headers = HeaderTable::with_start(target.host.as_bytes());
+        if lacks_slash {
+            headers.extend_start(b"/");
+        }
+        headers.extend_start(target.rest.as_bytes());
+        let target_length = usize::from(lacks_slash) + target.rest.len();
+        ClientRequest {
+            method,
+            version,
+            headers,
+            scheme: target.scheme,
+            host_length: target.host.len(),
+            target_length,
+        }
+    }
+
+    pub fn scheme(&self) -> TargetScheme {
+        self.scheme
+    }
+
+    /// The host in the target or in HTTP/2's `:authority`; empty if there is none.
+    pub fn target_host(&self) -> &str {
+        text(self.target_host_bytes())
+    }
+
+    pub fn target_host_bytes(&self) -> &[u8] {
+        self.headers.start(self.host_length)
+    }
+
+    /// Path and query.
+    pub fn target(&self) -> &str {
+        text(self.target_bytes())
+    }
+
+    pub fn target_bytes(&self) -> &[u8] {
+        &self.headers.start(self.host_length + self.target_length)[self.host_length..]
+    }
+}
+
+fn text(bytes: &[u8]) -> &str {
+    std::str::from_utf8(bytes).expect("invariant: created from text")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_target_of_a_whole_server_does_not_become_a_path() {
+        let uri = http::Uri::builder()
+            .scheme("https")
+            .authority("a.test")
+            .path_and_query("*");
+        let (parts, ()) = http::Request::options(uri.build().unwrap())
+            .body(())
+            .unwrap()
+            .into_parts();
+        assert_eq!(ClientRequest::from_stream(&parts, None).target(), "*");
+    }
+
+    #[test]
+    fn a_target_is_a_path_or_a_url() {
+        use TargetScheme::{Http, Https, None};
+        for (text, scheme, host, target) in [
+            ("/a?b=http://c", None, "", "/a?b=http://c"),
+            ("/a?b#c?d", None, "", "/a?b"),
+            ("http://a.test:80/x?y", Http, "a.test:80", "/x?y"),
+            ("HTTPS://a.test", Https, "a.test", "/"),
+            ("http://a.test?y", Http, "a.test", "/?y"),
+            ("ftp://a.test/x", None, "", "ftp://a.test/x"),
+            ("*", None, "", "*"),
+            ("a.test:443", None, "", "a.test:443"),
+        ] {
+            let request = ClientRequest::new(Method::GET, Version::HTTP_11, text);
+            assert_eq!(
+                (request.scheme(), request.target_host(), request.target()),
+                (scheme, host, target),
+                "{text}"
+            );
+        }
+    }
+}

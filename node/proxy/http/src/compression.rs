@@ -1,0 +1,206 @@
+//! Which responses are compressed, with which coding, and how their headers change.
+//!
+//! Whatever the options say, these stay as they are: event streams, gRPC, ranges, what is encoded already, what has a
+//! digest, and what `no-transform` protects.
+
+use crate::{client_request::ClientRequest, header_table::HeaderTable, known_header::KnownHeader};
+use http::{StatusCode, Version};
+use std::time::SystemTime;
+use troop_settings::{Coding, ProxiedCondition};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CompressionOptions {
+    /// With their levels. Of those that a client likes equally, the first is used.
+    pub codings: Vec<(Coding, u32)>,
+    /// Media types in lower case. A `*` stands for any text, as in `text/*` and `*+json`.
+    pub types: Vec<String>,
+    /// Empty for all.
+    pub statuses: Vec<u16>,
+    /// Shorter bodies are not compressed, if their length is known.
+    pub length_min_bytes: u64,
+    /// A request with `Via` needs one of these.
+    pub proxied: Vec<ProxiedCondition>,
+    pub for_http_10: bool,
+}
+
+/// They describe the bytes that the service sent.
+const HEADERS_ABOUT_BYTES: [&str; 5] = [
+    "content-range",
+    "content-digest",
+    "repr-digest",
+    "digest",
+    "content-md5",
+];
+
+impl CompressionOptions {
+    /// The coding and its level. Adds `Vary` if another client could get another answer.
+    pub fn negotiate(
+        &self,
+        request: &ClientRequest,
+        status: StatusCode,
+        headers: &mut HeaderTable,
+        length: Option<u64>,
+    ) -> Option<(Coding, u32)> {
+        if status == StatusCode::NOT_MODIFIED {
+            match_compressed(&request.headers, headers);
+        }
+        if !self.is_compressible(status, headers, length) {
+            return None;
+        }
+        add_vary(headers);
+        let is_allowed = (self.for_http_10 || request.version != Version::HTTP_10)
+            && !has_directive(&request.headers, "no-transform")
+            && (!request.headers.contains(KnownHeader::Via)
+                || self.allows_proxied(&request.headers, headers));
+        is_allowed.then(|| self.preferred(&request.headers))?
+    }
+
+    fn is_compressible(&self, status: StatusCode, headers: &HeaderTable, length: Option<u64>) -> bool {
+        let has_whole_body = !matches!(status.as_u16(), ..200 | 204..=206 | 304);
+        has_whole_body
+            && (self.statuses.is_empty() || self.statuses.contains(&status.as_u16()))
+            && length.is_none_or(|length| length >= self.length_min_bytes.max(1))
+            && !headers.contains(KnownHeader::ContentEncoding)
+            && self.has_type(headers.get(KnownHeader::ContentType).unwrap_or_default())
+            && !has_directive(headers, "no-transform")
+            && HEADERS_ABOUT_BYTES
+                .iter()
+                .all(|name| headers.first(name).is_none())
+    }
+
+    fn has_type(&self, content_type: &[u8]) -> bool {
+        let (media_type, _) = split_at(content_type, b';');
+        let is_stream = matches_pattern("text/event-stream", media_type)
+            || matches_pattern("application/grpc*", media_type);
+        !is_stream && self.types.iter().any(|own| matches_pattern(own, media_type))
+    }
+
+    /// nginx: of `Expires`, `Cache-Control` and the validators, only the first that the response has is looked at.
+    fn allows_proxied(&self, request: &HeaderTable, response: &HeaderTable) -> bool {
+        use ProxiedCondition::{Any, Auth, Expired, NoCache, NoEtag, NoLastModified, NoStore, Private};
+        let has = |condition| self.proxied.contains(&condition);
+        if has(Any) || (has(Auth) && request.contains(KnownHeader::Authorization)) {
+            return true;
+        }
+        if let Some(expires) = response.first("expires") {
+            let now = response
+                .get(KnownHeader::Date)
+                .map_or(Some(SystemTime::now()), date);
+            return has(Expired) && date(expires).zip(now).is_some_and(|(expires, now)| expires < now);
+        }
+        if response.first("cache-control").is_some() {
+            let directives = [(NoCache, "no-cache"), (NoStore, "no-store"), (Private, "private")];
+            return directives
+                .into_iter()
+                .any(|(condition, name)| has(condition) && has_directive(response, name));
+        }
+        let is_missing = |condition, name| !has(condition) || response.first(name).is_none();
+        !self.proxied.is_empty() && is_missing(NoLastModified, "last-modified") && is_missing(NoEtag, "etag")
+    }
+
+    /// RFC 9110 §12.5.3. As in nginx, `*` accepts nothing: clients that send it seldom know all codings.
+    fn preferred(&self, request: &HeaderTable) -> Option<(Coding, u32)> {
+        let weight_of = |name: &str| {
+            let mut accepted = items(request, "accept-encoding").map(|item| split_at(item, b';'));
+            let found = accepted.find(|(own, _)| own.eq_ignore_ascii_case(name.as_bytes()));
+            found.map_or(0.0, |(_, parameter)| weight(parameter))
+        };
+        let (mut best, mut best_weight) = (None, 0.0);
+        for &(coding, level) in &self.codings {
+            let weight = weight_of(coding.name());
+            if weight > best_weight {
+                (best, best_weight) = (Some((coding, level)), weight);
+            }
+        }
+        best.filter(|_| best_weight >= weight_of("identity"))
+    }
+}
+
+/// Changes the headers to those of the compressed response.
+pub fn mark_encoded(headers: &mut HeaderTable, coding: Coding) {
+    let name = coding.name().as_bytes();
+    headers.push_known(KnownHeader::ContentEncoding, "Content-Encoding: ", name);
+    headers.remove_known(KnownHeader::ContentLength);
+    headers.remove(b"accept-ranges");
+    // RFC 9110 §8.8.1: a strong validator promises the same bytes. nginx: one without quotes is removed.
+    match headers.first("etag") {
+        None | Some([b'W', b'/', ..]) => {}
+        Some(strong @ [b'"', ..]) => {
+            let weak = [&b"W/"[..], strong].concat();
+            headers.set(b"ETag", &weak);
+        }
+        Some(_) => headers.remove(b"etag"),
+    }
+}
+
+/// RFC 9111 §4.3.4: the headers of a service's 304 replace those that the client has stored. It has neither type nor
+/// length, but a client that knows a strong tag as a weak one got the response compressed.
+fn match_compressed(request: &HeaderTable, headers: &mut HeaderTable) {
+    let weakened = headers
+        .first("etag")
+        .and_then(|own| items(request, "if-none-match").find(|tag| tag.strip_prefix(b"W/") == Some(own)));
+    if let Some(weak) = weakened {
+        headers.set(b"ETag", weak);
+    }
+    if weakened.is_some() || headers.first("vary").is_some() {
+        add_vary(headers);
+    }
+}
+
+/// In the same line as the other names: some caches read only one.
+fn add_vary(headers: &mut HeaderTable) {
+    if items(headers, "vary").any(|name| name == b"*" || name.eq_ignore_ascii_case(b"accept-encoding")) {
+        return;
+    }
+    let mut names: Vec<&[u8]> = items(headers, "vary").collect();
+    names.push(b"Accept-Encoding");
+    let value = names.join(&b", "[..]);
+    headers.set(b"Vary", &value);
+}
+
+/// Of all lines with this name.
+fn items<'a>(headers: &'a HeaderTable, name: &'static str) -> impl Iterator<Item = &'a [u8]> {
+    let items = headers
+        .all(name)
+        .flat_map(|line| line.split(|byte| *byte == b','));
+    items.map(<[u8]>::trim_ascii).filter(|item| !item.is_empty())
+}
+
+fn has_directive(headers: &HeaderTable, name: &str) -> bool {
+    items(headers, "cache-control").any(|item| split_at(item, b'=').0.eq_ignore_ascii_case(name.as_bytes()))
+}
+
+/// What is before and after the first `mark`, without spaces.
+fn split_at(text: &[u8], mark: u8) -> (&[u8], &[u8]) {
+    let mut parts = text.splitn(2, |byte| *byte == mark).map(<[u8]>::trim_ascii);
+    (parts.next().unwrap_or_default(), parts.next().unwrap_or_default())
+}
+
+/// What cannot be read refuses the coding.
+fn weight(parameter: &[u8]) -> f32 {
+    match split_at(parameter, b'=') {
+        (b"", _) => 1.0,
+        (b"q" | b"Q", number) => {
+            let number = std::str::from_utf8(number)
+                .ok()
+                .and_then(|text| text.parse::<f32>().ok());
+            number
+                .filter(|number| (0.0..=1.0).contains(number))
+                .unwrap_or(0.0)
+        }
+        _ => 0.0,
+    }
+}
+
+fn matches_pattern(pattern: &str, text: &[u8]) -> bool {
+    let Some((start, end)) = pattern.split_once('*') else {
+        return text.eq_ignore_ascii_case(pattern.as_bytes());
+    };
+    text.len() >= start.len() + end.len()
+        && text[..start.len()].eq_ignore_ascii_case(start.as_bytes())
+        && text[text.len() - end.len()..].eq_ignore_ascii_case(end.as_bytes())
+}
+
+fn date(text: &[u8]) -> Option<SystemTime> {
+    httpdate::parse_http_date(std::str::from_utf8(text).ok()?).ok()
+}

@@ -1,0 +1,593 @@
+//! The headers of a message: their lines in one buffer, and a table of where each one is.
+//!
+//! Lines are as HTTP/1.1 sends them (`Name: value`, CRLF), with the sender's spelling, so neighbours are
+//! copied together. Buffers are used again: a worker keeps up to [`SPARE_MAX`].
+
+use crate::{
+    header_parser::{Line, SyntaxError, any_line, usual_line},
+    known_header::{KnownHeader, is_same_name},
+};
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName, HeaderValue, header};
+use std::{
+    cell::RefCell,
+    collections::HashSet,
+    fmt,
+    ops::{Deref, DerefMut},
+};
+use troop_plugin_api::Edits;
+
+/// Spare buffers of a worker: as many as it has requests at once under high load.
+const SPARE_MAX: usize = 256;
+
+/// Larger buffers are freed. Nearly all heads are smaller.
+const SPARE_BYTES_MAX: usize = 4 * 1024;
+
+/// The same for tables: very short lines could make them larger than the text.
+const SPARE_ENTRIES_MAX: usize = 128;
+
+thread_local! {
+    static SPARE: RefCell<Vec<HeaderTable>> = const { RefCell::new(Vec::new()) };
+}
+
+/// The place of a line.
+#[derive(Clone, Copy)]
+struct Entry {
+    start: u32,
+    name_length: u32,
+    value_length: u32,
+    known: KnownHeader,
+}
+
+const COLON: &[u8; 2] = b": ";
+
+const LINE_END: &[u8; 2] = b"\r\n";
+
+impl Entry {
+    fn end(&self) -> usize {
+        (self.start + self.name_length + self.value_length) as usize + COLON.len() + LINE_END.len()
+    }
+
+    #[inline]
+    fn name<'b>(&self, bytes: &'b [u8]) -> &'b [u8] {
+        &bytes[self.start as usize..(self.start + self.name_length) as usize]
+    }
+
+    /// `name` in any case.
+    #[inline(always)]
+    fn is_named(&self, bytes: &[u8], name: &[u8]) -> bool {
+        let start = self.start as usize;
+        self.name_length as usize == name.len() && is_same_name(&bytes[start..start + name.len()], name)
+    }
+}
+
+pub struct HeaderTable {
+    /// On the heap, because a head is moved with each step of its exchange. `None` only at its end.
+    lines: Option<Box<Lines>>,
+}
+
+#[derive(Default)]
+pub struct Lines {
+    /// Text of the start line, then the lines. Removed ones leave gaps.
+    bytes: Vec<u8>,
+    entries: Vec<Entry>,
+    /// A bit for each [`KnownHeader`] that is or was in the table.
+    seen: u64,
+    /// The same for those that may be there more than once.
+    repeated: u64,
+    /// From this entry on, there is no gap up to the end of `bytes`.
+    joined_from: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Header<'a> {
+    pub known: KnownHeader,
+    /// As spelt by the sender.
+    pub name: &'a [u8],
+    pub value: &'a [u8],
+}
+
+impl Deref for HeaderTable {
+    type Target = Lines;
+
+    #[inline(always)]
+    fn deref(&self) -> &Lines {
+        self.lines.as_ref().expect("invariant: taken only when dropped")
+    }
+}
+
+impl DerefMut for HeaderTable {
+    #[inline(always)]
+    fn deref_mut(&mut self) -> &mut Lines {
+        self.lines.as_mut().expect("invariant: taken only when dropped")
+    }
+}
+
+impl Clone for HeaderTable {
+    fn clone(&self) -> Self {
+        let mut copy = HeaderTable::default();
+        copy.bytes.extend_from_slice(&self.bytes);
+        copy.entries.extend_from_slice(&self.entries);
+        copy.seen = self.seen;
+        copy.repeated = self.repeated;
+        copy.joined_from = self.joined_from;
+        copy
+    }
+}
+
+impl Default for HeaderTable {
+    fn default() -> Self {
+        let spare = SPARE.try_with(|spare| spare.borrow_mut().pop());
+        spare.ok().flatten().unwrap_or_else(|| HeaderTable {
+            lines: Some(Box::default()),
+        })
+    }
+}
+
+impl Drop for HeaderTable {
+    fn drop(&mut self) {
+        let Some(mut lines) = self.lines.take() else {
+            return;
+        };
+        if lines.bytes.capacity() > SPARE_BYTES_MAX || lines.entries.capacity() > SPARE_ENTRIES_MAX {
+            return;
+        }
+        lines.bytes.clear();
+        lines.entries.clear();
+        lines.seen = 0;
+        lines.repeated = 0;
+        lines.joined_from = 0;
+        // At the end of the thread there is no place to keep it.
+        let _ = SPARE.try_with(|spare| {
+            let mut spare = spare.borrow_mut();
+            if spare.len() < SPARE_MAX {
+                spare.push(HeaderTable { lines: Some(lines) });
+            }
+        });
+    }
+}
+
+impl HeaderTable {
+    /// `text` is kept in front of the lines.
+    #[inline(always)]
+    pub fn with_start(text: &[u8]) -> Self {
+        let mut table = HeaderTable::default();
+        table.bytes.extend_from_slice(text);
+        table
+    }
+
+    /// Appends to that text, before there are lines.
+    pub fn extend_start(&mut self, text: &[u8]) {
+        self.bytes.extend_from_slice(text);
+    }
+
+    /// The first `length` bytes of the text that the table was created with.
+    pub fn start(&self, length: usize) -> &[u8] {
+        &self.bytes[..length]
+    }
+
+    #[expect(clippy::len_without_is_empty, reason = "no caller needs it")]
+    pub fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Of the start text and all lines, as HTTP/2 counts them. RFC 9113 §6.5.2: 32 bytes more than name and value.
+    pub fn size_bytes(&self) -> usize {
+        self.bytes.len() + self.entries.len() * (32 - COLON.len() - LINE_END.len())
+    }
+
+    /// Of all lines, as HTTP/1.1 sends them.
+    pub fn lines_bytes(&self) -> usize {
+        self.entries
+            .iter()
+            .map(|entry| entry.end() - entry.start as usize)
+            .sum()
+    }
+
+    /// Of the lengths of the names, in their order. Different names may well have the same.
+    pub fn names_hash(&self) -> usize {
+        let lengths = self.entries.iter().map(|entry| entry.name_length as usize);
+        lengths.fold(0, |hash: usize, length| hash.rotate_left(5) ^ length)
+    }
+
+    pub fn push(&mut self, name: &[u8], value: &[u8]) {
+        (**self).push(KnownHeader::of(name), name, value);
+    }
+
+    /// `title` is a name with colon and space, and `known` what [`KnownHeader::of`] returns for the name. Inlined,
+    /// because copying a constant takes a few instructions instead of a call.
+    #[inline(always)]
+    pub fn push_known(&mut self, known: KnownHeader, title: &'static str, value: &[u8]) {
+        let lines = &mut **self;
+        let name = &title.as_bytes()[..title.len() - COLON.len()];
+        lines.push_entry(lines.bytes.len(), known, name, value);
+        lines.bytes.extend_from_slice(title.as_bytes());
+        lines.bytes.extend_from_slice(value);
+        lines.bytes.extend_from_slice(LINE_END);
+    }
+
+    /// Replaces all headers of this name.
+    pub fn set(&mut self, name: &[u8], value: &[u8]) {
+        self.remove(name);
+        self.push(name, value);
+    }
+
+    /// The same for one that has a name of its own in [`KnownHeader`].
+    #[inline(always)]
+    pub fn set_known(&mut self, known: KnownHeader, title: &'static str, value: &[u8]) {
+        self.remove_known(known);
+        self.push_known(known, title, value);
+    }
+
+    /// The same with a whole line, of which the first `name_length` bytes are the name.
+    #[inline(always)]
+    pub fn set_line(&mut self, known: KnownHeader, name_length: usize, line: &[u8]) {
+        self.remove_known(known);
+        let lines = &mut **self;
+        let value = &line[name_length + COLON.len()..line.len() - LINE_END.len()];
+        lines.push_entry(lines.bytes.len(), known, &line[..name_length], value);
+        lines.bytes.extend_from_slice(line);
+    }
+
+    /// Applies the edits of a plugin.
+    pub fn apply(&mut self, edits: &Edits) {
+        let is_replaced = |entry: &Entry, bytes: &[u8]| edits.replaces(entry.name(bytes));
+        // Mostly there is nothing to replace.
+        if self.entries.iter().any(|entry| is_replaced(entry, &self.bytes)) {
+            self.remove_where(is_replaced);
+        }
+        edits.each_written(|line| self.push_line(line.line(), line.name().len()));
+    }
+
+    /// A whole line, of which the first `name_length` bytes are the name.
+    fn push_line(&mut self, line: &[u8], name_length: usize) {
+        let (name, rest) = line.split_at(name_length);
+        let value = &rest[COLON.len()..rest.len() - LINE_END.len()];
+        let start = self.bytes.len();
+        // Of those in a response, the gateway looks at none with a longer name.
+        let known = if name_length > KnownHeader::NAME_MAX_BYTES {
+            KnownHeader::Other
+        } else {
+            KnownHeader::of(name)
+        };
+        self.push_entry(start, known, name, value);
+        self.bytes.extend_from_slice(line);
+    }
+
+    /// Reads the header lines of an HTTP/1.1 head, which start at `lines_at`, up to the empty line. Those that
+    /// the gateway itself looks at are kept if `keeps` returns `true`. What stands between `text_at` and the
+    /// first line is kept in front.
+    ///
+    /// Returns the length of the head; `None` if it is incomplete.
+    #[inline]
+    pub fn read_lines(
+        &mut self,
+        head: &[u8],
+        text_at: usize,
+        lines_at: usize,
+        lines_max: usize,
+        mut keeps: impl FnMut(KnownHeader, &[u8]) -> bool,
+    ) -> Result<Option<usize>, SyntaxError> {
+        let lines = &mut **self;
+        let mut rest = &head[lines_at..];
+        // Neighbours are copied together: what comes after this has not been copied yet.
+        let mut run_start = text_at;
+        for _ in 0..lines_max.saturating_add(1) {
+            let at = head.len() - rest.len();
+            if let Some(line) = usual_line(rest) {
+                rest = line.rest;
+                if !line.known.is_gateway_header() || keeps(line.known, line.value) {
+                    lines.push_entry(
+                        lines.bytes.len() + at - run_start,
+                        line.known,
+                        line.name,
+                        line.value,
+                    );
+                } else {
+                    lines.bytes.extend_from_slice(&head[run_start..at]);
+                    run_start = head.len() - rest.len();
+                }
+                continue;
+            }
+            lines.bytes.extend_from_slice(&head[run_start..at]);
+            match any_line(rest)? {
+                Line::Header {
+                    known,
+                    name,
+                    value,
+                    length,
+                } => {
+                    if !known.is_gateway_header() || keeps(known, value) {
+                        lines.push(known, name, value);
+                    }
+                    rest = &rest[length..];
+                    run_start = at + length;
+                }
+                Line::End(length) => return Ok(Some(at + length)),
+                Line::Incomplete => return Ok(None),
+            }
+        }
+        Err(SyntaxError::TooManyHeaders)
+    }
+
+    fn header(&self, entry: &Entry) -> Header<'_> {
+        let line = &self.bytes[entry.start as usize..entry.end()];
+        let (name, rest) = line.split_at(entry.name_length as usize);
+        Header {
+            known: entry.known,
+            name,
+            value: &rest[COLON.len()..rest.len() - LINE_END.len()],
+        }
+    }
+
+    #[inline]
+    fn value(&self, entry: &Entry) -> &[u8] {
+        let start = entry.start as usize + entry.name_length as usize + COLON.len();
+        &self.bytes[start..start + entry.value_length as usize]
+    }
+
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = Header<'_>> + Clone {
+        self.entries.iter().map(|entry| self.header(entry))
+    }
+
+    /// The value of `Host`, if there is one and no other header that the gateway itself looks at or writes.
+    pub fn only_host(&self) -> Option<&[u8]> {
+        // Lower bits are those of gateway headers.
+        let gateway_headers = self.seen & (bit(KnownHeader::Alias) * 2 - 1);
+        let is_only = gateway_headers == bit(KnownHeader::Host) && self.repeated & gateway_headers == 0;
+        if is_only {
+            self.get(KnownHeader::Host)
+        } else {
+            None
+        }
+    }
+
+    /// Those that the gateway itself looks at or writes.
+    pub fn gateway_headers(&self) -> impl Iterator<Item = Header<'_>> {
+        let entries = self.entries.iter();
+        entries
+            .filter(|entry| entry.known.is_gateway_header())
+            .map(|entry| self.header(entry))
+    }
+
+    /// The values of a header; `name` in any case.
+    pub fn all<'a>(&'a self, name: &str) -> impl DoubleEndedIterator<Item = &'a [u8]> + Clone {
+        let name = name.as_bytes();
+        let entries = self.entries.iter();
+        entries
+            .filter(move |entry| entry.is_named(&self.bytes, name))
+            .map(|entry| self.value(entry))
+    }
+
+    /// `name` in any case.
+    pub fn first(&self, name: &str) -> Option<&[u8]> {
+        self.all(name).next()
+    }
+
+    /// The first value of a header that has a name of its own in [`KnownHeader`].
+    pub fn get(&self, known: KnownHeader) -> Option<&[u8]> {
+        if self.seen & bit(known) == 0 {
+            return None;
+        }
+        let entry = self.entries.iter().find(|entry| entry.known == known)?;
+        Some(self.value(entry))
+    }
+
+    pub fn contains(&self, known: KnownHeader) -> bool {
+        self.seen & bit(known) != 0 && self.entries.iter().any(|entry| entry.known == known)
+    }
+
+    /// Whether there is or was a header of one of these kinds. It takes no search.
+    #[inline]
+    pub fn has_seen(&self, kinds: &[KnownHeader]) -> bool {
+        self.seen & kinds.iter().fold(0, |bits, known| bits | bit(*known)) != 0
+    }
+
+    /// Whether there is exactly one header of this kind, and it has this value.
+    pub fn has_only(&self, known: KnownHeader, value: &[u8]) -> bool {
+        self.repeated & bit(known) == 0 && self.get(known) == Some(value)
+    }
+
+    /// `name` in any case.
+    pub fn remove(&mut self, name: &[u8]) {
+        // Mostly there is none.
+        if self.entries.iter().any(|entry| entry.is_named(&self.bytes, name)) {
+            self.remove_where(|entry, bytes| entry.is_named(bytes, name));
+        }
+    }
+
+    /// The same for many names, which are in lower case.
+    pub fn remove_all(&mut self, names: &HashSet<Vec<u8>>) {
+        self.remove_where(|entry, bytes| names.contains(&entry.name(bytes).to_ascii_lowercase()));
+    }
+
+    #[inline(always)]
+    pub fn remove_known(&mut self, known: KnownHeader) {
+        if self.seen & bit(known) != 0 {
+            self.remove_seen(known);
+        }
+    }
+
+    /// Appends all lines.
+    pub fn write(&self, out: &mut Vec<u8>) {
+        let (before, joined) = self.entries.split_at(self.joined_from);
+        if !before.is_empty() {
+            self.write_runs(before, out, |_, _| true);
+        }
+        if let Some(first) = joined.first() {
+            out.extend_from_slice(&self.bytes[first.start as usize..]);
+        }
+    }
+
+    /// Appends the lines for which `keeps` returns `true`.
+    pub fn write_where(&self, out: &mut Vec<u8>, mut keeps: impl FnMut(KnownHeader, &[u8]) -> bool) {
+        let lines = &**self;
+        let Some(first) = lines.entries.first().filter(|_| lines.joined_from == 0) else {
+            return self.write_runs(&lines.entries, out, keeps);
+        };
+        // Without gaps, only the lines that are left out take any work.
+        let (bytes, mut run_start) = (lines.bytes.as_slice(), first.start as usize);
+        for entry in &lines.entries {
+            let start = entry.start as usize;
+            // It cannot panic, so it costs nothing if `keeps` does not look at it.
+            let name = bytes.get(start..start + entry.name_length as usize);
+            if keeps(entry.known, name.unwrap_or_default()) {
+                continue;
+            }
+            if run_start < start {
+                out.extend_from_slice(&bytes[run_start..start]);
+            }
+            run_start = entry.end();
+        }
+        if run_start < bytes.len() {
+            out.extend_from_slice(&bytes[run_start..]);
+        }
+    }
+
+    /// Neighbours are copied together.
+    #[inline(never)]
+    fn write_runs(
+        &self,
+        entries: &[Entry],
+        out: &mut Vec<u8>,
+        mut keeps: impl FnMut(KnownHeader, &[u8]) -> bool,
+    ) {
+        let (mut run_start, mut run_end) = (0, 0);
+        for entry in entries {
+            let start = entry.start as usize;
+            if !keeps(
+                entry.known,
+                &self.bytes[start..start + entry.name_length as usize],
+            ) {
+                continue;
+            }
+            if start != run_end {
+                out.extend_from_slice(&self.bytes[run_start..run_end]);
+                run_start = start;
+            }
+            run_end = entry.end();
+        }
+        out.extend_from_slice(&self.bytes[run_start..run_end]);
+    }
+
+    /// The same headers for HTTP/2, with names in lower case.
+    pub fn into_map(self) -> HeaderMap {
+        let mut map = HeaderMap::with_capacity(self.entries.len());
+        // One allocation, of which all values are slices. The buffer itself is used again.
+        let shared = Bytes::copy_from_slice(&self.bytes);
+        for entry in &self.entries {
+            let start = entry.start as usize;
+            let name_end = start + entry.name_length as usize;
+            let value = shared.slice(name_end + COLON.len()..entry.end() - LINE_END.len());
+            // Always valid: parsed, or made of valid names and values.
+            if let (Some(name), Ok(mut value)) = (
+                header_name(entry.known, &shared[start..name_end]),
+                HeaderValue::from_maybe_shared(value),
+            ) {
+                // Keeps it out of HPACK's table, where ids that never come again would push out all other headers.
+                value.set_sensitive(entry.known == KnownHeader::XKongRequestId);
+                map.append(name, value);
+            }
+        }
+        map
+    }
+}
+
+impl Lines {
+    #[inline(never)]
+    fn remove_seen(&mut self, known: KnownHeader) {
+        self.remove_where(|entry, _| entry.known == known);
+        self.seen &= !bit(known);
+        self.repeated &= !bit(known);
+    }
+
+    /// `is_removed` also gets the text of all lines.
+    #[inline]
+    fn remove_where(&mut self, is_removed: impl Fn(&Entry, &[u8]) -> bool) {
+        let (bytes, entries) = (self.bytes.as_slice(), self.entries.as_mut_slice());
+        let (mut kept, mut after_gap) = (0, 0);
+        for at in 0..entries.len() {
+            if is_removed(&entries[at], bytes) {
+                after_gap = kept;
+            } else {
+                entries[kept] = entries[at];
+                kept += 1;
+            }
+        }
+        let removed = entries.len() - kept;
+        self.entries.truncate(kept);
+        self.joined_from = self.joined_from.saturating_sub(removed).max(after_gap);
+    }
+
+    #[inline(always)]
+    fn push_entry(&mut self, start: usize, known: KnownHeader, name: &[u8], value: &[u8]) {
+        self.repeated |= self.seen & bit(known);
+        self.seen |= bit(known);
+        self.entries.push(Entry {
+            start: length(start),
+            name_length: length(name.len()),
+            value_length: length(value.len()),
+            known,
+        });
+    }
+
+    fn push(&mut self, known: KnownHeader, name: &[u8], value: &[u8]) {
+        self.push_entry(self.bytes.len(), known, name, value);
+        self.bytes.extend_from_slice(name);
+        self.bytes.extend_from_slice(COLON);
+        self.bytes.extend_from_slice(value);
+        self.bytes.extend_from_slice(LINE_END);
+    }
+}
+
+/// Those of nearly every response take no parsing and no allocation.
+fn header_name(known: KnownHeader, name: &[u8]) -> Option<HeaderName> {
+    Some(match known {
+        KnownHeader::ContentLength => header::CONTENT_LENGTH,
+        KnownHeader::ContentType => header::CONTENT_TYPE,
+        KnownHeader::Date => header::DATE,
+        KnownHeader::Server => header::SERVER,
+        KnownHeader::Via => header::VIA,
+        KnownHeader::XKongProxyLatency => const { HeaderName::from_static("x-kong-proxy-latency") },
+        KnownHeader::XKongRequestId => const { HeaderName::from_static("x-kong-request-id") },
+        KnownHeader::XKongUpstreamLatency => const { HeaderName::from_static("x-kong-upstream-latency") },
+        _ => return HeaderName::from_bytes(name).ok(),
+    })
+}
+
+fn bit(known: KnownHeader) -> u64 {
+    1 << known as u32
+}
+
+/// Heads are limited to far less than 4 GiB.
+fn length(bytes: usize) -> u32 {
+    bytes as u32
+}
+
+impl<N: AsRef<[u8]>, V: AsRef<[u8]>> Extend<(N, V)> for HeaderTable {
+    fn extend<I: IntoIterator<Item = (N, V)>>(&mut self, headers: I) {
+        for (name, value) in headers {
+            self.push(name.as_ref(), value.as_ref());
+        }
+    }
+}
+
+impl<N: AsRef<[u8]>, V: AsRef<[u8]>> FromIterator<(N, V)> for HeaderTable {
+    fn from_iter<I: IntoIterator<Item = (N, V)>>(headers: I) -> Self {
+        let mut table = HeaderTable::default();
+        table.extend(headers);
+        table
+    }
+}
+
+impl fmt::Debug for HeaderTable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let headers = self.iter();
+        f.debug_map()
+            .entries(headers.map(|header| (header.name.escape_ascii(), header.value.escape_ascii())))
+            .finish()
+    }
+}
+
+#[cfg(test)]
+mod tests;

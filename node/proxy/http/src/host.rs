@@ -1,0 +1,197 @@
+//! The value of `Host`: its parts, and the check of what clients send.
+
+use std::{borrow::Cow, cell::RefCell, net::Ipv6Addr, rc::Rc};
+use troop_router::port_number;
+
+/// Kong: what `$host` is for a request without one.
+const DEFAULT_HOST: &str = "kong";
+
+/// A valid value of `Host`, or none, which only HTTP/1.0 allows.
+#[derive(Debug, Default)]
+pub struct CheckedHost {
+    /// As sent.
+    text: Box<str>,
+    /// In lower case, if the client used capitals.
+    lower_case: Option<Box<str>>,
+    name_length: usize,
+    /// What routes are found by: Kong splits it in another way.
+    route_name_length: usize,
+    route_port: Option<u16>,
+}
+
+/// DNS names have at most 253 bytes, and a port five digits. Longer hosts are not kept: idle connections should
+/// take little memory, whatever their clients send.
+const KEPT_MAX_BYTES: usize = 253 + ":65535".len();
+
+/// The last host that the client of a connection sent. It is nearly always the next one too, and checking it takes
+/// longer than finding a route.
+#[derive(Default)]
+pub struct HostCache(RefCell<Option<Rc<CheckedHost>>>);
+
+impl HostCache {
+    /// `None` if it is invalid.
+    pub fn check(&self, host: &[u8]) -> Option<Rc<CheckedHost>> {
+        let mut last = self.0.borrow_mut();
+        if let Some(last) = &*last
+            && last.text.as_bytes() == host
+        {
+            return Some(Rc::clone(last));
+        }
+        let checked = Rc::new(CheckedHost::parse(host)?);
+        if host.len() <= KEPT_MAX_BYTES {
+            *last = Some(Rc::clone(&checked));
+        }
+        Some(checked)
+    }
+}
+
+impl CheckedHost {
+    fn parse(host: &[u8]) -> Option<Self> {
+        let text = std::str::from_utf8(host).ok().filter(|text| is_host(text))?;
+        let has_capitals = host.iter().any(u8::is_ascii_uppercase);
+        let (route_name, route_port) = troop_router::split_host(text);
+        Some(CheckedHost {
+            text: text.into(),
+            lower_case: has_capitals.then(|| text.to_ascii_lowercase().into()),
+            name_length: without_final_dot(host_name(text)).len(),
+            route_name_length: route_name.len(),
+            route_port,
+        })
+    }
+
+    /// As sent.
+    pub fn as_str(&self) -> &str {
+        &self.text
+    }
+
+    /// In lower case, without port, and without the dot that may end a complete name. nginx: as `$host`.
+    pub fn name(&self) -> &str {
+        match &self.lower_case()[..self.name_length] {
+            "" => DEFAULT_HOST,
+            name => name,
+        }
+    }
+
+    /// Name and port by which a route is found.
+    pub fn route_host(&self) -> (&str, Option<u16>) {
+        (&self.lower_case()[..self.route_name_length], self.route_port)
+    }
+
+    fn lower_case(&self) -> &str {
+        self.lower_case.as_ref().unwrap_or(&self.text)
+    }
+}
+
+fn without_final_dot(name: &str) -> &str {
+    match name.strip_suffix('.') {
+        Some("") | None => name,
+        Some(shorter) => shorter,
+    }
+}
+
+/// The name or address, and the port with its colon.
+pub fn split_host(host: &str) -> (&str, &str) {
+    let bytes = host.as_bytes();
+    let end = if bytes.first() == Some(&b'[') {
+        bytes.iter().position(|b| *b == b']').map(|at| at + 1)
+    } else {
+        bytes.iter().position(|b| *b == b':')
+    };
+    host.split_at(end.unwrap_or(host.len()))
+}
+
+pub fn host_name(host: &str) -> &str {
+    split_host(host).0
+}
+
+/// An IPv6 address has brackets in `Host` and in URLs. Other hosts stay as they are.
+pub fn in_brackets(host: &str) -> Cow<'_, str> {
+    match host.parse::<Ipv6Addr>() {
+        Ok(_) => format!("[{host}]").into(),
+        Err(_) => host.into(),
+    }
+}
+
+/// A name or address with an optional port, and without a user.
+pub fn is_host(text: &str) -> bool {
+    let (name, port) = split_host(text);
+    is_name(name) && is_port(port)
+}
+
+fn is_name(name: &str) -> bool {
+    if let Some(address) = name.strip_prefix('[').and_then(|n| n.strip_suffix(']')) {
+        return address.parse::<Ipv6Addr>().is_ok();
+    }
+    !name.is_empty() && name.bytes().all(|byte| IN_NAMES[usize::from(byte)])
+}
+
+/// Which bytes a name may contain. A table, because every request's host is checked.
+static IN_NAMES: [bool; 256] = {
+    let mut allowed = [false; 256];
+    let mut byte = 0;
+    while byte < 128 {
+        let char = byte as u8;
+        allowed[byte] = char.is_ascii_alphanumeric() || matches!(char, b'-' | b'.' | b'_' | b'~' | b'%');
+        byte += 1;
+    }
+    allowed
+};
+
+fn is_port(port: &str) -> bool {
+    match port.strip_prefix(':') {
+        None => port.is_empty(),
+        // RFC 3986: a port may be empty.
+        Some("") => true,
+        Some(digits) => port_number(digits.as_bytes()).is_some(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_is_normalized_to_lower_case_without_port() {
+        let hosts = HostCache::default();
+        for (sent, name, route_host) in [
+            ("a.test", "a.test", ("a.test", None)),
+            ("A.Test:80", "a.test", ("a.test", Some(80))),
+            ("a.test:", "a.test", ("a.test:", None)),
+            ("a.test.:80", "a.test", ("a.test.", Some(80))),
+            ("[::1]:80", "[::1]", ("[::1]:80", None)),
+        ] {
+            for _ in 0..2 {
+                let host = hosts.check(sent.as_bytes()).expect("a valid host");
+                assert_eq!(
+                    (host.as_str(), host.name(), host.route_host()),
+                    (sent, name, route_host)
+                );
+            }
+        }
+        assert_eq!(CheckedHost::default().name(), DEFAULT_HOST);
+    }
+
+    #[test]
+    fn a_long_host_is_valid_but_not_kept() {
+        let hosts = HostCache::default();
+        let long = "a".repeat(KEPT_MAX_BYTES + 1);
+        assert!(
+            hosts
+                .check(long.as_bytes())
+                .is_some_and(|host| host.as_str() == long)
+        );
+        assert!(hosts.0.borrow().is_none());
+    }
+
+    #[test]
+    fn an_invalid_host_does_not_replace_the_last_one() {
+        let hosts = HostCache::default();
+        let first = hosts.check(b"a.test").expect("a valid host");
+        assert!(hosts.check(b"a.test/b").is_none());
+        assert!(
+            hosts
+                .check(b"a.test")
+                .is_some_and(|again| Rc::ptr_eq(&first, &again))
+        );
+    }
+}

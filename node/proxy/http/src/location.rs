@@ -1,0 +1,48 @@
+//! Where the `Location` header of a response leads.
+
+use crate::header_table::HeaderTable;
+
+/// Whether `Location` is a URL with this host and port. The ports 80 and 443 count as none, since applications behind a
+/// gateway often change the scheme and leave the port.
+pub fn leads_to(headers: &HeaderTable, authority: &[u8]) -> bool {
+    let found = headers.first("location").and_then(authority_of);
+    found.is_some_and(|found| without_usual_port(found).eq_ignore_ascii_case(without_usual_port(authority)))
+}
+
+/// Returns `None` for a URL without a host.
+fn authority_of(url: &[u8]) -> Option<&[u8]> {
+    let mut parts = url
+        .split(|byte| matches!(byte, b'?' | b'#'))
+        .next()?
+        .split(|byte| *byte == b'/');
+    let (scheme, between_slashes, authority) = (parts.next()?, parts.next()?, parts.next()?);
+    ((scheme.is_empty() || scheme.ends_with(b":")) && between_slashes.is_empty()).then_some(authority)
+}
+
+fn without_usual_port(authority: &[u8]) -> &[u8] {
+    let bare = authority
+        .strip_suffix(b":80")
+        .or_else(|| authority.strip_suffix(b":443"));
+    bare.unwrap_or(authority)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_host_and_the_port_of_the_url_itself_count() {
+        for (location, authority, expected) in [
+            ("http://app:3000/login", "app:3000", true),
+            ("https://APP:443?a", "app", true),
+            ("//app/login", "app:80", true),
+            ("http://app:3001/login", "app:3000", false),
+            ("/login?next=http://app/", "app", false),
+            ("/a//app/", "app", false),
+            ("https://idp.test/?back=http://app/", "app", false),
+        ] {
+            let headers: HeaderTable = [("Location", location)].into_iter().collect();
+            assert_eq!(leads_to(&headers, authority.as_bytes()), expected, "{location}");
+        }
+    }
+}
