@@ -129,10 +129,11 @@ const OUTGOING: [&str; 13] = [
     "client::legacy",
 ];
 
-const MAY_CONNECT: [&str; 4] = [
+const MAY_CONNECT: [&str; 5] = [
     "node/base/client/",
     // It writes only to the local socket that systemd has given to the process, and must not await.
     "node/base/runtime/src/service_manager.rs",
+    "node/proxy/backends/",
     "node/proxy/gateway/",
     "node/cluster/members/",
 ];
@@ -157,10 +158,11 @@ fn only_the_client_the_gateway_and_the_peer_network_open_connections() {
 }
 
 /// What reasons about a configuration asks the descriptors of plugins.
-const WITHOUT_PLUGIN_NAMES: [&str; 6] = [
+const WITHOUT_PLUGIN_NAMES: [&str; 7] = [
     "node/config/lint/src/",
     "node/config/model/src/",
     "node/control/admin/src/guards/",
+    "node/proxy/backends/src/",
     "node/proxy/gateway/src/",
     "node/proxy/http/src/",
     "node/proxy/impact/src/",

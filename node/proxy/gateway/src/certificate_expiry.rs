@@ -1,12 +1,10 @@
 //! When the certificates expire that this node sends: as a metric, in the log, and as warnings in `troop status`. Those
 //! of the configuration are the same on all nodes, those in files belong to one node.
 
-use crate::{
-    downstream::tls::default_certificate::OwnCertificates, gateway::GatewayStatus,
-    tls::certified_keys::ServedCertificate,
-};
+use crate::{downstream::tls::default_certificate::OwnCertificates, gateway::GatewayStatus};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::sleep;
+use troop_backends::certified_keys::ServedCertificate;
 use troop_stdx::clock::now_ms;
 use troop_telemetry::{Exposition, metric};
 

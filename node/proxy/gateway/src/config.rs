@@ -33,7 +33,6 @@ mod vaults;
 pub(crate) mod watcher;
 
 use crate::{
-    balancing::upstream::{TargetEntry, Upstream},
     config::{
         certificate_requests::CertificateRequests,
         certificates::Certificates,
@@ -46,10 +45,14 @@ use crate::{
         vaults::Vaults,
     },
     lookup::ConsumerLookup,
-    records::{KeyRecord, UpstreamRecord},
+    records::KeyRecord,
 };
 use imbl::HashMap;
 use std::sync::Arc;
+use troop_backends::{
+    records::UpstreamRecord,
+    upstream::{TargetEntry, Upstream},
+};
 use troop_model::Model;
 use troop_router::Router;
 use troop_store::Revision;

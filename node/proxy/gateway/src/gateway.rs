@@ -6,11 +6,6 @@ mod warnings;
 
 use crate::{
     admission::memory::MemoryWatch,
-    balancing::{
-        health_check::HealthChecker,
-        resolver::{PluginNames, Resolver},
-        upstream::UpstreamStatus,
-    },
     config::{
         certificate_sources::CertificateSources,
         load_guard::LoadGuard,
@@ -45,7 +40,6 @@ use crate::{
         explain::{ExplainError, explain},
         worker::{WorkerCommand, WorkerParts},
     },
-    tls::{certified_keys::CurrentKeys, verification::DefaultTls},
     trial::{TrialError, Trials},
     watchdog::Watchdog,
     worker::{self, WorkerSockets},
@@ -67,6 +61,13 @@ use tokio::{
     sync::{broadcast, oneshot, watch},
 };
 use troop_api_types::routing::TriedRequest;
+use troop_backends::{
+    certified_keys::CurrentKeys,
+    health_check::HealthChecker,
+    resolver::{PluginNames, Resolver},
+    upstream::UpstreamStatus,
+    verification::DefaultTls,
+};
 use troop_catalog::Catalog;
 use troop_http::body_files::BodyFiles;
 use troop_impact::{Change, RecentRequests, Routing};
@@ -563,7 +564,12 @@ fn set_up(
 ) -> (Arc<ConfigWatcher>, ConsumerLookup, Arc<TaskSpawner>) {
     let limits = &options.limits;
     let cache = Arc::new(LookupCache::new(limits.lookup_cache_entries_max));
-    let resolver = Resolver::of(Handle::current(), options);
+    let resolver = Resolver::new(
+        Handle::current(),
+        &options.dns,
+        &options.limits,
+        Arc::clone(&options.endpoints),
+    );
     resolver.serve_plugins(&options.dns);
     let reads = DiskReads::new(Handle::current(), limits.store_reads_max, LOOKUP_TIMEOUT);
     let lookup = ConsumerLookup::new(

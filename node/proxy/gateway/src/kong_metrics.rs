@@ -1,10 +1,8 @@
 //! The proxy's metrics under Kong's names, so that dashboards made for Kong keep working.
 
-use crate::{
-    balancing::upstream::{TargetStatus, UpstreamStatus},
-    observe::metrics::CounterSnapshot,
-};
+use crate::observe::metrics::CounterSnapshot;
 use std::{collections::BTreeMap, net::SocketAddr};
+use troop_backends::upstream::{TargetStatus, UpstreamStatus};
 use troop_plugin_api::Node;
 use troop_telemetry::{Exposition, Kind};
 

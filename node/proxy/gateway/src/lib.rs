@@ -22,7 +22,6 @@
 //! | `config` | the compiled configuration of one revision, and how events turn one into the next |
 //! | `policy` | filters, timeouts, retries and weights of routes |
 //! | `lookup` | consumers and credentials: cache and store reader |
-//! | `balancing` | targets, DNS, health checks, hashing inputs |
 //! | `options` | the argument of [`Gateway::start`] |
 //! | the rest | TLS, stored records, overload detection |
 //!
@@ -31,7 +30,6 @@
 //! `CompiledConfig`, which a request reads once.
 
 mod admission;
-mod balancing;
 mod certificate_expiry;
 mod config;
 mod downstream;
@@ -59,7 +57,6 @@ mod worker;
 mod worker_time;
 
 pub use crate::{
-    balancing::upstream::{AddressStatus, TargetStatus, UpstreamStatus},
     certificate_expiry::CertificateExpiry,
     config::{
         metrics::ConfigMetrics,
@@ -88,15 +85,17 @@ pub use crate::{
         traffic::collector::TrafficCollector,
     },
     options::{
-        Charset, DnsOptions, GatewayOptions, KeepaliveOptions, KeyFiles, ListenOptions, ListenerBounds,
-        TlsOptions, Tracing, UpstreamVerification, VerificationDefaults,
+        Charset, GatewayOptions, KeepaliveOptions, KeyFiles, ListenOptions, ListenerBounds, TlsOptions,
+        Tracing,
     },
     proxy::explain::ExplainError,
-    tls::{
-        certified_keys::{CertifiedKeyError, ServedCertificate},
-        client_authorities::{ClientAuthorities, NoAuthority},
-    },
+    tls::client_authorities::{ClientAuthorities, NoAuthority},
     trial::TrialError,
+};
+pub use troop_backends::{
+    certified_keys::{CertifiedKeyError, ServedCertificate},
+    options::{DnsOptions, UpstreamVerification, VerificationDefaults},
+    upstream::{AddressStatus, TargetStatus, UpstreamStatus},
 };
 pub use troop_http::{
     body_files::BodyFileOptions,

@@ -14,6 +14,7 @@ use std::{
     sync::Arc,
     time::Duration,
 };
+use troop_backends::options::{DnsOptions, UpstreamVerification};
 use troop_endpoints::EndpointTable;
 use troop_expression::Flavor;
 use troop_http::{
@@ -21,7 +22,7 @@ use troop_http::{
     real_ip::RealIp,
 };
 use troop_plugin_api::Node;
-use troop_settings::{AccessLog, DnsRecord, Headers};
+use troop_settings::{AccessLog, Headers};
 use troop_stdx::{ClientAddr, ListenAddr, PemSource};
 use troop_telemetry::{LineFormat, SessionFormat, trace::Spans};
 use troop_vault::Secrets;
@@ -214,34 +215,6 @@ pub struct TlsOptions {
     pub certificates: Vec<KeyFiles>,
 }
 
-/// By the protocol of the service. Kong: nginx has other directives for `grpcs`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct UpstreamVerification {
-    pub https: VerificationDefaults,
-    pub tls: VerificationDefaults,
-}
-
-/// In place of the fields of a service that are null.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct VerificationDefaults {
-    pub verify: bool,
-    /// Largest number of intermediate certificates.
-    pub depth: usize,
-    /// In PEM; `None` for those of the machine.
-    pub authorities: Option<Arc<[u8]>>,
-}
-
-impl Default for VerificationDefaults {
-    /// Kong: nginx's defaults. The depth allows a root, one certificate below it, and the upstream's own.
-    fn default() -> Self {
-        VerificationDefaults {
-            verify: false,
-            depth: 1,
-            authorities: None,
-        }
-    }
-}
-
 /// A certificate and its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyFiles {
@@ -267,18 +240,6 @@ pub struct KeepaliveOptions {
     pub requests_max: u64,
     /// How long a connection may be idle; zero is no limit.
     pub idle_timeout: Duration,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DnsOptions {
-    /// Asked in this order; if empty, those of the machine.
-    pub name_servers: Vec<SocketAddr>,
-    /// Types of records that are asked for first, in this order.
-    pub order: Vec<DnsRecord>,
-    /// How long an answer is used; `None`: as long as it says itself.
-    pub valid_ttl: Option<Duration>,
-    /// How long the gateway remembers that a name does not exist.
-    pub not_found_ttl: Duration,
 }
 
 impl GatewayOptions {
@@ -356,17 +317,6 @@ impl Default for KeepaliveOptions {
             pool_size: 512,
             requests_max: 10_000,
             idle_timeout: Duration::from_secs(60),
-        }
-    }
-}
-
-impl Default for DnsOptions {
-    fn default() -> Self {
-        DnsOptions {
-            name_servers: Vec::new(),
-            order: Vec::new(),
-            valid_ttl: None,
-            not_found_ttl: Duration::from_secs(30),
         }
     }
 }

@@ -3,14 +3,12 @@
 //! The schema filled in every field when the record was written, so most fields are required here. A field that was
 //! set to null has its default, unless its type is an `Option`. Other fields are ignored.
 
-use crate::{
-    policy::{Backend, Filters, Retry, RouteTimeouts},
-    tls::certified_keys::CertifiedKeyError,
-};
+use crate::policy::{Backend, Filters, Retry, RouteTimeouts};
 use serde::{Deserialize, Deserializer, de::DeserializeOwned};
 use serde_json::Number;
 use std::{collections::BTreeMap, sync::Arc};
 use thiserror::Error;
+use troop_backends::{certified_keys::CertifiedKeyError, records::Reference};
 use troop_balancer::TargetError;
 use troop_expression::ExpressionError;
 use troop_router::{MatchFields, RouteError};
@@ -30,11 +28,6 @@ pub(crate) fn read<T: DeserializeOwned>(entity: &str, bytes: &[u8]) -> Result<T,
 fn saturating<'de, D: Deserializer<'de>>(from: D) -> Result<Option<i64>, D::Error> {
     let number = Option::<Number>::deserialize(from)?;
     Ok(number.and_then(|number| number.as_i64().or(number.as_f64().map(|large| large as i64))))
-}
-
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
-pub(crate) struct Reference {
-    pub id: Uuid,
 }
 
 #[derive(Debug, Deserialize)]
@@ -208,98 +201,6 @@ impl OrderedPlugins {
     }
 }
 
-#[derive(Debug, Deserialize)]
-pub(crate) struct UpstreamRecord {
-    pub id: Uuid,
-    pub name: Arc<str>,
-    pub host_header: Option<Arc<str>>,
-    #[serde(default)]
-    pub client_certificate: Option<Reference>,
-    #[serde(default)]
-    pub algorithm: String,
-    #[serde(default)]
-    pub slots: u32,
-    #[serde(default)]
-    pub healthchecks: ChecksRecord,
-    #[serde(default)]
-    pub use_srv_name: bool,
-    #[serde(default)]
-    pub prefer_zone: bool,
-    pub slow_start: Option<f64>,
-    pub ejection_time: Option<f64>,
-    pub max_ejection_percent: Option<u8>,
-    pub sticky_sessions_cookie: Option<String>,
-    pub sticky_sessions_cookie_path: Option<String>,
-    #[serde(flatten)]
-    pub hashing: HashingRecord,
-}
-
-/// What requests to an upstream are hashed by.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct HashingRecord {
-    pub hash_on: String,
-    pub hash_fallback: String,
-    pub hash_on_header: Option<String>,
-    pub hash_fallback_header: Option<String>,
-    pub hash_on_cookie: Option<String>,
-    pub hash_on_cookie_path: Option<String>,
-    pub hash_on_query_arg: Option<String>,
-    pub hash_fallback_query_arg: Option<String>,
-    pub hash_on_uri_capture: Option<String>,
-    pub hash_fallback_uri_capture: Option<String>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct ChecksRecord {
-    pub active: ActiveRecord,
-    pub passive: PassiveRecord,
-    pub threshold: f64,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct ActiveRecord {
-    pub r#type: String,
-    pub timeout: f64,
-    pub concurrency: u64,
-    pub http_path: String,
-    pub https_sni: Option<String>,
-    pub https_verify_certificate: bool,
-    pub headers: Option<BTreeMap<String, Vec<String>>>,
-    pub healthy: HealthyRecord,
-    pub unhealthy: UnhealthyRecord,
-}
-
-/// Passive health checks.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct PassiveRecord {
-    pub healthy: HealthyRecord,
-    pub unhealthy: UnhealthyRecord,
-}
-
-/// What counts as healthy.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct HealthyRecord {
-    pub interval: f64,
-    pub http_statuses: Vec<u16>,
-    pub successes: u8,
-}
-
-/// What counts as unhealthy.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct UnhealthyRecord {
-    pub interval: f64,
-    pub http_statuses: Vec<u16>,
-    pub tcp_failures: u8,
-    pub timeouts: u8,
-    pub http_failures: u8,
-}
-
 /// A certificate with its key. Must not be logged.
 #[derive(Deserialize)]
 pub(crate) struct CertificateRecord {
@@ -353,20 +254,6 @@ pub(crate) struct SniRecord {
     pub id: Uuid,
     pub name: Arc<str>,
     pub certificate: Reference,
-}
-
-#[derive(Debug, Deserialize)]
-pub(crate) struct TargetRecord {
-    pub id: Uuid,
-    pub target: String,
-    pub weight: u32,
-    #[serde(default)]
-    pub failover: bool,
-    pub zone: Option<Box<str>>,
-    pub tags: Option<Vec<String>>,
-    /// Unix time in seconds, with millisecond precision.
-    #[serde(default)]
-    pub created_at: f64,
 }
 
 /// Why a record cannot be compiled.

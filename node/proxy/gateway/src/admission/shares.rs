@@ -4,12 +4,12 @@
 //! is still free, so the largest is refused first and greedy ones end up with equal shares (the dynamic threshold of
 //! switch buffers). One that answers nothing may have only as much as is free, since it will not give it back soon.
 
-use crate::balancing::concurrency::Turn;
 use rustc_hash::FxHashMap;
 use std::{
     cell::{Cell, RefCell},
     rc::Rc,
 };
+use troop_backends::concurrency::Turn;
 use troop_telemetry::incident::{self, IncidentKind};
 use uuid::Uuid;
 

@@ -6,10 +6,6 @@
 mod rotation;
 
 use crate::{
-    balancing::{
-        resolver::Resolver,
-        upstream::{TargetEntry, Upstream},
-    },
     config::{
         CompiledConfig,
         compile::{Route, RouteEntry, Service},
@@ -22,10 +18,15 @@ use crate::{
     },
     records::{
         AuthorityRecord, CONFIG_ENTITIES, CertificateRecord, CompileError, KeyRecord, PluginRecord,
-        RouteRecord, ServiceRecord, TargetRecord, UpstreamRecord, read,
+        RouteRecord, ServiceRecord, read,
     },
 };
 use std::{collections::BTreeSet, sync::Arc};
+use troop_backends::{
+    records::{TargetRecord, UpstreamRecord},
+    resolver::Resolver,
+    upstream::{TargetEntry, Upstream},
+};
 use troop_model::{Protocols, Subject, Traffic};
 use troop_plugin_api::Scope;
 use troop_router::Router;

@@ -6,11 +6,11 @@
 use crate::{
     config::vaults::{Vaults, is_reference},
     records::{CertificateRecord, SniRecord},
-    tls::certified_keys::{CertifiedKeys, certified_key},
 };
 use imbl::HashMap;
 use rustls::crypto::CryptoProvider;
 use std::{ops::Range, sync::Arc};
+use troop_backends::certified_keys::{CertifiedKeys, certified_key};
 use uuid::Uuid;
 
 /// The SNI of the default certificate.
@@ -154,18 +154,16 @@ fn compile_keys(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        records::Reference,
-        tls::certified_keys::tests::{pem, provider},
-    };
-    use rcgen::PKCS_ECDSA_P256_SHA256;
+    use rustls::crypto::aws_lc_rs::default_provider;
+    use troop_backends::records::Reference;
 
     /// Certificate 1 is for these names, certificate 2 for `*`.
     fn certificates_for(names: &[&str]) -> Certificates {
         let mut certificates = Certificates::default();
         for (number, names) in [(1, names), (2, &["*"])] {
             let id = Uuid::from_u128(number);
-            let (cert, key) = pem("x", &PKCS_ECDSA_P256_SHA256);
+            let made = rcgen::generate_simple_self_signed(["x".to_owned()]).expect("a certificate");
+            let (cert, key) = (made.cert.pem(), made.signing_key.serialize_pem());
             let record = CertificateRecord {
                 id,
                 cert,
@@ -174,7 +172,7 @@ mod tests {
                 key_alt: None,
             };
             certificates
-                .put(&Arc::new(record), &Vaults::default(), &provider())
+                .put(&Arc::new(record), &Vaults::default(), &default_provider())
                 .expect("a certificate");
             for name in names {
                 certificates.put_sni(SniRecord {

@@ -2,16 +2,15 @@
 //! never while a request waits.
 
 use crate::{
-    balancing::{concurrency::ConcurrencyLimit, retry_budget::RetryBudget},
     policy::{Backend, Filters, Policy, Retry, RouteTimeouts, weighted::Weighted},
     records::{CompileError, EndpointRecord, RouteRecord, ServiceRecord},
-    tls::verification::UpstreamTls,
 };
 use std::{
     net::{IpAddr, SocketAddr},
     sync::Arc,
     time::Duration,
 };
+use troop_backends::{concurrency::ConcurrencyLimit, retry_budget::RetryBudget, verification::UpstreamTls};
 use troop_endpoints::visible_host;
 use troop_expression::{Expression, Flavor, Subsystem};
 use troop_http::{

@@ -6,21 +6,19 @@
 pub(crate) mod listener;
 pub(crate) mod ports;
 
-use crate::{
-    config::{
-        certificates::Certificates,
-        compile::Route,
-        listeners::{
-            listener::{Listener, ListenerRecord},
-            ports::Ports,
-        },
-        tls_clients::UpstreamTlsCache,
+use crate::config::{
+    certificates::Certificates,
+    compile::Route,
+    listeners::{
+        listener::{Listener, ListenerRecord},
+        ports::Ports,
     },
-    tls::certified_keys::CertifiedKeys,
+    tls_clients::UpstreamTlsCache,
 };
 use imbl::HashMap;
 use rustls::crypto::CryptoProvider;
 use std::{collections::BTreeSet, sync::Arc};
+use troop_backends::certified_keys::CertifiedKeys;
 use troop_router::{RouteSpec, Router};
 use uuid::Uuid;
 

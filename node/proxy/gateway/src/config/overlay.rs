@@ -4,13 +4,13 @@
 //! After any other change of the configuration the pending one is compiled again.
 
 use crate::{
-    balancing::{clock::now_ms, resolver::Resolver, upstream::Upstream},
     config::{CompiledConfig, builder::ConfigBuilder, plugin_set::PluginSet, plugins::PluginRegistry},
     lookup::{ConsumerLookup, pending::PendingRecords},
     records::{CONFIG_ENTITIES, CompileError},
 };
 use bytes::Bytes;
 use std::{collections::HashSet, sync::Arc};
+use troop_backends::{clock::now_ms, resolver::Resolver, upstream::Upstream};
 use troop_catalog::PLUGIN_CODE;
 use troop_store::{Event, EventBody, EventPage, Operation, Revision};
 use uuid::Uuid;

@@ -10,9 +10,7 @@ use crate::{
         unusable::{UnusableInstance, listed},
         vaults::{VaultSettings, Vaults},
     },
-    options::UpstreamVerification,
     records::{OrderingRecord, PluginRecord},
-    tls::certified_keys::CurrentKeys,
 };
 use imbl::{HashMap, HashSet, OrdMap};
 use rustls::crypto::CryptoProvider;
@@ -24,6 +22,7 @@ use std::{
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
+use troop_backends::{certified_keys::CurrentKeys, options::UpstreamVerification};
 use troop_client::Egress;
 use troop_expression::Flavor;
 use troop_model::{Model, Protocols, Scope as InstanceScope, Traffic};

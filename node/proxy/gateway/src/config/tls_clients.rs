@@ -5,12 +5,7 @@
 
 use crate::{
     config::certificates::Certificates,
-    options::{UpstreamVerification, VerificationDefaults},
     records::{AuthorityRecord, ServiceRecord},
-    tls::{
-        certified_keys::{CertifiedKeyError, CurrentKeys},
-        verification::{Authorities, UpstreamTls, Verification},
-    },
 };
 use imbl::HashMap;
 use rustls::crypto::CryptoProvider;
@@ -18,6 +13,11 @@ use rustls_pki_types::CertificateDer;
 use std::{
     collections::BTreeSet,
     sync::{Arc, Weak},
+};
+use troop_backends::{
+    certified_keys::{CertifiedKeyError, CurrentKeys},
+    options::{UpstreamVerification, VerificationDefaults},
+    verification::{Authorities, UpstreamTls, Verification},
 };
 use troop_client::OtherNames;
 use troop_schema::pki::Certificate;

@@ -7,12 +7,6 @@
 mod serving;
 
 use crate::{
-    balancing::{
-        endpoint_changes::follow_endpoints,
-        health_check::{HealthChecker, TargetState},
-        resolver::Resolver,
-        upstream::{Upstream, keep_resolved},
-    },
     config::{
         CompiledConfig,
         builder::ConfigBuilder,
@@ -44,6 +38,12 @@ use std::{
 use tokio::{
     runtime::Handle,
     sync::{broadcast, watch},
+};
+use troop_backends::{
+    endpoint_changes::follow_endpoints,
+    health_check::{HealthChecker, TargetState},
+    resolver::Resolver,
+    upstream::{Upstream, keep_resolved},
 };
 use troop_balancer::HealthOverride;
 use troop_impact::{Change, Routing};

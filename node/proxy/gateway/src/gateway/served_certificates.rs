@@ -1,10 +1,8 @@
 //! When the certificates expire that clients get for a name: those of the configuration and those of plugins.
 
-use crate::{
-    config::certificate_sources::CertificateSources, gateway::GatewayStatus,
-    tls::certified_keys::ServedCertificate,
-};
+use crate::{config::certificate_sources::CertificateSources, gateway::GatewayStatus};
 use std::{cmp::Reverse, collections::BTreeMap};
+use troop_backends::certified_keys::ServedCertificate;
 
 impl GatewayStatus {
     /// One for each name. That of the configuration takes precedence, as in handshakes.

@@ -4,10 +4,10 @@ use crate::{
     config::compile::{Service, ServiceHost, with_port},
     in_place::boxed,
     proxy::{ProxyOutcome, RequestState, edited_tls, routed_request::RoutedRequest},
-    tls::verification::DefaultTls,
     upstream::{pinning, retry::UpstreamResponse},
 };
 use std::{net::IpAddr, sync::Arc};
+use troop_backends::verification::DefaultTls;
 use troop_endpoints::visible_host;
 use troop_http::{grpc::is_grpc, limits::Timeouts, optional_body::OptionalBody};
 use troop_plugin_api::{Destination, Phases, Scheme, Shared, UpstreamEdits};

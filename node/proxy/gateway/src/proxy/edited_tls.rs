@@ -2,13 +2,13 @@
 //! Connections are pooled by their settings, so each worker keeps the most recent ones: equal choices share
 //! connections, and others never do.
 
-use crate::tls::verification::UpstreamTls;
 use rustls_pki_types::CertificateDer;
 use std::{
     cell::RefCell,
     collections::VecDeque,
     sync::{Arc, Weak},
 };
+use troop_backends::verification::UpstreamTls;
 use troop_plugin_api::UpstreamEdits;
 
 /// They are searched one by one. A request whose settings were dropped opens a new connection.

@@ -5,7 +5,6 @@
 
 use crate::{
     admission::{Holder, shares::Share},
-    balancing::affinity::HashInputs,
     config::compile::Service,
     policy::Policy,
     proxy::{
@@ -31,6 +30,7 @@ use crate::{
 use http::{HeaderValue, Method};
 use std::{future::poll_fn, rc::Rc, sync::Arc, time::Duration};
 use tokio::{task::spawn_local, time::timeout};
+use troop_backends::affinity::HashInputs;
 use troop_http::{
     body_files::BodyFiles,
     body_memory::MemorySource,

@@ -4,7 +4,6 @@
 
 use crate::{
     admission::{Admission, Holder, memory::MemoryWatch, shares::Share},
-    balancing::resolver::Resolver,
     config::CompiledConfig,
     lookup::ConsumerLookup,
     observe::{
@@ -20,7 +19,6 @@ use crate::{
         mirror_load::MirrorLoads,
         plugins::{PluginChain, PluginChains},
     },
-    tls::verification::DefaultTls,
     upstream::{context::UpstreamContext, http2::pool::Http2Pool, pool::Http1Pool},
     worker_time::WorkerTime,
 };
@@ -36,6 +34,7 @@ use std::{
     time::{Instant, SystemTime},
 };
 use tokio::{sync::watch, time::MissedTickBehavior};
+use troop_backends::{resolver::Resolver, verification::DefaultTls};
 use troop_endpoints::Removals;
 use troop_http::{
     body_files::BodyFiles,

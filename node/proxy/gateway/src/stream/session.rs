@@ -2,7 +2,6 @@
 
 use crate::{
     admission::{Holder, connections::ConnectionSlot, shares::Share},
-    balancing::affinity::HashInputs,
     config::{CompiledConfig, compile::Service, listeners::listener::Listener, stream_routes::StreamRoute},
     downstream::client_hello::ClientHello,
     proxy::{client_tls::TlsInfo, plugins::PluginChain, worker::Worker},
@@ -14,6 +13,7 @@ use crate::{
 };
 use std::{io, net::SocketAddr, rc::Rc, sync::Arc, time::Instant};
 use thiserror::Error;
+use troop_backends::affinity::HashInputs;
 use troop_balancer::ActiveRequest;
 use troop_http::{
     error::{ProxyError, Refusal},

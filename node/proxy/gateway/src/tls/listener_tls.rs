@@ -1,6 +1,6 @@
 //! What a listener brings to a handshake: its own certificates, and the verification of clients.
 
-use crate::tls::{certified_keys::CertifiedKeys, client_certificates::AnyCertificate};
+use crate::tls::client_certificates::AnyCertificate;
 use rustls::{
     RootCertStore,
     client::verify_server_name,
@@ -14,6 +14,7 @@ use rustls::{
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use serde::Deserialize;
 use std::{fmt, sync::Arc};
+use troop_backends::certified_keys::CertifiedKeys;
 
 /// Of all names of authorities in one request for a certificate. TLS has room for 64 KiB, and Java's clients for
 /// messages of 32 KiB. Beyond it none is named, so clients may offer any certificate.

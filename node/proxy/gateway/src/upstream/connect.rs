@@ -1,17 +1,15 @@
 //! Opens connections to backends, with or without TLS.
 
-use crate::{
-    tls::verification::tls_server_name,
-    upstream::{
-        http1::{connection::UpstreamConnection, send::UpstreamError},
-        io::UpstreamIo,
-        pool::ConnectionKey,
-    },
+use crate::upstream::{
+    http1::{connection::UpstreamConnection, send::UpstreamError},
+    io::UpstreamIo,
+    pool::ConnectionKey,
 };
 use socket2::{SockRef, TcpKeepalive};
 use std::{io, time::Duration};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+use troop_backends::verification::tls_server_name;
 use troop_http::{
     limits::Timeouts,
     timer::{ConnectionState, ConnectionTimer},

@@ -1,7 +1,6 @@
 //! What every attempt needs: the request, and the worker's pools, resolver, metrics and clock.
 
 use crate::{
-    balancing::{affinity::HashInputs, resolver::Resolver},
     observe::metrics::WorkerMetrics,
     upstream::{
         http1::{
@@ -14,6 +13,7 @@ use crate::{
 };
 use http::Method;
 use std::{rc::Rc, sync::Arc};
+use troop_backends::{affinity::HashInputs, resolver::Resolver};
 use troop_http::{
     early_hints::EarlyHints,
     header_overlay::HeaderOverlay,

@@ -5,23 +5,23 @@
 //! except the round-robin cursor.
 
 use crate::{
-    balancing::{
-        affinity::{HashInputs, HashKey},
-        clock::now_ms,
-        latency::TimedAttempt,
-        resolver::{NameError, Resolution, Resolver},
-        shortage,
-        upstream::Upstream,
-    },
     config::{
         CompiledConfig,
         compile::{Service, ServiceHost, with_port},
     },
-    tls::certified_keys::CertifiedKeys,
     upstream::{context::UpstreamContext, http1::send::UpstreamError, pool::TlsKey},
 };
 use http::HeaderValue;
 use std::{borrow::Cow, io, net::SocketAddr, sync::Arc};
+use troop_backends::{
+    affinity::{HashInputs, HashKey},
+    certified_keys::CertifiedKeys,
+    clock::now_ms,
+    latency::TimedAttempt,
+    resolver::{NameError, Resolution, Resolver},
+    shortage,
+    upstream::Upstream,
+};
 use troop_balancer::{
     ActiveRequest, BackendEntry, BackendId, BackendStats, Backends, Fault, PickInput, health::Report,
 };

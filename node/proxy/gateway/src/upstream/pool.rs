@@ -7,7 +7,6 @@
 
 use crate::{
     options::KeepaliveOptions,
-    tls::{certified_keys::CertifiedKeys, verification::UpstreamTls},
     upstream::http1::connection::{LivenessCheck, UpstreamConnection},
 };
 use rustc_hash::FxHashMap;
@@ -22,6 +21,7 @@ use std::{
     task::Context,
     time::Duration,
 };
+use troop_backends::{certified_keys::CertifiedKeys, verification::UpstreamTls};
 use troop_balancer::ActiveRequest;
 use troop_client::TrustGeneration;
 use troop_endpoints::RemovedAddresses;

@@ -5,7 +5,6 @@
 //! attempt's error is the response.
 
 use crate::{
-    balancing::{clock, retry_budget::RetryPermit},
     config::{CompiledConfig, compile::Service},
     in_place::boxed,
     upstream::{
@@ -39,6 +38,7 @@ use std::{
     time::{Duration, Instant},
 };
 use troop_api_types::routing::ServiceRequest;
+use troop_backends::{clock, retry_budget::RetryPermit};
 use troop_http::{
     error::ProxyError,
     location,
@@ -79,7 +79,7 @@ pub(crate) struct AttemptLog {
 }
 
 impl AttemptLog {
-    /// Waits until the [budget](crate::balancing::retry_budget) of the service allows a retry after the last attempt.
+    /// Waits until the [budget](troop_backends::retry_budget) of the service allows a retry after the last attempt.
     /// Returns false if it does not in the time that `retries_left` such attempts would take. Counts either answer.
     pub async fn admit_retry<'s>(
         &mut self,

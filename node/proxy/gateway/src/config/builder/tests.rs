@@ -59,7 +59,12 @@ impl TestConfig {
     fn new() -> Self {
         TestConfig {
             plugin_registry: Arc::new(PluginRegistry::new(Vec::new(), Arc::new(NoTasks))),
-            resolver: Resolver::new(Handle::current(), &Default::default(), &Default::default()),
+            resolver: Resolver::new(
+                Handle::current(),
+                &Default::default(),
+                &Default::default(),
+                Arc::default(),
+            ),
             compiled: CompiledConfig::default(),
         }
     }

@@ -69,7 +69,12 @@ impl TestConfig {
                 Arc::new(NoTasks),
             )),
             recorded,
-            resolver: Resolver::new(Handle::current(), &Default::default(), &Default::default()),
+            resolver: Resolver::new(
+                Handle::current(),
+                &Default::default(),
+                &Default::default(),
+                Arc::default(),
+            ),
             compiled: CompiledConfig::default(),
         }
     }

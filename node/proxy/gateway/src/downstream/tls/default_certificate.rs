@@ -1,10 +1,7 @@
 //! The node's own certificates: from files, or self-signed at start, as in Kong. Clients that verify
 //! certificates refuse a self-signed one.
 
-use crate::{
-    options::KeyFiles,
-    tls::certified_keys::{CertifiedKeyError, CertifiedKeys, CurrentKeys, ServedCertificate, certified_key},
-};
+use crate::options::KeyFiles;
 use arc_swap::ArcSwap;
 use rcgen::{CertificateParams, DnType, KeyPair};
 use rustls::{
@@ -24,6 +21,9 @@ use std::{
     time::{Duration, SystemTime},
 };
 use thiserror::Error;
+use troop_backends::certified_keys::{
+    CertifiedKeyError, CertifiedKeys, CurrentKeys, ServedCertificate, certified_key,
+};
 use troop_client::TrustGeneration;
 use troop_stdx::PemSource;
 

@@ -2,7 +2,6 @@
 //! and the peer port only put them in queues, and the verdict reads a copy, so none of them waits for a question.
 
 use crate::{
-    balancing::problems::UpstreamProblems,
     config::{
         CompiledConfig,
         compile::{Service, ServiceHost},
@@ -19,6 +18,7 @@ use std::{
 };
 use tokio::{sync::mpsc, task::spawn_blocking, time::interval};
 use troop_api_types::traffic::FailingService;
+use troop_backends::problems::UpstreamProblems;
 use troop_runtime::TaskSet;
 use troop_stdx::clock::now_s;
 use troop_traffic::{Failures, NodeCounts, ServiceFacts, Tally};

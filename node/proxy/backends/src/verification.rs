@@ -5,8 +5,8 @@
 //! that the machine trusts if it names none, over no more than `tls_verify_depth` intermediate certificates.
 
 use crate::{
+    certified_keys::{CertifiedKeys, CurrentKeys},
     options::VerificationDefaults,
-    tls::certified_keys::{CertifiedKeys, CurrentKeys},
 };
 use rustls::{
     ClientConfig, RootCertStore, SignatureScheme,
@@ -24,7 +24,7 @@ use troop_client::{
     Chain, OtherNames, ResumingConfig, no_verification, system_roots, tls_provider, verifier,
 };
 
-pub(crate) enum Verification {
+pub enum Verification {
     None,
     /// The certificate must lead to one of these authorities over at most `depth` intermediate ones.
     Chain {
@@ -35,7 +35,7 @@ pub(crate) enum Verification {
 }
 
 #[derive(Clone)]
-pub(crate) enum Authorities {
+pub enum Authorities {
     /// The roots of this machine, already read: [`UpstreamTls::changed`] runs on workers.
     System(RootCertStore),
     /// Those that the node trusts for the servers that plugins call.
@@ -46,7 +46,7 @@ pub(crate) enum Authorities {
 
 /// TLS settings towards upstreams. Pooled connections are keyed by them, so that after a change no request
 /// uses a connection that was verified with the old settings. (Kong goes on using such connections.)
-pub(crate) struct UpstreamTls {
+pub struct UpstreamTls {
     config: ResumingConfig,
     /// Whether its own client certificate can be used, if it has one.
     client_certificate_is_usable: Option<bool>,
@@ -249,7 +249,7 @@ impl fmt::Debug for ClientCertificate {
 const ANY_DEPTH: usize = usize::MAX;
 
 /// TLS settings where no service has any: of health checks, and of requests that a plugin sends over TLS.
-pub(crate) struct DefaultTls {
+pub struct DefaultTls {
     verified: Arc<UpstreamTls>,
     unverified: Arc<UpstreamTls>,
     /// If `https` services are verified by default.
@@ -316,7 +316,7 @@ impl DefaultTls {
 
 /// The server name for TLS, from a host name or address. Without verification, a name that is invalid in TLS
 /// is replaced by the address, so that no SNI is sent.
-pub(crate) fn tls_server_name(host: &str, verify: bool, address: IpAddr) -> io::Result<ServerName<'static>> {
+pub fn tls_server_name(host: &str, verify: bool, address: IpAddr) -> io::Result<ServerName<'static>> {
     if let Ok(address) = host.parse::<IpAddr>() {
         return Ok(ServerName::IpAddress(address.into()));
     }

@@ -45,7 +45,7 @@ const HEADERS_MAX: usize = 1_000;
 /// After an error of `accept`, which is usually a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-pub(crate) struct Echo {
+pub struct Echo {
     /// The port that listens, by the port that was named. `None`: the listener that the others share.
     ports: ArcSwap<BTreeMap<Option<u16>, u16>>,
     /// Locked only to add one. Dropping the set ends the listeners and their connections.

@@ -1,7 +1,7 @@
 //! What this node has observed of a target: whether it is down, and why. A target is called healthy only if all its
 //! addresses have passed their last active health check.
 
-use crate::balancing::health_checks::HealthChecks;
+use crate::health_checks::HealthChecks;
 use troop_api_types::targets::{TargetCondition, TargetState};
 use troop_balancer::{BackendEntry, Fault};
 

@@ -5,10 +5,7 @@
 mod resolv_conf;
 pub(super) mod servers;
 
-use crate::{
-    balancing::{resolver::echo::Echo, shortage},
-    options::DnsOptions,
-};
+use crate::{options::DnsOptions, resolver::echo::Echo, shortage};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use hickory_resolver::{
     Hosts,
@@ -70,13 +67,13 @@ struct Failures {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ResolvedAddress {
+pub struct ResolvedAddress {
     pub ip: IpAddr,
     pub origin: AddressOrigin,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum AddressOrigin {
+pub enum AddressOrigin {
     /// An `A` or `AAAA` record, or the hosts file.
     Host,
     Service(SrvRecord),
@@ -84,7 +81,7 @@ pub(crate) enum AddressOrigin {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SrvRecord {
+pub struct SrvRecord {
     /// 0 means the port of the target.
     pub port: u16,
     pub weight: u16,

@@ -1,6 +1,6 @@
 //! Keeps the backends of upstreams current whose targets name endpoints. One task does it for all of them.
 
-use crate::balancing::upstream::Upstream;
+use crate::upstream::Upstream;
 use imbl::HashMap;
 use std::{collections::HashSet, sync::Arc};
 use troop_endpoints::{EndpointSets, EndpointTable};
@@ -8,7 +8,7 @@ use troop_endpoints::{EndpointSets, EndpointTable};
 type Upstreams = HashMap<Arc<str>, Arc<Upstream>>;
 
 /// `upstreams` returns those of the current configuration. It runs as long as the gateway.
-pub(crate) async fn follow_endpoints(table: Arc<EndpointTable>, upstreams: impl Fn() -> Upstreams) {
+pub async fn follow_endpoints(table: Arc<EndpointTable>, upstreams: impl Fn() -> Upstreams) {
     let mut changes = table.subscribe();
     let mut seen = Arc::clone(&changes.borrow_and_update().sets);
     let mut zone = table.zone.get();

@@ -8,11 +8,11 @@ pub(crate) mod dns_client;
 mod echo;
 
 use crate::{
-    balancing::resolver::{
+    options::DnsOptions,
+    resolver::{
         dns_client::{AddressOrigin, DnsClient, ResolvedAddress, is_not_found, is_shortage},
         echo::Echo,
     },
-    options::{DnsOptions, GatewayOptions},
 };
 use arc_swap::ArcSwap;
 use futures_util::{
@@ -31,6 +31,7 @@ use std::{
 use thiserror::Error;
 use tokio::{runtime::Handle, sync::Semaphore, time};
 use troop_endpoints::{EndpointName, EndpointTable};
+use troop_http::limits::Limits;
 use troop_plugin_api::HostNames;
 
 /// Kong: how long an expired answer may be used while there is no new one.
@@ -53,7 +54,7 @@ const FAILURE_TTL: Duration = Duration::from_secs(1);
 const LOOKUPS_MAX: usize = 512;
 
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
-pub(crate) enum NameError {
+pub enum NameError {
     /// The name does not exist or has no addresses.
     #[error("dns server error: 3 name error")]
     NotFound,
@@ -65,7 +66,7 @@ pub(crate) enum NameError {
 }
 
 /// A cached answer.
-pub(crate) struct Resolution {
+pub struct Resolution {
     outcome: Result<Arc<[ResolvedAddress]>, NameError>,
     fresh_until: Instant,
     usable_until: Instant,
@@ -76,7 +77,7 @@ pub(crate) struct Resolution {
 
 type PendingLookup = Shared<BoxFuture<'static, Arc<Resolution>>>;
 
-pub(crate) struct Resolver {
+pub struct Resolver {
     /// For the names that [`EndpointName`] accepts. They must not be passed to [`Resolver::resolve`].
     pub endpoints: Arc<EndpointTable>,
     cached: ArcSwap<HashMap<Arc<str>, Arc<Resolution>>>,
@@ -152,23 +153,14 @@ impl Resolution {
 
 impl Resolver {
     /// Lookups run on `control`.
-    pub fn of(control: Handle, options: &GatewayOptions) -> Arc<Self> {
-        let (dns, limits) = (&options.dns, &options.limits);
+    pub fn new(
+        control: Handle,
+        dns: &DnsOptions,
+        limits: &Limits,
+        endpoints: Arc<EndpointTable>,
+    ) -> Arc<Self> {
         let dns_client = DnsClient::new(dns, limits.resolve_timeout);
-        Resolver::with(
-            dns_client,
-            Arc::clone(&options.endpoints),
-            control,
-            dns,
-            limits.names_max,
-        )
-    }
-
-    /// Without endpoints.
-    #[cfg(test)]
-    pub fn new(control: Handle, options: &DnsOptions, limits: &troop_http::limits::Limits) -> Arc<Self> {
-        let dns_client = DnsClient::new(options, limits.resolve_timeout);
-        Resolver::with(dns_client, Arc::default(), control, options, limits.names_max)
+        Resolver::with(dns_client, endpoints, control, dns, limits.names_max)
     }
 
     fn with(
@@ -334,7 +326,7 @@ pub(crate) fn weighted_round_robin(addresses: &[ResolvedAddress], turn: usize) -
 }
 
 /// The resolver for plugins.
-pub(crate) struct PluginNames(pub Arc<Resolver>);
+pub struct PluginNames(pub Arc<Resolver>);
 
 impl HostNames for PluginNames {
     fn resolve(&self, name: &str, port: u16) -> BoxFuture<'static, Result<Vec<SocketAddr>, String>> {

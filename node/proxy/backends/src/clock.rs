@@ -3,7 +3,7 @@
 use std::{sync::LazyLock, time::Instant};
 
 /// Never 0, which stands for "never" in the stats.
-pub(crate) fn now_ms() -> u64 {
+pub fn now_ms() -> u64 {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     START.elapsed().as_millis() as u64 + 1
 }

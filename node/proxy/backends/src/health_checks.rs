@@ -17,13 +17,13 @@ const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// How reports change the health of a backend.
 #[derive(Debug, Default)]
-pub(crate) struct HealthRules {
+pub struct HealthRules {
     pub statuses: StatusRule,
     pub limits: Limits,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct HealthChecks {
+pub struct HealthChecks {
     /// Rules for passive checks, which read the responses to client requests.
     pub passive: HealthRules,
     /// Whether passive checks are on.
@@ -35,7 +35,7 @@ pub(crate) struct HealthChecks {
 }
 
 #[derive(Debug)]
-pub(crate) struct ActiveCheck {
+pub struct ActiveCheck {
     pub rules: HealthRules,
     pub request: CheckRequest,
     /// Interval for healthy backends; `None` if they are not checked.
@@ -47,7 +47,7 @@ pub(crate) struct ActiveCheck {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum CheckRequest {
+pub enum CheckRequest {
     /// A TCP connect.
     Connect,
     /// A `GET` request.
@@ -61,7 +61,7 @@ pub(crate) enum CheckRequest {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct CheckTls {
+pub struct CheckTls {
     /// Server name, if it differs from the `Host` header.
     pub sni: Option<String>,
     pub verify: bool,

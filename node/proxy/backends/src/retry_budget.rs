@@ -21,7 +21,7 @@ const RESERVE_INTERVAL_MS: u64 = 1_000;
 const RESERVE_BURST: u64 = 20;
 
 #[derive(Debug, Default)]
-pub(crate) struct RetryBudget {
+pub struct RetryBudget {
     /// The time of the first failure since the last response, or 0 if there was none.
     failing_since_ms: AtomicU64,
     reserved: AtomicU8,
@@ -30,7 +30,7 @@ pub(crate) struct RetryBudget {
 }
 
 /// Allows one request all of its retries.
-pub(crate) struct RetryPermit<'a>(&'a RetryBudget);
+pub struct RetryPermit<'a>(&'a RetryBudget);
 
 impl RetryBudget {
     /// Writes nothing while the service works, so that workers do not contend for the memory.

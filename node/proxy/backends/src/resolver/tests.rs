@@ -1,14 +1,19 @@
 //! Answers of the resolver, and how long they are cached.
 
 use super::*;
-use crate::balancing::resolver::{
+use crate::resolver::{
     dns_client::{SrvRecord, servers::server_at},
     name_server::{NameServer, Reply},
 };
 use hickory_resolver::config::{ResolverConfig, ResolverOpts};
 
 fn names() -> Arc<Resolver> {
-    Resolver::new(Handle::current(), &DnsOptions::default(), &Default::default())
+    Resolver::new(
+        Handle::current(),
+        &DnsOptions::default(),
+        &Default::default(),
+        Arc::default(),
+    )
 }
 
 /// The last bytes of the addresses.

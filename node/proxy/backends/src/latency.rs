@@ -1,7 +1,7 @@
 //! Times an attempt for the `latency` algorithm. One that is dropped without an outcome, because its client has left or
 //! a timeout of the route has passed, shows that the backend takes at least so long.
 
-use crate::balancing::clock::now_ms;
+use crate::clock::now_ms;
 use std::{sync::Arc, time::Duration};
 use troop_balancer::{BackendStats, Backends};
 
@@ -10,7 +10,7 @@ const FAILURE_FACTOR: f32 = 10.0;
 /// The other backends may not have been measured yet.
 const FAILURE_MIN_MS: f32 = 100.0;
 
-pub(crate) struct TimedAttempt {
+pub struct TimedAttempt {
     /// `None` when nothing more is to be recorded.
     stats: Option<Arc<BackendStats>>,
     began_ms: u64,

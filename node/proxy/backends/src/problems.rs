@@ -1,7 +1,7 @@
 //! What is wrong with the upstreams of this node, for the verdict. It is gathered once a second, not on a worker. An
 //! upstream without problems costs a few loads for each backend, and no allocation.
 
-use crate::balancing::{clock::now_ms, condition::why_down, upstream::Upstream};
+use crate::{clock::now_ms, condition::why_down, upstream::Upstream};
 use std::sync::Arc;
 use troop_api_types::targets::{DownTarget, DownTargets};
 
@@ -16,7 +16,7 @@ pub struct UpstreamProblems {
 }
 
 impl UpstreamProblems {
-    pub(crate) fn of<'a>(upstreams: impl Iterator<Item = &'a Arc<Upstream>>) -> Self {
+    pub fn of<'a>(upstreams: impl Iterator<Item = &'a Arc<Upstream>>) -> Self {
         let (mut listed, mut without_zone, now_ms) = (Vec::new(), Vec::new(), now_ms());
         for upstream in upstreams {
             if upstream.lacks_own_zone() {

@@ -15,7 +15,7 @@ use troop_web::cookie;
 const NO_BACKEND: u32 = 0;
 
 #[derive(Debug)]
-pub(crate) struct StickySessions {
+pub struct StickySessions {
     name: String,
     path: String,
     hasher: SipHasher13,

@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 /// What requests to one upstream are hashed by.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Affinity {
+pub struct Affinity {
     first: HashSource,
     second: HashSource,
 }
@@ -38,7 +38,7 @@ enum HashSource {
 
 /// The parts of a request that can be hashed.
 #[derive(Clone, Copy)]
-pub(crate) struct HashInputs<'a> {
+pub struct HashInputs<'a> {
     pub of_scripts: Option<&'a HashValue>,
     pub identity: Option<&'a Identity>,
     pub address: ClientAddr,
@@ -54,7 +54,7 @@ pub(crate) struct HashInputs<'a> {
 
 /// Kong: a request without any key has the empty one; all such requests share a backend.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct HashKey {
+pub struct HashKey {
     pub hash: u32,
     /// A new cookie to set in the response.
     pub cookie: Option<HeaderValue>,

@@ -1,11 +1,11 @@
 //! A DNS server for tests with configurable replies.
 
 use crate::{
-    balancing::resolver::{
+    options::DnsOptions,
+    resolver::{
         LOOKUPS_MAX, Resolver,
         dns_client::{DnsClient, servers::server_at},
     },
-    options::DnsOptions,
 };
 use hickory_resolver::{
     config::{ResolverConfig, ResolverOpts},

@@ -38,7 +38,7 @@ pub enum CertifiedKeyError {
 }
 
 /// One certificate per key type.
-pub(crate) struct CertifiedKeys {
+pub struct CertifiedKeys {
     /// `None` if unusable.
     first: Option<Arc<CertifiedKey>>,
     second: Option<Arc<CertifiedKey>>,
@@ -58,7 +58,7 @@ pub struct ServedCertificate {
 }
 
 /// Those of files, which may be replaced while connections use them.
-pub(crate) type CurrentKeys = Arc<ArcSwap<CertifiedKeys>>;
+pub type CurrentKeys = Arc<ArcSwap<CertifiedKeys>>;
 
 impl CertifiedKeys {
     /// Holds the place of a certificate that cannot be read, so that no other is sent instead.
@@ -115,7 +115,7 @@ impl CertifiedKeys {
 }
 
 /// Reads a certificate, optionally with its chain, and its key.
-pub(crate) fn certified_key(
+pub fn certified_key(
     certificate: &str,
     key: &str,
     provider: &CryptoProvider,
@@ -145,16 +145,16 @@ fn unusable(key: &str) -> CertifiedKeyError {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
+mod tests {
     use super::*;
     use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256, SignatureAlgorithm as Kind};
 
-    pub fn provider() -> CryptoProvider {
+    fn provider() -> CryptoProvider {
         rustls::crypto::aws_lc_rs::default_provider()
     }
 
     /// A certificate for `name` and its key, in PEM.
-    pub fn pem(name: &str, kind: &'static Kind) -> (String, String) {
+    fn pem(name: &str, kind: &'static Kind) -> (String, String) {
         let key = KeyPair::generate_for(kind).expect("a key");
         let params = rcgen::CertificateParams::new(vec![name.to_owned()]).expect("a name");
         let certificate = params.self_signed(&key).expect("a certificate");

@@ -6,10 +6,7 @@
 
 mod request;
 
-use crate::{
-    balancing::{health_checks::ActiveCheck, shortage, upstream::Upstream},
-    tls::verification::DefaultTls,
-};
+use crate::{health_checks::ActiveCheck, shortage, upstream::Upstream, verification::DefaultTls};
 use futures_util::{StreamExt, stream};
 use rand::Rng;
 use std::{
@@ -26,7 +23,7 @@ use troop_balancer::BackendEntry;
 /// whole interval.
 const FIRST_CHECK_WITHIN: Duration = Duration::from_secs(1);
 
-pub(crate) struct HealthChecker {
+pub struct HealthChecker {
     tls: Arc<DefaultTls>,
     /// Limits concurrent checks over all upstreams.
     permits: Semaphore,
@@ -34,7 +31,7 @@ pub(crate) struct HealthChecker {
 
 /// Which backends are checked: healthy and unhealthy ones have separate intervals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TargetState {
+pub enum TargetState {
     Up,
     Down,
 }

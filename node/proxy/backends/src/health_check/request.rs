@@ -3,14 +3,10 @@
 //! One timeout covers all steps. Only the status line of an HTTP response is read.
 
 use crate::{
-    balancing::{
-        health_checks::{ActiveCheck, CheckRequest, CheckTls},
-        upstream::Upstream,
-    },
-    tls::{
-        certified_keys::CertifiedKeys,
-        verification::{DefaultTls, tls_server_name},
-    },
+    certified_keys::CertifiedKeys,
+    health_checks::{ActiveCheck, CheckRequest, CheckTls},
+    upstream::Upstream,
+    verification::{DefaultTls, tls_server_name},
 };
 use bytes::Bytes;
 use http::{Request, header};
@@ -292,7 +288,7 @@ impl Body for EmptyHealthRequest {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{balancing::resolver::Resolver, options::DnsOptions, records::UpstreamRecord};
+    use crate::{options::DnsOptions, records::UpstreamRecord, resolver::Resolver};
     use serde_json::json;
     use std::{future::pending, net::SocketAddr};
     use tokio::{
@@ -311,7 +307,12 @@ mod tests {
         });
         let record = json!({"id": Uuid::nil(), "name": "u", "healthchecks": {"active": active}});
         let record: UpstreamRecord = serde_json::from_value(record).expect("an upstream");
-        let resolver = Resolver::new(Handle::current(), &DnsOptions::default(), &Limits::default());
+        let resolver = Resolver::new(
+            Handle::current(),
+            &DnsOptions::default(),
+            &Limits::default(),
+            Arc::default(),
+        );
         let upstream = Upstream::new(&record, Vec::new(), None, None, &resolver);
         let backend = Backend {
             target: Arc::new(Target::new("127.0.0.1", address.port())),

@@ -4,17 +4,15 @@
 //! change when DNS answers ([`keep_resolved`]), endpoints or health change.
 
 use crate::{
-    balancing::{
-        affinity::Affinity,
-        clock::now_ms,
-        condition,
-        endpoints::{Generation, SharedBackends},
-        health_checks::{self, ActiveCheck, HealthChecks},
-        resolver::{NameError, Resolution, Resolver, dns_client::ResolvedAddress},
-        sticky::StickySessions,
-    },
-    records::{CompileError, TargetRecord, UpstreamRecord},
-    tls::certified_keys::CertifiedKeys,
+    affinity::Affinity,
+    certified_keys::CertifiedKeys,
+    clock::now_ms,
+    condition,
+    endpoints::{Generation, SharedBackends},
+    health_checks::{self, ActiveCheck, HealthChecks},
+    records::{TargetRecord, UpstreamRecord},
+    resolver::{NameError, Resolution, Resolver, dns_client::ResolvedAddress},
+    sticky::StickySessions,
 };
 use arc_swap::{ArcSwap, Guard};
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
@@ -31,7 +29,7 @@ use tokio::sync::watch;
 use troop_api_types::targets::{TargetCondition, TargetState};
 use troop_balancer::{
     Algorithm, Backend, BackendEntry, BackendStats, Backends, BalancingPolicy, Capacity, Fault,
-    HealthOverride, Target,
+    HealthOverride, Target, TargetError,
     health::{HealthChange, Limits, Report},
 };
 use troop_client::is_local;
@@ -43,7 +41,7 @@ use uuid::Uuid;
 const REFRESH: std::ops::RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(60);
 
 #[derive(Debug)]
-pub(crate) struct TargetEntry {
+pub struct TargetEntry {
     pub id: Uuid,
     pub target: Arc<Target>,
     pub weight: u32,
@@ -65,7 +63,7 @@ enum Source {
     Endpoints(Arc<str>),
 }
 
-pub(crate) struct Upstream {
+pub struct Upstream {
     pub id: Uuid,
     pub name: Arc<str>,
     pub host_header: Option<Arc<str>>,
@@ -95,7 +93,7 @@ pub(crate) struct Upstream {
 }
 
 impl TargetEntry {
-    pub fn compile(record: &TargetRecord) -> Result<TargetEntry, CompileError> {
+    pub fn compile(record: &TargetRecord) -> Result<TargetEntry, TargetError> {
         let target = Target::parse(&record.target)?;
         Ok(TargetEntry {
             id: record.id,
@@ -517,7 +515,7 @@ fn are_current(backends: &[Backend], current: &Backends) -> bool {
 /// are addresses.
 ///
 /// Each name is looked up by itself, so one without an answer does not delay the others.
-pub(crate) async fn keep_resolved(upstream: Weak<Upstream>, resolver: Arc<Resolver>) {
+pub async fn keep_resolved(upstream: Weak<Upstream>, resolver: Arc<Resolver>) {
     let Some(hosts) = upstream.upgrade().map(|upstream_now| upstream_now.hosts()) else {
         return;
     };

@@ -1,7 +1,7 @@
 //! The backends of upstreams whose targets are host names.
 
 use super::*;
-use crate::balancing::resolver::name_server::{NameServer, Reply};
+use crate::resolver::name_server::{NameServer, Reply};
 use serde_json::json;
 use std::time::Instant;
 

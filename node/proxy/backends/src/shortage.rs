@@ -9,7 +9,7 @@ use troop_telemetry::incident::{self, IncidentKind};
 
 /// Whether the error is a shortage of this node. If so, the verdict learns of it. `peer` is that of a TCP connection.
 #[cold]
-pub(crate) fn detect(error: &io::Error, peer: Option<SocketAddr>) -> bool {
+pub fn detect(error: &io::Error, peer: Option<SocketAddr>) -> bool {
     let (code, lacking) = match error.raw_os_error().map(Errno::from_raw) {
         Some(code @ (Errno::EMFILE | Errno::ENFILE)) => (code, "file"),
         Some(code @ (Errno::ENOBUFS | Errno::ENOMEM)) => (code, "socket memory"),

@@ -4,7 +4,7 @@
 //! round-robin position carry over. Only the current generation may replace the backends, so a late DNS
 //! answer for an older one is ignored. Health may be changed by any.
 
-use crate::balancing::clock::now_ms;
+use crate::clock::now_ms;
 use arc_swap::{ArcSwap, Guard};
 use std::sync::{
     Arc,
@@ -12,7 +12,7 @@ use std::sync::{
 };
 use troop_balancer::{Backend, Backends, BalancingPolicy, Cursor};
 
-pub(crate) struct SharedBackends {
+pub struct SharedBackends {
     pub cursor: Cursor,
     backends: ArcSwap<Backends>,
     generation: AtomicU64,
@@ -24,7 +24,7 @@ pub(crate) struct SharedBackends {
 
 /// Number of a compiled version of an upstream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Generation(u64);
+pub struct Generation(u64);
 
 impl SharedBackends {
     /// Starts at a random round-robin position, so that nodes do not all begin with the same backend.

@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 use troop_runtime::running_timeout;
 
 #[derive(Clone, Debug)]
-pub(crate) struct ConcurrencyLimit {
+pub struct ConcurrencyLimit {
     running_max: u32,
     waiting_max: u32,
     counts: Arc<Counts>,
@@ -28,7 +28,7 @@ struct Counts {
 }
 
 /// A running request, until it is dropped.
-pub(crate) struct Turn(Arc<Counts>);
+pub struct Turn(Arc<Counts>);
 
 struct Waiting<'a>(&'a Counts);
 
