@@ -158,11 +158,12 @@ fn only_the_client_the_gateway_and_the_peer_network_open_connections() {
 }
 
 /// What reasons about a configuration asks the descriptors of plugins.
-const WITHOUT_PLUGIN_NAMES: [&str; 7] = [
+const WITHOUT_PLUGIN_NAMES: [&str; 8] = [
     "node/config/lint/src/",
     "node/config/model/src/",
     "node/control/admin/src/guards/",
     "node/proxy/backends/src/",
+    "node/proxy/compiled/src/",
     "node/proxy/gateway/src/",
     "node/proxy/http/src/",
     "node/proxy/impact/src/",

@@ -16,11 +16,11 @@ use crate::{
         shares::{FACTOR, Load, Share, Shares},
         udp_sessions::UdpSessions,
     },
-    config::compile::Service,
     observe::metrics::WorkerMetrics,
     options::GatewayOptions,
 };
 use std::{cell::Cell, rc::Rc, sync::Arc};
+use troop_compiled::compile::Service;
 use troop_http::{error::Refusal, limits::Limits};
 use troop_plugin_api::Matched;
 use troop_telemetry::incident::{self, IncidentKind};

@@ -6,25 +6,12 @@ mod warnings;
 
 use crate::{
     admission::memory::MemoryWatch,
-    config::{
-        certificate_sources::CertificateSources,
-        load_guard::LoadGuard,
-        metrics::ConfigMetrics,
-        plugin_set::Plugins,
-        plugins::PluginRegistry,
-        rollout::{RolloutContext, RolloutOptions, RolloutStatus},
-        watcher::{Broadcast, ConfigWatcher},
-    },
     downstream::{
         listener::{BoundAddress, ListenError, bind_udp, listen},
         tls::{
             TlsAcceptors,
             default_certificate::{CertificateError, OwnCertificates, upstream_client_certificate},
         },
-    },
-    lookup::{
-        ConsumerLookup, HasUpstream, LOOKUP_TIMEOUT, background_tasks::TaskSpawner, cache::LookupCache,
-        record_writer::RecordWriter,
     },
     observe::{
         access_log::loggers::{AccessLogError, LogFiles},
@@ -69,6 +56,19 @@ use troop_backends::{
     verification::DefaultTls,
 };
 use troop_catalog::Catalog;
+use troop_compiled::{
+    certificate_sources::CertificateSources,
+    load_guard::LoadGuard,
+    lookup::{
+        ConsumerLookup, HasUpstream, LOOKUP_TIMEOUT, background_tasks::TaskSpawner, cache::LookupCache,
+        record_writer::RecordWriter,
+    },
+    metrics::ConfigMetrics,
+    plugin_set::Plugins,
+    plugins::PluginRegistry,
+    rollout::{RolloutContext, RolloutOptions, RolloutStatus},
+    watcher::{Broadcast, ConfigWatcher},
+};
 use troop_http::body_files::BodyFiles;
 use troop_impact::{Change, RecentRequests, Routing};
 use troop_model::Snapshot;
@@ -599,7 +599,14 @@ fn set_up(
         .with_vaults(options.vault_env_prefix.as_deref(), options.has_env_vault);
     let config_watcher = ConfigWatcher::new(
         (plugins, plugin_registry),
-        (LoadGuard::new(options, &*store), store),
+        (
+            LoadGuard::new(
+                options.load_note.clone(),
+                options.limits.memory_max_bytes,
+                &*store,
+            ),
+            store,
+        ),
         cache,
         resolver,
         health_checker,

@@ -19,11 +19,8 @@
 //! | `worker_time` | the turns that routes with slow plugins take |
 //! | `observe` | access log, span export, metrics, traffic by route |
 //! | `sharing` | traffic, samples and reports that nodes exchange |
-//! | `config` | the compiled configuration of one revision, and how events turn one into the next |
-//! | `policy` | filters, timeouts, retries and weights of routes |
-//! | `lookup` | consumers and credentials: cache and store reader |
 //! | `options` | the argument of [`Gateway::start`] |
-//! | the rest | TLS, stored records, overload detection |
+//! | the rest | overload detection, and the verification of clients of the node's own APIs |
 //!
 //! Workers own their connections, pools and counters and never wait for each other. Store reads, DNS and
 //! compilation of the configuration run on the control runtime. Workers get the result as one immutable
@@ -31,25 +28,21 @@
 
 mod admission;
 mod certificate_expiry;
-mod config;
+mod client_authorities;
 mod downstream;
 #[cfg(any(fuzzing, test))]
 pub mod fuzzing;
 mod gateway;
 mod in_place;
 pub mod kong_metrics;
-mod lookup;
 mod observe;
 mod open_ports;
 mod options;
 mod overload;
-mod policy;
 mod proxy;
-mod records;
 pub mod sharing;
 mod stream;
 mod subrequests;
-mod tls;
 mod trial;
 mod upstream;
 mod watchdog;
@@ -58,13 +51,7 @@ mod worker_time;
 
 pub use crate::{
     certificate_expiry::CertificateExpiry,
-    config::{
-        metrics::ConfigMetrics,
-        plugin_set::Plugins,
-        rollout::{RolloutOptions, RolloutSource, RolloutStage, RolloutStatus},
-        size::config_budget,
-        watcher::Broadcast,
-    },
+    client_authorities::{ClientAuthorities, NoAuthority},
     downstream::{
         listener::{BoundAddress, ListenError},
         tls::{
@@ -76,7 +63,6 @@ pub use crate::{
         Drained, Gateway, GatewayStatus, StartError,
         control::{NewLogs, ReloadError, WorkerControl},
     },
-    lookup::pending::PendingRecords,
     observe::{
         access_log::{Reopen, loggers::AccessLogError},
         metrics::CounterSnapshot,
@@ -89,13 +75,20 @@ pub use crate::{
         Tracing,
     },
     proxy::explain::ExplainError,
-    tls::client_authorities::{ClientAuthorities, NoAuthority},
     trial::TrialError,
 };
 pub use troop_backends::{
     certified_keys::{CertifiedKeyError, ServedCertificate},
     options::{DnsOptions, UpstreamVerification, VerificationDefaults},
     upstream::{AddressStatus, TargetStatus, UpstreamStatus},
+};
+pub use troop_compiled::{
+    lookup::pending::PendingRecords,
+    metrics::ConfigMetrics,
+    plugin_set::Plugins,
+    rollout::{RolloutOptions, RolloutSource, RolloutStage, RolloutStatus},
+    size::config_budget,
+    watcher::Broadcast,
 };
 pub use troop_http::{
     body_files::BodyFileOptions,

@@ -4,13 +4,6 @@
 //! worst. A port that cannot be bound is tried again; it holds up no other port and no change.
 
 use crate::{
-    config::{
-        CompiledConfig,
-        listeners::{
-            listener::Listener,
-            ports::{PortNumber, Ports},
-        },
-    },
     downstream::listener::{PortUse, bind_udp_port, listen_on_port},
     options::{ListenOptions, ListenerBounds},
     worker::listeners::{BoundSocket, PortSocket},
@@ -28,6 +21,13 @@ use tokio::sync::{
     watch,
 };
 use troop_api_types::cluster::ClosedListener;
+use troop_compiled::{
+    config::CompiledConfig,
+    listeners::{
+        listener::Listener,
+        ports::{PortNumber, Ports},
+    },
+};
 use troop_store::Revision;
 use uuid::Uuid;
 

@@ -69,7 +69,6 @@ pub(crate) mod withheld_token;
 pub(crate) mod worker;
 
 use crate::{
-    config::compile::{Route, Service},
     in_place::boxed,
     proxy::{
         client::Client,
@@ -90,6 +89,7 @@ use crate::{
 use http::Version;
 use std::{pin::pin, rc::Rc, time::Instant};
 use tokio::time::timeout_at;
+use troop_compiled::compile::{Route, Service};
 use troop_http::{
     client_request::ClientRequest,
     error::{ProxyError, Refusal},

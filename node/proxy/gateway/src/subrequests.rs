@@ -2,7 +2,6 @@
 //! the worker, so it is checked, limited, counted and logged as any other, and other requests cost nothing more.
 
 use crate::{
-    config::listeners::ports::PortNumber,
     downstream::{client_io::ClientIo, http1},
     proxy::{
         client::{Client, ClientSource},
@@ -27,6 +26,7 @@ use std::{
     rc::{Rc, Weak},
 };
 use tokio::{net::UnixStream, task::spawn_local};
+use troop_compiled::listeners::ports::PortNumber;
 use troop_http::body_memory::{BodyMemory, Demand, RESPONSE_COPIES, WAIT_MAX, length_up_to};
 use troop_plugin_api::{
     Client as PluginClient, Exchange, RequestInfo, Scheme,

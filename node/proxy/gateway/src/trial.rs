@@ -3,11 +3,6 @@
 //! more. Such requests are not in the access log.
 
 use crate::{
-    config::{
-        CompiledConfig,
-        listeners::ports::PortNumber,
-        recorder::{Recorder, Records, micros, secrets::TraceSecrets},
-    },
     downstream::{client_io::ClientIo, http1},
     proxy::{
         client::{Client, ClientSource},
@@ -36,6 +31,11 @@ use tokio::{
     time::interval,
 };
 use troop_api_types::routing::{Step, StepResult, TriedRequest, TriedResponse};
+use troop_compiled::{
+    config::CompiledConfig,
+    listeners::ports::PortNumber,
+    recorder::{Recorder, Records, micros, secrets::TraceSecrets},
+};
 use troop_http::timer::TICK;
 use troop_plugin_api::Attempt;
 use troop_router::ExplainRequest;

@@ -5,10 +5,7 @@
 mod counting;
 mod progress;
 
-use crate::{
-    config::{CompiledConfig, sites::Site},
-    observe::traffic::table::TallySender,
-};
+use crate::observe::traffic::table::TallySender;
 use arc_swap::ArcSwap;
 use progress::{Progress, Sample, Stall};
 use rustc_hash::FxHashMap;
@@ -24,6 +21,7 @@ use std::{
     thread::{self, Thread},
     time::{Duration, Instant},
 };
+use troop_compiled::{config::CompiledConfig, sites::Site};
 use troop_http::timer::TICK;
 use troop_runtime::Activity;
 use troop_telemetry::incident::{self, IncidentKind};

@@ -7,7 +7,6 @@ pub(crate) mod listeners;
 mod quic;
 
 use crate::{
-    config::plugin_set::PluginList,
     downstream::tls::TlsAcceptors,
     options::ListenOptions,
     proxy::worker::{Worker, WorkerParts},
@@ -24,6 +23,7 @@ use crate::{
 use futures_util::future::join_all;
 use std::{future::pending, net::UdpSocket, rc::Rc, sync::Arc};
 use tokio::sync::{mpsc, oneshot, watch};
+use troop_compiled::plugin_set::PluginList;
 use troop_plugin_api::Plugin;
 use troop_runtime::BoundListener;
 

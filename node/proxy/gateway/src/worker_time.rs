@@ -1,6 +1,6 @@
 //! Shares the time of one worker among its routes, so that slow plugins delay only the requests of their own route.
 //!
-//! Each [site](crate::config::sites) is charged for the time of its calls. Once plugins have used a slice of time without
+//! Each [site](troop_compiled::sites) is charged for the time of its calls. Once plugins have used a slice of time without
 //! a break, the sites that use the most are *held*: their requests wait while the worker serves everybody else, and go on
 //! in the next slice. A request is refused only if it gets no turn within a minute.
 
@@ -8,7 +8,6 @@ mod accounts;
 #[cfg(test)]
 mod tests;
 
-use crate::config::sites::{NO_ROUTE, site_id};
 use accounts::{Accounts, Stage, Waiter};
 use std::{
     cell::{Cell, RefCell},
@@ -19,6 +18,7 @@ use std::{
     time::Duration,
 };
 use tokio::{task::yield_now, time::sleep};
+use troop_compiled::sites::{NO_ROUTE, site_id};
 use troop_plugin_api::Handler;
 use troop_runtime::{Activity, Calls, coarse_ms, thread_cpu_time};
 

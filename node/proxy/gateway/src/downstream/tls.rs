@@ -13,7 +13,7 @@ mod parameters;
 mod quic;
 
 use crate::{
-    config::{CompiledConfig, certificate_sources::CertificateSources},
+    client_authorities::ClientAuthorities,
     downstream::{
         client_hello,
         tls::{
@@ -24,9 +24,6 @@ use crate::{
     },
     options::TlsOptions,
     proxy::client_tls::TlsInfo,
-    tls::{
-        client_authorities::ClientAuthorities, client_certificates::AnyCertificate, listener_tls::ListenerTls,
-    },
 };
 use arc_swap::ArcSwap;
 use rustls::{
@@ -36,6 +33,10 @@ use rustls::{
 };
 use std::{fmt, io, sync::Arc};
 use tokio_rustls::server::TlsStream;
+use troop_compiled::{
+    certificate_sources::CertificateSources, client_certificates::AnyCertificate, config::CompiledConfig,
+    listener_tls::ListenerTls,
+};
 use troop_plugin_api::HandshakeOptions;
 use troop_runtime::Socket;
 

@@ -1,8 +1,9 @@
 //! When the certificates expire that clients get for a name: those of the configuration and those of plugins.
 
-use crate::{config::certificate_sources::CertificateSources, gateway::GatewayStatus};
+use crate::gateway::GatewayStatus;
 use std::{cmp::Reverse, collections::BTreeMap};
 use troop_backends::certified_keys::ServedCertificate;
+use troop_compiled::certificate_sources::CertificateSources;
 
 impl GatewayStatus {
     /// One for each name. That of the configuration takes precedence, as in handshakes.

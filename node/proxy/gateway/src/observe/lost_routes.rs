@@ -3,7 +3,6 @@
 //!
 //! The sample has no values of headers, so a change of only those is not noticed.
 
-use crate::config::{CompiledConfig, changes::Touched, compile::RouteEntry};
 use arc_swap::ArcSwap;
 use std::{
     collections::HashMap,
@@ -11,6 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 use tokio::{task::spawn_blocking, time::sleep};
+use troop_compiled::{changes::Touched, compile::RouteEntry, config::CompiledConfig};
 use troop_impact::{RecentRequests, SampledRequest, Weighted};
 use troop_router::{Attribute, Router};
 use troop_runtime::TaskSet;

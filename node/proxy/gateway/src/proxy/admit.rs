@@ -3,12 +3,12 @@
 
 use crate::{
     admission::Holder,
-    config::compile::Route,
     proxy::{RequestState, client::Client, routed_request::RoutedRequest, worker::ConfigHandle},
 };
 use std::{mem, rc::Rc, time::Duration};
 use tokio::time::timeout_at;
 use troop_backends::concurrency::ConcurrencyLimit;
+use troop_compiled::compile::Route;
 use troop_http::error::{ProxyError, Refusal};
 
 impl RequestState<'_> {

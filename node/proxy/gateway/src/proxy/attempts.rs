@@ -5,9 +5,7 @@
 //! budget does not limit them.
 
 use crate::{
-    config::compile::Service,
     in_place::boxed,
-    policy::{Policy, Retry, millis},
     proxy::{
         ProxyOutcome, RequestState,
         response_body::{ReadAhead, ResponseSource},
@@ -18,6 +16,10 @@ use crate::{
 use bytes::Bytes;
 use std::{mem, time::Instant};
 use tokio::time::{sleep, sleep_until, timeout_at};
+use troop_compiled::{
+    compile::Service,
+    policy::{Policy, Retry, millis},
+};
 use troop_http::{
     error::ProxyError, optional_body::OptionalBody, request_body::readers::RepeatedBody,
     timer::ConnectionState,

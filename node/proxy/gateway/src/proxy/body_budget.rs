@@ -1,12 +1,10 @@
 //! The memory budget for the bodies of a gateway. A service has a share of it, and so has a route without a service.
 
-use crate::{
-    config::CompiledConfig,
-    proxy::{ProxyOutcome, RequestState, client::Client},
-};
+use crate::proxy::{ProxyOutcome, RequestState, client::Client};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use std::sync::Arc;
+use troop_compiled::config::CompiledConfig;
 use troop_http::{
     body_memory::MemorySource,
     error::{ProxyError, Refusal},

@@ -3,7 +3,6 @@
 
 use crate::{
     admission::{connections::ConnectionSlot, shares::Share},
-    config::listeners::{listener::PublicScheme, ports::PortSettings},
     options::CurrentOptions,
     proxy::{
         client_tls::TlsInfo, connection_limit::ConnectionPermit, exchange_log::ExchangeLog,
@@ -22,6 +21,7 @@ use std::{
 };
 use troop_api_types::signals::Signal;
 use troop_balancer::ActiveRequest;
+use troop_compiled::listeners::{listener::PublicScheme, ports::PortSettings};
 use troop_http::{
     body_files::BodyFiles,
     early_hints::EarlyHints,

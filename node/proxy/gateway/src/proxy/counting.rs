@@ -167,7 +167,7 @@ impl RequestState<'_> {
     /// Gives what has failed to the trace, and to the recorder of a test request.
     #[cold]
     pub fn keep_causes(&mut self) {
-        let causes = || crate::config::causes::Causes {
+        let causes = || troop_compiled::causes::Causes {
             request: self.error.as_deref().cloned(),
             attempts: self.attempt_log.failures.clone(),
         };

@@ -1,13 +1,13 @@
 //! Requests that a plugin sends in another way than their service says.
 
 use crate::{
-    config::compile::{Service, ServiceHost, with_port},
     in_place::boxed,
     proxy::{ProxyOutcome, RequestState, edited_tls, routed_request::RoutedRequest},
     upstream::{pinning, retry::UpstreamResponse},
 };
 use std::{net::IpAddr, sync::Arc};
 use troop_backends::verification::DefaultTls;
+use troop_compiled::compile::{Service, ServiceHost, with_port};
 use troop_endpoints::visible_host;
 use troop_http::{grpc::is_grpc, limits::Timeouts, optional_body::OptionalBody};
 use troop_plugin_api::{Destination, Phases, Scheme, Shared, UpstreamEdits};

@@ -2,12 +2,12 @@
 //! one of them reads it.
 
 use crate::{
-    config::compile::Route,
     observe::access_log::loggers::RequestLogger,
     proxy::{client_tls::TlsInfo, plugins::PluginChain, trace::ExchangeTrace, worker::Worker},
 };
 use http::Version;
 use std::{rc::Rc, sync::Arc, time::Instant};
+use troop_compiled::compile::Route;
 use troop_http::{
     client_request::ClientRequest, header_table::HeaderTable, known_header::KnownHeader,
     request_id::RequestId,

@@ -1,13 +1,11 @@
 //! Explains which route a request would match, and why others do not. The request is only described, not
 //! sent; it is evaluated against the current configuration.
 
-use crate::{
-    config::{CompiledConfig, compile::Route, listeners::ports::PortNumber},
-    proxy::port_connection::server_name,
-};
+use crate::proxy::port_connection::server_name;
 use http::Uri;
 use std::sync::Arc;
 use thiserror::Error;
+use troop_compiled::{compile::Route, config::CompiledConfig, listeners::ports::PortNumber};
 use troop_router::{
     Attribute, EvaluatedRoute, ExplainRequest, ExplainResult, RequestHead, Tls, UNSPECIFIED_ADDRESS,
     normalize_path,

@@ -2,7 +2,6 @@
 //! sent instead. The client has got nothing by then. Only requests with such a plugin come here.
 
 use crate::{
-    config::compile::Service,
     proxy::{
         ProxyOutcome, RequestState, client::Client, response_body::ResponseSource,
         routed_request::RoutedRequest,
@@ -11,6 +10,7 @@ use crate::{
 };
 use http::{HeaderMap, HeaderName, HeaderValue};
 use std::{mem, rc::Rc, time::Instant};
+use troop_compiled::compile::Service;
 use troop_http::{
     body_memory::BodyMemory, error::ProxyError, grpc::is_grpc, optional_body::OptionalBody,
     timer::ConnectionState,

@@ -2,7 +2,6 @@
 //! sends it.
 
 use crate::{
-    config::compile::Service,
     proxy::{
         ProxyOutcome, RequestState, admit::wait_for_turn, client::Client, routed_request::RoutedRequest,
     },
@@ -24,6 +23,7 @@ use crate::{
 use http::{Method, Uri, Version};
 use std::borrow::Cow;
 use troop_backends::affinity::HashInputs;
+use troop_compiled::compile::Service;
 use troop_http::{
     early_hints::EarlyHints, error::ProxyError, header_overlay::HeaderOverlay, header_scan::HeaderScan,
     known_header::KnownHeader, optional_body::OptionalBody, request_id::RequestId,

@@ -3,10 +3,8 @@
 //! QUIC handshakes ask for no client certificate. A host that wants one is therefore not announced, and gets 421 over
 //! HTTP/3, after which browsers repeat the request over TCP (RFC 9110 §15.5.20).
 
-use crate::{
-    config::{CompiledConfig, listeners::ports::PortNumber},
-    proxy::client::Client,
-};
+use crate::proxy::client::Client;
+use troop_compiled::{config::CompiledConfig, listeners::ports::PortNumber};
 use troop_http::{client_request::ClientRequest, header_table::HeaderTable, host::split_host};
 use troop_plugin_api::Head as _;
 

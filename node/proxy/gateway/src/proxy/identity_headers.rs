@@ -3,8 +3,8 @@
 //! Plugins only name them. The chain removes the client's values, so it does not matter whether a plugin authenticates
 //! the client, lets it pass as anonymous, or does nothing. Most requests have none of them, which one test tells.
 
-use crate::config::plugins::PluginEntry;
 use http::HeaderName;
+use troop_compiled::plugins::PluginEntry;
 use troop_http::{
     header_table::HeaderTable,
     known_header::KnownHeader::{self, Alias, Identity, OtherSpelling},

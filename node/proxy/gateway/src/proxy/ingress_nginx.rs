@@ -1,11 +1,9 @@
 //! On the routes of Ingresses that were written for ingress-nginx, paths are matched with their escapes decoded.
 //! Such routes have the tag [`troop_schema::managed::INGRESS_NGINX_TAG`].
 
-use crate::{
-    config::{CompiledConfig, compile::Route},
-    proxy::{RequestState, validate::RequestTarget},
-};
+use crate::proxy::{RequestState, validate::RequestTarget};
 use std::{borrow::Cow, mem};
+use troop_compiled::{compile::Route, config::CompiledConfig};
 use troop_http::client_request::ClientRequest;
 use troop_router::{Match, normalize_path};
 

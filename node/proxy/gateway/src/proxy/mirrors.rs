@@ -5,8 +5,6 @@
 
 use crate::{
     admission::{Holder, shares::Share},
-    config::compile::Service,
-    policy::Policy,
     proxy::{
         RequestState,
         forward::forwarded_headers,
@@ -31,6 +29,7 @@ use http::{HeaderValue, Method};
 use std::{future::poll_fn, rc::Rc, sync::Arc, time::Duration};
 use tokio::{task::spawn_local, time::timeout};
 use troop_backends::affinity::HashInputs;
+use troop_compiled::{compile::Service, policy::Policy};
 use troop_http::{
     body_files::BodyFiles,
     body_memory::MemorySource,

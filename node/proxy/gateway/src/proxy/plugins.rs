@@ -2,10 +2,6 @@
 //! cached per worker until plugin instances change.
 
 use crate::{
-    config::{
-        plugins::{PluginEntry, PluginInstances, Position},
-        sites::{NO_ROUTE, route_tag, site_id},
-    },
     in_place::boxed,
     proxy::identity_headers::{IdentityHeaders, remove_other_spellings},
     worker_time::{Ticket, WorkerTime},
@@ -18,6 +14,10 @@ use std::{
     rc::Rc,
     sync::Arc,
     task::{Context, Poll, ready},
+};
+use troop_compiled::{
+    plugins::{PluginEntry, PluginInstances, Position},
+    sites::{NO_ROUTE, route_tag, site_id},
 };
 use troop_http::header_table::HeaderTable;
 use troop_plugin_api::{AccessResult, Action, Exchange, Phases, PluginError, Reply, Scope, Shared};

@@ -4,13 +4,7 @@
 //! should send none before the second. Plugins see a rewritten path; changes of headers come after theirs.
 
 use crate::{
-    config::recorder::snapshot::Snapshot,
     in_place::boxed,
-    policy::{
-        Policy,
-        path::{NewPath, NewTarget, OldTarget},
-        redirect::{Origin, Redirect},
-    },
     proxy::{
         ProxyOutcome, RequestState,
         exchange_log::MatchedEntity,
@@ -22,6 +16,14 @@ use crate::{
 };
 use http::StatusCode;
 use std::{mem, rc::Rc};
+use troop_compiled::{
+    policy::{
+        Policy,
+        path::{NewPath, NewTarget, OldTarget},
+        redirect::{Origin, Redirect},
+    },
+    recorder::snapshot::Snapshot,
+};
 use troop_http::{error::ProxyError, host::split_host, optional_body::OptionalBody};
 use troop_plugin_api::{Phases, Reply, Request, Scope, Shared};
 

@@ -3,15 +3,15 @@
 //! The listener is looked up in the configuration of the request, so a connection outlives changes of its listener. It
 //! does not outlive a stricter verification of clients that it would fail.
 
-use crate::{
-    config::listeners::{
+use crate::proxy::client_tls::TlsInfo;
+use std::{cell::RefCell, sync::Arc};
+use troop_compiled::{
+    listener_tls::ListenerTls,
+    listeners::{
         listener::{Listener, Protocol},
         ports::{PortNumber, Ports},
     },
-    proxy::client_tls::TlsInfo,
-    tls::listener_tls::ListenerTls,
 };
-use std::{cell::RefCell, sync::Arc};
 use troop_http::error::ProxyError;
 
 pub(crate) struct PortConnection {

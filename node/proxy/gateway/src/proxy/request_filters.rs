@@ -1,15 +1,15 @@
 //! The changes that a route makes to the request headers after its plugins: those of its filters, and the headers and
 //! variables of ingress-nginx.
 
-use crate::{
-    config::recorder::snapshot::Snapshot,
-    policy::{Policy, headers::HeaderFilter},
-    proxy::{
-        identity_headers::remove_other_spellings,
-        routed_request::{RoutedRequest, reported_scheme},
-    },
+use crate::proxy::{
+    identity_headers::remove_other_spellings,
+    routed_request::{RoutedRequest, reported_scheme},
 };
 use http::{HeaderName, HeaderValue};
+use troop_compiled::{
+    policy::{Policy, headers::HeaderFilter},
+    recorder::snapshot::Snapshot,
+};
 use troop_plugin_api::{Edits, Exchange, Request, Scheme};
 use troop_stdx::ClientAddr;
 

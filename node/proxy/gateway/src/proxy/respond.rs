@@ -2,7 +2,6 @@
 //! the log.
 
 use crate::{
-    config::plugins::PluginEntry,
     proxy::{
         ProxyOutcome, RequestState,
         body_filters::BodyFilters,
@@ -33,6 +32,7 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
+use troop_compiled::plugins::PluginEntry;
 use troop_http::{
     body_memory::MemorySource as _,
     client_request::ClientRequest,

@@ -1,17 +1,15 @@
 //! The `route` phase: finds the route of a request as `rewrite` left it.
 
-use crate::{
-    config::{CompiledConfig, compile::Route},
-    proxy::{
-        RequestState,
-        exchange_log::MatchedEntity,
-        port_connection::{NoListener, PortConnection},
-        routed_request::check_protocol,
-        validate::RequestTarget,
-    },
+use crate::proxy::{
+    RequestState,
+    exchange_log::MatchedEntity,
+    port_connection::{NoListener, PortConnection},
+    routed_request::check_protocol,
+    validate::RequestTarget,
 };
 use http::{HeaderName, HeaderValue};
 use std::{net::SocketAddr, sync::Arc};
+use troop_compiled::{compile::Route, config::CompiledConfig};
 use troop_http::{
     client_request::ClientRequest,
     error::{ProxyError, Refusal},

@@ -1,15 +1,13 @@
 //! A request with its route, and what follows from both: the upstream's path, captures, and the check of the
 //! protocol.
 
-use crate::{
-    config::{
-        CompiledConfig,
-        compile::{Route, RouteProtocols, Service},
-    },
-    proxy::{client::Client, validate::RequestTarget},
-};
+use crate::proxy::{client::Client, validate::RequestTarget};
 use http::{StatusCode, Version};
 use std::borrow::Cow;
+use troop_compiled::{
+    compile::{Route, RouteProtocols, Service},
+    config::CompiledConfig,
+};
 use troop_http::{
     client_request::ClientRequest,
     error::ProxyError,

@@ -1,10 +1,8 @@
 //! Adds a request to the sample of recent requests, as the router sees it: after the `rewrite` phase.
 
-use crate::{
-    config::CompiledConfig,
-    proxy::{RequestState, routed_request::client_scheme, validate::RequestTarget},
-};
+use crate::proxy::{RequestState, routed_request::client_scheme, validate::RequestTarget};
 use http::Version;
+use troop_compiled::config::CompiledConfig;
 use troop_http::{client_request::ClientRequest, grpc::is_grpc};
 use troop_impact::SampledRequest;
 use troop_plugin_api::Scheme;

@@ -1,7 +1,8 @@
 //! The trace that a request belongs to, read from the client's headers and passed on to the upstream.
 
-use crate::{config::causes::Causes, options::Tracing};
+use crate::options::Tracing;
 use http::{HeaderName, HeaderValue};
+use troop_compiled::causes::Causes;
 use troop_http::header_table::HeaderTable;
 use troop_plugin_api::Edits;
 use troop_telemetry::trace::{RequestTrace, TraceContext};

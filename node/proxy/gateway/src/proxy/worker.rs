@@ -4,8 +4,6 @@
 
 use crate::{
     admission::{Admission, Holder, memory::MemoryWatch, shares::Share},
-    config::CompiledConfig,
-    lookup::ConsumerLookup,
     observe::{
         access_log::loggers::AccessLoggers,
         metrics::WorkerMetrics,
@@ -35,6 +33,7 @@ use std::{
 };
 use tokio::{sync::watch, time::MissedTickBehavior};
 use troop_backends::{resolver::Resolver, verification::DefaultTls};
+use troop_compiled::{config::CompiledConfig, lookup::ConsumerLookup};
 use troop_endpoints::Removals;
 use troop_http::{
     body_files::BodyFiles,

@@ -1,7 +1,6 @@
 //! The nodes of a roll-out's stage tell every member whether they serve its change. So a new leader knows it at once,
 //! and no leader waits for a node that is down.
 
-use crate::config::rollout::RolloutStatus;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, PoisonError},
@@ -9,6 +8,7 @@ use std::{
 };
 use tokio::sync::watch;
 use troop_api_types::guards::RolloutReport;
+use troop_compiled::rollout::RolloutStatus;
 use troop_topics::{Exchange, Handlers, Json, Topic};
 
 const ROLLOUT_REPORT: Topic<Json<RolloutReport>, ()> = Topic::new("rollout_report");

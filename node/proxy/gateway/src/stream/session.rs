@@ -2,7 +2,6 @@
 
 use crate::{
     admission::{Holder, connections::ConnectionSlot, shares::Share},
-    config::{CompiledConfig, compile::Service, listeners::listener::Listener, stream_routes::StreamRoute},
     downstream::client_hello::ClientHello,
     proxy::{client_tls::TlsInfo, plugins::PluginChain, worker::Worker},
     upstream::{
@@ -15,6 +14,9 @@ use std::{io, net::SocketAddr, rc::Rc, sync::Arc, time::Instant};
 use thiserror::Error;
 use troop_backends::affinity::HashInputs;
 use troop_balancer::ActiveRequest;
+use troop_compiled::{
+    compile::Service, config::CompiledConfig, listeners::listener::Listener, stream_routes::StreamRoute,
+};
 use troop_http::{
     error::{ProxyError, Refusal},
     header_overlay::HeaderOverlay,

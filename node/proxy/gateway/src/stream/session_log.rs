@@ -4,12 +4,12 @@
 //! route.
 
 use crate::{
-    config::compile::Service,
     observe::access_log::loggers::SessionLogger,
     proxy::client_tls::TlsInfo,
     stream::session::{RoutedSession, SessionEnd, StreamError, StreamSession},
 };
 use std::{borrow::Cow, time::Instant};
+use troop_compiled::compile::Service;
 use troop_plugin_api::{Matched, Phases, SessionRecord};
 use troop_telemetry::SessionLine;
 

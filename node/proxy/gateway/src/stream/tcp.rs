@@ -4,11 +4,6 @@
 //! other half is closed as well.
 
 use crate::{
-    config::{
-        CompiledConfig,
-        compile::Service,
-        listeners::listener::{Listener, Protocol},
-    },
     downstream::{
         client_hello::ClientHello,
         client_io::ClientIo,
@@ -38,6 +33,11 @@ use std::{
 };
 use tokio::io::AsyncWriteExt as _;
 use troop_api_types::signals::Signal;
+use troop_compiled::{
+    compile::Service,
+    config::CompiledConfig,
+    listeners::listener::{Listener, Protocol},
+};
 use troop_http::timer::{ConnectionState, ConnectionTimer};
 use troop_plugin_api::{ReplyBody, Scope};
 use troop_router::{ConnectionInfo, Protocols, UNSPECIFIED_ADDRESS};

@@ -7,7 +7,6 @@
 
 use crate::{
     admission::{Holder, udp_sessions::UdpActivity},
-    config::{CompiledConfig, listeners::ports::PortNumber},
     downstream::client_hello::ClientHello,
     proxy::worker::Worker,
     stream::{
@@ -36,6 +35,7 @@ use tokio::{
     net::UdpSocket,
     sync::mpsc::{self, Receiver, Sender},
 };
+use troop_compiled::{config::CompiledConfig, listeners::ports::PortNumber};
 use troop_http::timer::{ConnectionState, ConnectionTimer};
 use troop_router::Protocols;
 use troop_telemetry::incident::{self, IncidentKind};

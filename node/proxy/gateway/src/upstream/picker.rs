@@ -4,13 +4,7 @@
 //! If an upstream uses neither, only failures are recorded, and other requests write to no memory that workers share
 //! except the round-robin cursor.
 
-use crate::{
-    config::{
-        CompiledConfig,
-        compile::{Service, ServiceHost, with_port},
-    },
-    upstream::{context::UpstreamContext, http1::send::UpstreamError, pool::TlsKey},
-};
+use crate::upstream::{context::UpstreamContext, http1::send::UpstreamError, pool::TlsKey};
 use http::HeaderValue;
 use std::{borrow::Cow, io, net::SocketAddr, sync::Arc};
 use troop_backends::{
@@ -26,6 +20,10 @@ use troop_balancer::{
     ActiveRequest, BackendEntry, BackendId, BackendStats, Backends, Fault, PickInput, health::Report,
 };
 use troop_client::TrustGeneration;
+use troop_compiled::{
+    compile::{Service, ServiceHost, with_port},
+    config::CompiledConfig,
+};
 use troop_endpoints::EndpointName;
 use troop_http::{
     error::{ProxyError, Refusal},

@@ -1,14 +1,14 @@
 //! Requests that a plugin pins to the backend that has their session. A backend is named by a hash that is the same on
 //! all nodes and hides its address. If it is gone or unhealthy, the request is balanced as any other.
 
-use crate::config::{
-    CompiledConfig,
-    compile::{Service, ServiceHost},
-};
 use siphasher::sip::SipHasher13;
 use std::{net::SocketAddr, sync::Arc};
 use tokio::time::timeout;
 use troop_backends::resolver::Resolver;
+use troop_compiled::{
+    compile::{Service, ServiceHost},
+    config::CompiledConfig,
+};
 use troop_endpoints::EndpointName;
 
 /// Resolves the service's host, which this node may not have needed so far. Failures show when a backend is picked.

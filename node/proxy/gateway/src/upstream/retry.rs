@@ -5,7 +5,6 @@
 //! attempt's error is the response.
 
 use crate::{
-    config::{CompiledConfig, compile::Service},
     in_place::boxed,
     upstream::{
         connect::connect,
@@ -39,6 +38,7 @@ use std::{
 };
 use troop_api_types::routing::ServiceRequest;
 use troop_backends::{clock, retry_budget::RetryPermit};
+use troop_compiled::{compile::Service, config::CompiledConfig};
 use troop_http::{
     error::ProxyError,
     location,

@@ -1,12 +1,10 @@
 //! The request of each attempt, for client spans and for the trace of a test request. Plugins and the balancer may
 //! give each attempt a different request.
 
-use crate::{
-    config::{compile::Service, recorder::Recorder},
-    upstream::{context::UpstreamRequest, http1::request_head::RequestHead},
-};
+use crate::upstream::{context::UpstreamRequest, http1::request_head::RequestHead};
 use http::Request;
 use troop_api_types::routing::ServiceRequest;
+use troop_compiled::{compile::Service, recorder::Recorder};
 use troop_telemetry::trace::SentRequest;
 use troop_traffic::Cause;
 

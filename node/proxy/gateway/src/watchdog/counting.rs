@@ -1,9 +1,9 @@
 //! Counts what the watchdog has found as traffic, for guards and roll-outs. A worker that is stuck counts nothing itself.
 
 use super::{Watch, progress::Stall};
-use crate::config::{CompiledConfig, sites::Site};
 use std::time::{Duration, Instant};
 use troop_api_types::signals::Signal;
+use troop_compiled::{config::CompiledConfig, sites::Site};
 use troop_traffic::{Routing, Tally};
 use uuid::Uuid;
 

@@ -5,10 +5,6 @@
 
 use crate::{
     admission::connections::ConnectionSlot,
-    config::listeners::{
-        listener::{Listener, Protocol},
-        ports::{PortKind, PortNumber, PortSettings},
-    },
     downstream::{
         client_hello::ClientHello,
         client_io::ClientIo,
@@ -41,6 +37,10 @@ use std::{
 use tokio::{
     sync::{mpsc, watch},
     task::spawn_local,
+};
+use troop_compiled::listeners::{
+    listener::{Listener, Protocol},
+    ports::{PortKind, PortNumber, PortSettings},
 };
 use troop_http::timer::ConnectionState;
 use troop_runtime::{BoundListener, Socket};

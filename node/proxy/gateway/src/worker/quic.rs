@@ -4,7 +4,6 @@
 //! address, which costs no memory. Beyond the limit on handshakes it is refused, and browsers then use TCP.
 
 use crate::{
-    config::listeners::ports::PortNumber,
     downstream::{
         client_source::count_client,
         http3::{self, endpoint, transport::error_code},
@@ -34,6 +33,7 @@ use std::{
     time::Duration,
 };
 use tokio::task::{spawn_local, yield_now};
+use troop_compiled::listeners::ports::PortNumber;
 use troop_telemetry::incident::{self, IncidentKind};
 
 /// With this many handshakes in progress, new clients have to prove their address. That costs them a round trip.

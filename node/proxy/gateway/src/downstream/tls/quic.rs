@@ -4,10 +4,7 @@
 //! stays off, because whoever records it can send it again.
 
 use super::{TlsAcceptor, bound_tickets::with_bound_tickets};
-use crate::{
-    config::listeners::ports::{PortNumber, Ports},
-    proxy::port_connection::server_name,
-};
+use crate::proxy::port_connection::server_name;
 use quinn::crypto::rustls::QuicServerConfig;
 use rustls::{
     ServerConfig,
@@ -15,6 +12,7 @@ use rustls::{
     sign::CertifiedKey,
 };
 use std::{io, sync::Arc};
+use troop_compiled::listeners::ports::{PortNumber, Ports};
 
 impl TlsAcceptor {
     /// The settings for the connection with this number. `port` is given if it is one of the entities `listeners`.

@@ -1,13 +1,7 @@
 //! Adds the tallies of the workers and the deliveries of edges to the counts of this node, on a blocking thread. Workers
 //! and the peer port only put them in queues, and the verdict reads a copy, so none of them waits for a question.
 
-use crate::{
-    config::{
-        CompiledConfig,
-        compile::{Service, ServiceHost},
-    },
-    observe::traffic::table::TallySender,
-};
+use crate::observe::traffic::table::TallySender;
 use arc_swap::ArcSwap;
 use std::{
     sync::{
@@ -19,6 +13,10 @@ use std::{
 use tokio::{sync::mpsc, task::spawn_blocking, time::interval};
 use troop_api_types::traffic::FailingService;
 use troop_backends::problems::UpstreamProblems;
+use troop_compiled::{
+    compile::{Service, ServiceHost},
+    config::CompiledConfig,
+};
 use troop_runtime::TaskSet;
 use troop_stdx::clock::now_s;
 use troop_traffic::{Failures, NodeCounts, ServiceFacts, Tally};

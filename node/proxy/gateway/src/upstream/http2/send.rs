@@ -4,22 +4,19 @@
 //! Kong: the deadline of a call is a matter between client and origin. It is passed on, and a client that
 //! gives up resets its stream, which resets ours.
 
-use crate::{
-    config::compile::Service,
-    upstream::{
-        connect::connect_stream,
-        context::{UpstreamContext, UpstreamRequest},
-        http1::{
-            request_head::BodyLength,
-            response_head::{Framing, ResponseHead},
-            send::{FailedAttempt, UpstreamError},
-        },
-        http2::{
-            pool::StreamPermit,
-            request_body::{Http2RequestBody, SharedRequestBody},
-        },
-        pool::ConnectionKey,
+use crate::upstream::{
+    connect::connect_stream,
+    context::{UpstreamContext, UpstreamRequest},
+    http1::{
+        request_head::BodyLength,
+        response_head::{Framing, ResponseHead},
+        send::{FailedAttempt, UpstreamError},
     },
+    http2::{
+        pool::StreamPermit,
+        request_body::{Http2RequestBody, SharedRequestBody},
+    },
+    pool::ConnectionKey,
 };
 use http::{Request, Response, header::CONTENT_LENGTH};
 use hyper::{body::Incoming, client::conn::TrySendError};
@@ -32,6 +29,7 @@ use std::{
     rc::Rc,
     task::Poll,
 };
+use troop_compiled::compile::Service;
 use troop_http::timer::ConnectionState;
 use troop_plugin_api::Scheme;
 

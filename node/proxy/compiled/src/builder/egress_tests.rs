@@ -1,0 +1,56 @@
+//! The tag of an instance decides where the clients of its plugin may connect.
+
+use crate::{builder::tests::NoTasks, plugins::PluginRegistry, vaults::Vaults};
+use serde_json::json;
+use std::sync::Arc;
+use troop_client::Egress;
+use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
+use troop_schema::{Descriptor, PluginSchema, managed::EXTERNAL_ONLY_TAG};
+use uuid::Uuid;
+
+/// Fails with the [`Egress`] that its clients would have.
+struct ReportingPlugin {
+    is_bundled: bool,
+}
+
+impl Plugin for ReportingPlugin {
+    fn name(&self) -> &'static str {
+        "reporting"
+    }
+
+    fn priority(&self) -> i32 {
+        1
+    }
+
+    fn schema(&self) -> PluginSchema {
+        let schema = PluginSchema::new(self.name(), Vec::new());
+        if self.is_bundled {
+            schema.described(Descriptor::default())
+        } else {
+            schema
+        }
+    }
+
+    fn configure(&self, _: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        Err(Misconfigured {
+            field: "egress",
+            reason: format!("{:?}", Egress::current()),
+        })
+    }
+}
+
+#[test]
+fn a_tagged_instance_of_a_bundled_plugin_is_external_only() {
+    for (is_bundled, tag, expected) in [
+        (true, EXTERNAL_ONLY_TAG, "egress: ExternalOnly"),
+        (true, "other", "egress: Any"),
+        (false, EXTERNAL_ONLY_TAG, "egress: Any"),
+        (false, "other", "egress: Any"),
+    ] {
+        let registry = PluginRegistry::new(vec![Arc::new(ReportingPlugin { is_bundled })], Arc::new(NoTasks));
+        let record = json!({"id": Uuid::from_u128(1), "name": "reporting", "enabled": true, "tags": [tag]});
+        let instance = registry.compile(&serde_json::from_value(record).unwrap(), &Vaults::default());
+        let unusable = instance.unwrap().unusable.unwrap();
+        assert!(unusable.problem.contains(expected), "{}", unusable.problem);
+    }
+}

@@ -1,0 +1,203 @@
+//! The server names for which a handshake asks the client for a certificate. The route is not known then, so it asks
+//! for the `snis` of all routes with a plugin that wants one. Kong: it always asks if such a plugin is global, or has a
+//! route without `snis`. Browsers may show a dialog, so other names are spared, and so are the listeners that have
+//! no such route.
+
+use crate::{
+    compile::RouteEntry, listener_tls::AUTHORITY_NAMES_MAX_BYTES, plugins::PluginInstance,
+    tls_clients::UpstreamTlsCache,
+};
+use rustls::DistinguishedName;
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+};
+use troop_plugin_api::{CertificateRequest, Scope};
+use uuid::Uuid;
+
+#[derive(Clone, Default)]
+pub struct CertificateRequests {
+    instances: imbl::HashMap<Uuid, Arc<Instance>>,
+    /// `None` if there is no instance.
+    index: Option<Arc<Index>>,
+    is_outdated: bool,
+}
+
+struct Instance {
+    plugin: &'static str,
+    scope: Scope,
+    request: CertificateRequest,
+}
+
+/// The ids of the authorities to name.
+type Authorities = BTreeSet<Uuid>;
+
+#[derive(Default)]
+struct ServerNames {
+    /// For all clients, also those without a server name.
+    always: Option<Authorities>,
+    exact: HashMap<String, Authorities>,
+    /// Names that begin or end with `*`.
+    patterns: HashMap<String, Authorities>,
+}
+
+#[derive(Default)]
+struct Index {
+    /// Of global plugins, which are for all ports.
+    global: Option<Authorities>,
+    /// For the ports of the settings.
+    unattached: ServerNames,
+    /// By the name of the listener.
+    attached: HashMap<Arc<str>, ServerNames>,
+    subjects: HashMap<Uuid, DistinguishedName>,
+    /// Authorities that instances name and that do not exist.
+    missing: BTreeSet<Uuid>,
+}
+
+impl CertificateRequests {
+    /// Follows a change of any plugin instance.
+    pub fn set(&mut self, id: Uuid, instance: Option<&PluginInstance>) {
+        let wanting = instance.and_then(|instance| {
+            Some(Instance {
+                plugin: instance.position.plugin(),
+                scope: instance.scope,
+                request: instance.handler.certificate_request()?.clone(),
+            })
+        });
+        self.is_outdated |= wanting.is_some() || self.instances.contains_key(&id);
+        match wanting {
+            Some(instance) => self.instances.insert(id, Arc::new(instance)),
+            None => self.instances.remove(&id),
+        };
+    }
+
+    /// A route or an authority has changed.
+    pub fn invalidate(&mut self) {
+        self.is_outdated |= !self.instances.is_empty();
+    }
+
+    pub fn is_outdated(&self) -> bool {
+        self.is_outdated
+    }
+
+    /// `routes` returns those of a scope, or `None` for all. Returns the authorities that are or were missing, with
+    /// the problem if they are.
+    pub fn rebuild(
+        &mut self,
+        routes: impl Fn(Scope) -> Option<Vec<Arc<RouteEntry>>>,
+        authorities: &UpstreamTlsCache,
+    ) -> HashMap<Uuid, Option<String>> {
+        let before = self.index.iter().flat_map(|index| &index.missing);
+        let mut problems: HashMap<_, _> = before.map(|id| (*id, None)).collect();
+        let mut index = Index::default();
+        for (id, instance) in &self.instances {
+            for authority in &instance.request.authorities {
+                if !index.add_subject(*authority, authorities) && index.missing.insert(*authority) {
+                    let plugin = instance.plugin;
+                    let problem = format!(
+                        "plugin {plugin} {id} refuses the clients of CA certificate {authority}, which does not exist"
+                    );
+                    problems.insert(*authority, Some(problem));
+                }
+            }
+            index.add(&instance.request, routes(instance.scope));
+        }
+        self.index = (!self.instances.is_empty()).then(|| Arc::new(index));
+        self.is_outdated = false;
+        problems
+    }
+
+    /// `listener` is its name, or `None` on the ports of the settings.
+    pub fn depend_on_name(&self, listener: Option<&str>) -> bool {
+        let own = self.index.as_ref().and_then(|index| index.of(listener));
+        own.is_some_and(|own| !own.exact.is_empty() || !own.patterns.is_empty())
+    }
+
+    /// `None` if the client is not asked; else the names of the authorities that it is told.
+    pub fn find(&self, listener: Option<&str>, sni: Option<&str>) -> Option<Vec<DistinguishedName>> {
+        let index = self.index.as_ref()?;
+        let name = canonical(sni.unwrap_or_default());
+        let own = index.of(listener).into_iter().flat_map(|own| {
+            let patterns = own.patterns.iter().filter(|(pattern, _)| fits(pattern, &name));
+            patterns
+                .map(|(_, ids)| ids)
+                .chain(own.exact.get(&name))
+                .chain(&own.always)
+        });
+        let mut found = own.chain(&index.global).peekable();
+        found.peek()?;
+        let ids: BTreeSet<_> = found.flatten().collect();
+        let names = || ids.iter().filter_map(|id| index.subjects.get(*id));
+        let bytes: usize = names().map(|name| name.as_ref().len() + 2).sum();
+        Some(
+            names()
+                .filter(|_| bytes <= AUTHORITY_NAMES_MAX_BYTES)
+                .cloned()
+                .collect(),
+        )
+    }
+}
+
+impl Index {
+    fn of(&self, listener: Option<&str>) -> Option<&ServerNames> {
+        listener.map_or(Some(&self.unattached), |name| self.attached.get(name))
+    }
+
+    /// `false` if there is no such authority.
+    fn add_subject(&mut self, id: Uuid, authorities: &UpstreamTlsCache) -> bool {
+        if !self.subjects.contains_key(&id)
+            && let Some(der) = authorities.authority(id)
+            && let Ok((_, parsed)) = x509_parser::parse_x509_certificate(der)
+        {
+            self.subjects
+                .insert(id, parsed.subject().as_raw().to_vec().into());
+        }
+        self.subjects.contains_key(&id)
+    }
+
+    fn add(&mut self, request: &CertificateRequest, routes: Option<Vec<Arc<RouteEntry>>>) {
+        let named: &[Uuid] = if request.names_authorities {
+            &request.authorities
+        } else {
+            &[]
+        };
+        let Some(routes) = routes else {
+            return self.global.get_or_insert_default().extend(named);
+        };
+        for route in routes {
+            if route.listeners.is_none() {
+                self.unattached.add(&route.snis, named);
+            }
+            for listener in route.listeners.iter().flatten() {
+                let own = self.attached.entry(Arc::clone(listener)).or_default();
+                own.add(&route.snis, named);
+            }
+        }
+    }
+}
+
+impl ServerNames {
+    fn add(&mut self, snis: &[String], named: &[Uuid]) {
+        if snis.is_empty() {
+            self.always.get_or_insert_default().extend(named);
+        }
+        for sni in snis {
+            let names = if sni.contains('*') {
+                &mut self.patterns
+            } else {
+                &mut self.exact
+            };
+            names.entry(canonical(sni)).or_default().extend(named);
+        }
+    }
+}
+
+/// As the router compares names.
+fn canonical(name: &str) -> String {
+    name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase()
+}
+
+fn fits(pattern: &str, name: &str) -> bool {
+    let (start, end) = pattern.split_once('*').unwrap_or_default();
+    name.starts_with(start) && name.ends_with(end)
+}

@@ -1,0 +1,261 @@
+//! Certificates for clients, by SNI.
+//!
+//! Names refer to certificates by id, so a replaced certificate needs no change of its names. Names are
+//! compared byte by byte; a client that does not send lower case gets the default certificate.
+
+use crate::{
+    records::{CertificateRecord, SniRecord},
+    vaults::{Vaults, is_reference},
+};
+use imbl::HashMap;
+use rustls::crypto::CryptoProvider;
+use std::{ops::Range, sync::Arc};
+use troop_backends::certified_keys::{CertifiedKeys, certified_key};
+use uuid::Uuid;
+
+/// The SNI of the default certificate.
+const ANY: &str = "*";
+
+#[derive(Clone, Default)]
+pub struct Certificates {
+    keys: HashMap<Uuid, Arc<CertifiedKeys>>,
+    /// SNI id and certificate id by name.
+    names: HashMap<Arc<str>, (Uuid, Uuid)>,
+    /// Name by SNI id.
+    snis: HashMap<Uuid, Arc<str>>,
+    /// Certificates with vault references.
+    pub vault_dependents: HashMap<Uuid, Arc<CertificateRecord>>,
+}
+
+impl Certificates {
+    /// Adds or replaces a certificate. After an error, which has no secret, it is there but unusable.
+    pub fn put(
+        &mut self,
+        record: &Arc<CertificateRecord>,
+        vaults: &Vaults,
+        provider: &CryptoProvider,
+    ) -> Result<(), String> {
+        let id = record.id;
+        let compiled = compile_keys(record, vaults, provider);
+        // Also a certificate that cannot be compiled now: the vault that it needs may be created later.
+        if record.texts().any(is_reference) {
+            self.vault_dependents.insert(id, Arc::clone(record));
+        } else {
+            self.vault_dependents.remove(&id);
+        }
+        let (keys, result) = match compiled {
+            Ok(keys) => (keys, Ok(())),
+            Err(reason) => (CertifiedKeys::UNUSABLE, Err(reason)),
+        };
+        self.keys.insert(id, Arc::new(keys));
+        result
+    }
+
+    pub fn put_unusable(&mut self, id: Uuid) {
+        self.keys.insert(id, Arc::new(CertifiedKeys::UNUSABLE));
+    }
+
+    pub fn remove(&mut self, id: Uuid) {
+        self.keys.remove(&id);
+        self.vault_dependents.remove(&id);
+    }
+
+    /// Adds a name or changes its certificate.
+    pub fn put_sni(&mut self, record: SniRecord) {
+        self.remove_sni(record.id);
+        self.snis.insert(record.id, Arc::clone(&record.name));
+        self.names.insert(record.name, (record.id, record.certificate.id));
+    }
+
+    pub fn remove_sni(&mut self, id: Uuid) {
+        let Some(name) = self.snis.remove(&id) else {
+            return;
+        };
+        // In one change set another SNI may have taken the name before this one left it.
+        if self.names.get(&name).is_some_and(|(holder, _)| *holder == id) {
+            self.names.remove(&name);
+        }
+    }
+
+    /// The names with the time in which the certificate of each is valid, in seconds since 1970.
+    pub fn validities(&self) -> impl Iterator<Item = (&str, Range<u64>)> {
+        self.names.iter().filter_map(|(name, (_, certificate))| {
+            let certified_keys = self.keys.get(certificate)?;
+            Some((&**name, certified_keys.validity_s()?))
+        })
+    }
+
+    /// Unusable if there is no such certificate.
+    pub fn certified_keys(&self, id: Uuid) -> Arc<CertifiedKeys> {
+        let found = self.keys.get(&id).cloned();
+        found.unwrap_or_else(|| Arc::new(CertifiedKeys::UNUSABLE))
+    }
+
+    /// The certificate for an SNI; the default one for `None` or an unknown name.
+    /// Kong: the exact name, then the name with a `*` for its first label, then with a `*` for its last, then
+    /// the name `*`. The first label is only replaced where two more follow: no certificate is for a whole
+    /// top-level domain.
+    pub fn find(&self, name: Option<&str>) -> Option<&Arc<CertifiedKeys>> {
+        if self.names.is_empty() {
+            return None;
+        }
+        name.and_then(|name| self.find_name(name))
+            .or_else(|| self.named(ANY))
+    }
+
+    fn find_name(&self, name: &str) -> Option<&Arc<CertifiedKeys>> {
+        let by_suffix = || {
+            let (_, rest) = name.split_once('.').filter(|(_, rest)| rest.contains('.'))?;
+            self.named(&format!("*.{rest}"))
+        };
+        let by_prefix = || {
+            let (front, _) = name.rsplit_once('.')?;
+            self.named(&format!("{front}.*"))
+        };
+        self.named(name).or_else(by_suffix).or_else(by_prefix)
+    }
+
+    fn named(&self, name: &str) -> Option<&Arc<CertifiedKeys>> {
+        let (_, certificate) = self.names.get(name)?;
+        self.keys.get(certificate)
+    }
+}
+
+fn compile_keys(
+    record: &CertificateRecord,
+    vaults: &Vaults,
+    provider: &CryptoProvider,
+) -> Result<CertifiedKeys, String> {
+    let resolved = |(field, text): (&str, &str)| {
+        if is_reference(text) {
+            vaults.resolve(field, text).map_err(|error| error.to_string())
+        } else {
+            Ok(text.to_owned())
+        }
+    };
+    let pair = |cert: (&str, &str), key: (&str, &str)| {
+        // Both, so that the key is read while the certificate is missing.
+        let (cert_text, key_text) = (resolved(cert), resolved(key));
+        certified_key(&cert_text?, &key_text?, provider).map_err(|error| {
+            let references = [cert, key].into_iter().filter(|(_, text)| is_reference(text));
+            references.fold(error.to_string(), |reason, (field, text)| {
+                format!("{reason} (with {field} = {text})")
+            })
+        })
+    };
+    let first = pair(("cert", &record.cert), ("key", &record.key));
+    let Some((cert, key)) = record.cert_alt.as_deref().zip(record.key_alt.as_deref()) else {
+        return Ok(CertifiedKeys::new(first?));
+    };
+    let other = pair(("cert_alt", cert), ("key_alt", key));
+    Ok(CertifiedKeys::from_keys([first?, other?]).expect("invariant: two certificates are given"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rustls::crypto::aws_lc_rs::default_provider;
+    use troop_backends::records::Reference;
+
+    /// Certificate 1 is for these names, certificate 2 for `*`.
+    fn certificates_for(names: &[&str]) -> Certificates {
+        let mut certificates = Certificates::default();
+        for (number, names) in [(1, names), (2, &["*"])] {
+            let id = Uuid::from_u128(number);
+            let made = rcgen::generate_simple_self_signed(["x".to_owned()]).expect("a certificate");
+            let (cert, key) = (made.cert.pem(), made.signing_key.serialize_pem());
+            let record = CertificateRecord {
+                id,
+                cert,
+                key,
+                cert_alt: None,
+                key_alt: None,
+            };
+            certificates
+                .put(&Arc::new(record), &Vaults::default(), &default_provider())
+                .expect("a certificate");
+            for name in names {
+                certificates.put_sni(SniRecord {
+                    id: Uuid::new_v5(&Uuid::NAMESPACE_DNS, name.as_bytes()),
+                    name: (*name).into(),
+                    certificate: Reference { id },
+                });
+            }
+        }
+        certificates
+    }
+
+    #[track_caller]
+    fn check(names: &[&str], sni: Option<&str>, own: bool) {
+        let certificates = certificates_for(names);
+        let found = certificates.find(sni).expect("a certificate");
+        let first = certificates.certified_keys(Uuid::from_u128(1));
+        assert_eq!(Arc::ptr_eq(found, &first), own, "{names:?} {sni:?}");
+    }
+
+    #[test]
+    fn a_name_finds_its_certificate_exactly_or_by_pattern() {
+        check(&["a.test"], Some("a.test"), true);
+        check(&["a.test"], Some("b.test"), false);
+        check(&["a.test"], None, false);
+        check(&["*.w.test"], Some("x.w.test"), true);
+        check(&["*.w.test"], Some("y.x.w.test"), false);
+        check(&["*.w.test"], Some("w.test"), false);
+        check(&["*.test"], Some("w.test"), false);
+        check(&["p.*"], Some("p.com"), true);
+        check(&["p.*"], Some("q.p.com"), false);
+        check(&["a.test"], Some("A.test"), false);
+    }
+
+    #[test]
+    fn without_a_default_certificate_an_unknown_name_has_none() {
+        assert!(Certificates::default().find(Some("a.test")).is_none());
+        let mut certificates = certificates_for(&["a.test"]);
+        certificates.remove_sni(Uuid::new_v5(&Uuid::NAMESPACE_DNS, b"*"));
+        assert!(certificates.find(Some("b.test")).is_none());
+        assert!(certificates.find(Some("a.test")).is_some());
+    }
+
+    #[test]
+    fn a_name_stays_with_the_last_sni_that_took_it() {
+        let mut certificates = certificates_for(&["a.test"]);
+        let sni_id = |name: &str| Uuid::new_v5(&Uuid::NAMESPACE_DNS, name.as_bytes());
+        // Its certificate would be found for every name.
+        certificates.remove_sni(sni_id("*"));
+        certificates.put_sni(SniRecord {
+            id: Uuid::from_u128(9),
+            name: "a.test".into(),
+            certificate: Reference {
+                id: Uuid::from_u128(2),
+            },
+        });
+        certificates.remove_sni(sni_id("a.test"));
+        assert!(certificates.find(Some("a.test")).is_some());
+        certificates.remove_sni(Uuid::from_u128(9));
+        assert!(certificates.find(Some("a.test")).is_none());
+    }
+
+    #[test]
+    fn the_most_specific_name_wins() {
+        let mut certificates = certificates_for(&["x.w.test"]);
+        let wider = SniRecord {
+            id: Uuid::from_u128(9),
+            name: "*.w.test".into(),
+            certificate: Reference {
+                id: Uuid::from_u128(2),
+            },
+        };
+        certificates.put_sni(wider);
+        let first = certificates.certified_keys(Uuid::from_u128(1));
+        let is_first = |certificates: &Certificates, name| {
+            Arc::ptr_eq(certificates.find(Some(name)).expect("one"), &first)
+        };
+        assert!(is_first(&certificates, "x.w.test"));
+        assert!(!is_first(&certificates, "y.w.test"));
+        certificates.remove(Uuid::from_u128(1));
+        assert!(
+            !is_first(&certificates, "x.w.test"),
+            "its names use the next certificate"
+        );
+    }
+}

@@ -1,0 +1,455 @@
+//! Compiles stored records of services and routes into what a request uses. Each record is compiled once,
+//! never while a request waits.
+
+use crate::{
+    policy::{Backend, Filters, Policy, Retry, RouteTimeouts, weighted::Weighted},
+    records::{CompileError, EndpointRecord, RouteRecord, ServiceRecord},
+};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+use troop_backends::{concurrency::ConcurrencyLimit, retry_budget::RetryBudget, verification::UpstreamTls};
+use troop_endpoints::visible_host;
+use troop_expression::{Expression, Flavor, Subsystem};
+use troop_http::{
+    host::{in_brackets, split_host},
+    limits::Timeouts,
+};
+use troop_plugin_api::{Matched, Scheme};
+use troop_router::{Channel, Endpoint, PathHandling, RouteFields, RouteSpec};
+use troop_schema::handshake_protocol;
+use uuid::Uuid;
+
+#[derive(Clone, Debug)]
+pub struct Service {
+    pub id: Uuid,
+    pub name: Option<Arc<str>>,
+    /// The host as in the record, if there is no name.
+    pub unnamed_host: Option<Arc<str>>,
+    pub scheme: Scheme,
+    /// Whether HTTP/2 is spoken to the upstream.
+    pub http2: bool,
+    /// Over HTTP/2, whether a request has `Content-Length` if that is known. gRPC has none.
+    pub declares_length: bool,
+    pub host: ServiceHost,
+    pub port: u16,
+    pub path: Option<Box<str>>,
+    /// Retries after the first attempt.
+    pub retries: u32,
+    pub retry_budget: Arc<RetryBudget>,
+    pub timeouts: Timeouts,
+    pub limit: Option<ConcurrencyLimit>,
+    /// TLS settings towards the upstream; `None` for plain protocols.
+    pub upstream_tls: Option<Arc<UpstreamTls>>,
+    /// The SNI, if it is not the name in `Host`.
+    pub tls_server_name: Option<Arc<str>>,
+    /// The `Host` header when the service has no upstream entity.
+    pub host_header: Arc<str>,
+    pub enabled: bool,
+    /// Whether it is a TCP, TLS or UDP service, which takes no HTTP requests.
+    pub raw: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ServiceHost {
+    /// A literal address; no upstream entity is looked up.
+    Address(SocketAddr),
+    /// The upstream entity of this name, or else a name of endpoints or in DNS.
+    Name(Arc<str>),
+}
+
+impl Service {
+    pub fn compile(
+        record: &ServiceRecord,
+        upstream_tls: impl FnOnce() -> Result<Arc<UpstreamTls>, rustls::Error>,
+    ) -> Result<Service, CompileError> {
+        let (scheme, http2, raw) = match handshake_protocol(&record.protocol) {
+            "http" => (Scheme::Http, false, false),
+            "https" => (Scheme::Https, false, false),
+            "grpc" => (Scheme::Http, true, false),
+            "grpcs" => (Scheme::Https, true, false),
+            "tcp" | "udp" | "tls_passthrough" => (Scheme::Http, false, true),
+            "tls" => (Scheme::Https, false, true),
+            other => return Err(CompileError::Protocol(other.to_owned())),
+        };
+        let upstream_tls = match scheme {
+            Scheme::Http => None,
+            Scheme::Https => Some(upstream_tls()?),
+        };
+        let address: Option<IpAddr> = record.host.trim_matches(['[', ']']).parse().ok();
+        Ok(Service {
+            id: record.id,
+            name: record.name.clone(),
+            unnamed_host: record.name.is_none().then(|| record.host.as_str().into()),
+            scheme,
+            http2: http2 || record.http2 == Some(true),
+            declares_length: !http2,
+            tls_server_name: record.tls_server_name.clone(),
+            host_header: with_port(visible_host(&record.host), record.port, scheme).into(),
+            host: match address {
+                Some(address) => ServiceHost::Address((address, record.port).into()),
+                None => ServiceHost::Name(record.host.as_str().into()),
+            },
+            port: record.port,
+            path: record.path.as_deref().map(Into::into),
+            retries: record.retries,
+            retry_budget: Arc::default(),
+            limit: record
+                .max_concurrent_requests
+                .map(|max| ConcurrencyLimit::new(max, record.max_waiting_requests.unwrap_or(0))),
+            timeouts: Timeouts {
+                connect: Duration::from_millis(record.connect_timeout),
+                write: Duration::from_millis(record.write_timeout),
+                read: Duration::from_millis(record.read_timeout),
+            },
+            upstream_tls,
+            enabled: record.enabled,
+            raw,
+        })
+    }
+
+    /// The entity as plugins see it.
+    pub fn matched(&self) -> Matched<'_> {
+        Matched {
+            id: self.id,
+            name: self.name.as_deref(),
+            host: self.unnamed_host.as_deref(),
+        }
+    }
+}
+
+/// Omits the default port of the scheme. A host that names a port keeps it.
+pub fn with_port(host: &str, port: u16, scheme: Scheme) -> String {
+    let usual = match scheme {
+        Scheme::Http => 80,
+        Scheme::Https => 443,
+    };
+    let host = in_brackets(host);
+    let (_, own_port) = split_host(&host);
+    if port == usual || !own_port.is_empty() {
+        host.into_owned()
+    } else {
+        format!("{host}:{port}")
+    }
+}
+
+/// A compiled route with its service.
+#[derive(Debug)]
+pub struct Route {
+    pub settings: RouteSettings,
+    pub service: Option<Arc<Service>>,
+    /// `None` if requests are simply forwarded.
+    pub policy: Option<Box<Policy>>,
+    /// A request takes one of these instead. The route itself then has no service.
+    pub backends: Option<Weighted<Arc<Route>>>,
+}
+
+/// Settings that apply after a request matched the route.
+#[derive(Clone, Debug)]
+pub struct RouteSettings {
+    pub id: Uuid,
+    pub name: Option<Arc<str>>,
+    pub protocols: RouteProtocols,
+    pub strip_path: bool,
+    pub path_handling: PathHandling,
+    pub preserve_host: bool,
+    /// Whether `X-Forwarded-Host` and `X-Forwarded-Port` have the port that the client named.
+    pub preserve_port: bool,
+    /// Whether the service gets the path as it was sent, and not as it was normalized for the router.
+    pub preserve_path: bool,
+    /// Whether bodies of unknown length, and those of slow clients, are buffered before they are forwarded.
+    pub request_buffering: bool,
+    /// Whether responses are read ahead of slow clients.
+    pub response_buffering: bool,
+    /// Response status for plain requests to a route that is for TLS only.
+    pub redirect_status: u16,
+    pub redirect_port: u16,
+    /// See `proxy/ingress_nginx.rs`.
+    pub is_ingress_nginx: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RouteProtocols {
+    /// HTTP, plain or TLS.
+    Any,
+    Https,
+    /// gRPC, plain or TLS.
+    Grpc,
+    Grpcs,
+}
+
+impl RouteProtocols {
+    /// `None` for a route that is not for HTTP at all. Kong: one that is for gRPC is for nothing else.
+    fn of(protocols: &[String]) -> Option<RouteProtocols> {
+        let has = |name: &str| protocols.iter().any(|p| p == name);
+        let known = [
+            ("grpc", RouteProtocols::Grpc),
+            ("grpcs", RouteProtocols::Grpcs),
+            ("http", RouteProtocols::Any),
+            ("https", RouteProtocols::Https),
+        ];
+        let first = known.into_iter().find(|(name, _)| has(name));
+        first.map(|(_, admits)| admits)
+    }
+}
+
+/// A route without its service; kept to rebuild the [`Route`] when the service changes.
+pub struct RouteEntry {
+    pub spec: RouteSpec,
+    pub settings: RouteSettings,
+    pub service: Option<Uuid>,
+    /// Whether `ws` or `wss` is among its protocols.
+    pub is_for_websockets: bool,
+    /// Empty if it matches any server name, or is an expression.
+    pub snis: Box<[String]>,
+    /// Their names; `None` for the ports of the settings.
+    pub listeners: Option<Vec<Arc<str>>>,
+    /// `None` if it has none of these fields.
+    pub forwarding: Option<Box<Forwarding>>,
+}
+
+/// The fields from which the [`Policy`] and the backends of a route are made.
+pub struct Forwarding {
+    pub backends: Vec<Backend>,
+    pub filters: Option<Arc<Filters>>,
+    pub timeouts: RouteTimeouts,
+    pub retry: Option<Arc<Retry>>,
+}
+
+impl Forwarding {
+    fn take(record: &mut RouteRecord) -> Option<Box<Forwarding>> {
+        let is_set = record.backends.is_some()
+            || record.filters.is_some()
+            || record.is_ingress_nginx()
+            || record.timeouts.is_some()
+            || record.retry.is_some();
+        is_set.then(|| {
+            Box::new(Forwarding {
+                backends: record.backends.take().unwrap_or_default(),
+                filters: record.filters.take(),
+                timeouts: record.timeouts.unwrap_or_default(),
+                retry: record.retry.take(),
+            })
+        })
+    }
+}
+
+impl RouteEntry {
+    pub fn backends(&self) -> &[Backend] {
+        self.forwarding.as_ref().map_or(&[], |own| &own.backends)
+    }
+
+    /// `None` for stream routes, and for expressions if the router flavor does not support them.
+    pub fn compile(mut record: RouteRecord, flavor: Flavor) -> Result<Option<RouteEntry>, CompileError> {
+        let is_ingress_nginx = record.is_ingress_nginx();
+        let is_for_websockets = rewrite_websocket_route(&mut record);
+        let Some(admits) = RouteProtocols::of(&record.protocols) else {
+            return Ok(None);
+        };
+        // `match` means the same in every flavor.
+        let flavor = record
+            .r#match
+            .as_ref()
+            .map_or(flavor, |_| Flavor::TraditionalCompatible);
+        let channel = channel(&record.protocols, flavor);
+        let snis = record.snis.clone().filter(|_| record.expression.is_none());
+        let spec = match (record.expression.take(), flavor) {
+            (None, _) => spec_of_fields(&mut record, channel, flavor)?,
+            (Some(text), Flavor::Expressions) => {
+                let expression = Expression::parse(&text, Subsystem::Http)?;
+                let priority = record.priority.unwrap_or(0);
+                RouteSpec::of_expression(record.id, Arc::new(expression), priority, channel)
+            }
+            (Some(_), _) => return Ok(None),
+        };
+        Ok(Some(RouteEntry {
+            spec,
+            forwarding: Forwarding::take(&mut record),
+            snis: snis.unwrap_or_default().into(),
+            service: record.service.map(|s| s.id),
+            is_for_websockets,
+            listeners: record.listeners.take(),
+            settings: RouteSettings {
+                is_ingress_nginx,
+                id: record.id,
+                name: record.name,
+                protocols: admits,
+                path_handling: path_handling(record.path_handling.as_deref(), flavor),
+                strip_path: record.strip_path.unwrap_or(true),
+                preserve_host: record.preserve_host.unwrap_or(false),
+                preserve_port: record.preserve_port.unwrap_or(false),
+                preserve_path: record.preserve_path.unwrap_or(false),
+                request_buffering: record.request_buffering.unwrap_or(true),
+                response_buffering: record.response_buffering.unwrap_or(true),
+                redirect_status: record.https_redirect_status_code.unwrap_or(426),
+                redirect_port: record.https_redirect_port.unwrap_or(443),
+            },
+        }))
+    }
+}
+
+/// Makes a route for `ws` or `wss` one for HTTP. Without a protocol of HTTP itself, it matches only handshakes. Returns
+/// whether it is such a route.
+fn rewrite_websocket_route(record: &mut RouteRecord) -> bool {
+    let is_websocket = |protocol: &String| handshake_protocol(protocol) != protocol.as_str();
+    if !record.protocols.iter().any(is_websocket) {
+        return false;
+    }
+    if record.protocols.iter().all(is_websocket) {
+        match &mut record.expression {
+            Some(text) => *text = format!(r#"({text}) && lower(http.headers.upgrade) == "websocket""#),
+            None => {
+                let headers = record.headers.get_or_insert_default();
+                headers.retain(|name, _| !name.eq_ignore_ascii_case("upgrade"));
+                headers.insert("upgrade".to_owned(), vec!["websocket".to_owned()]);
+            }
+        }
+    }
+    for protocol in &mut record.protocols {
+        *protocol = handshake_protocol(protocol).to_owned();
+    }
+    true
+}
+
+fn spec_of_fields(
+    record: &mut RouteRecord,
+    channel: Channel,
+    flavor: Flavor,
+) -> Result<RouteSpec, CompileError> {
+    let is_ingress = record.is_ingress();
+    if let Some(matching) = &mut record.r#match {
+        matching.is_ingress = is_ingress;
+    }
+    let list = |field: &mut Option<Vec<String>>| field.take().unwrap_or_default();
+    let headers: Vec<_> = record.headers.take().unwrap_or_default().into_iter().collect();
+    let fields = RouteFields {
+        id: record.id,
+        methods: &list(&mut record.methods),
+        hosts: &list(&mut record.hosts),
+        paths: &list(&mut record.paths),
+        headers: &headers,
+        snis: &list(&mut record.snis),
+        regex_priority: record.regex_priority.unwrap_or(0),
+        sources: &endpoints(record.sources.as_deref())?,
+        destinations: &endpoints(record.destinations.as_deref())?,
+        channel,
+        flavor,
+        created_at: record.made_at(),
+    };
+    Ok(match &record.r#match {
+        Some(matching) => RouteSpec::of_rules(fields, matching)?,
+        None => RouteSpec::parse(fields)?,
+    })
+}
+
+/// Kong: expressions match on the protocol, but for routes that are for TLS alone: plain requests have to
+/// find those to be redirected to TLS.
+fn channel(protocols: &[String], flavor: Flavor) -> Channel {
+    let has = |names: [&str; 2]| protocols.iter().any(|p| names.contains(&p.as_str()));
+    match (flavor, has(["http", "grpc"]), has(["https", "grpcs"])) {
+        (Flavor::TraditionalCompatible | Flavor::Traditional, ..) | (_, true, true) | (_, false, false) => {
+            Channel::Any
+        }
+        (_, true, false) => Channel::Plain,
+        (_, false, true) if protocols == ["https"] => Channel::Any,
+        (_, false, true) => Channel::Tls,
+    }
+}
+
+/// Kong: `v1` counts in the flavor `traditional`, and is accepted and ignored in the others.
+fn path_handling(value: Option<&str>, flavor: Flavor) -> PathHandling {
+    match (value, flavor) {
+        (Some("v1"), Flavor::Traditional) => PathHandling::V1,
+        _ => PathHandling::V0,
+    }
+}
+
+impl RouteSettings {
+    /// The entity as plugins see it.
+    pub fn matched(&self) -> Matched<'_> {
+        Matched {
+            id: self.id,
+            name: self.name.as_deref(),
+            host: None,
+        }
+    }
+}
+
+pub(crate) fn endpoints(list: Option<&[EndpointRecord]>) -> Result<Vec<Endpoint>, CompileError> {
+    let read = |end: &EndpointRecord| {
+        let net = end.ip.as_deref().map(|text| {
+            let range = text.parse();
+            range.or_else(|_| text.parse::<IpAddr>().map(Into::into))
+        });
+        let net = net.transpose().map_err(|_| CompileError::Endpoint)?;
+        Ok(Endpoint { net, port: end.port })
+    };
+    list.unwrap_or_default().iter().map(read).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_default_port_is_omitted() {
+        assert_eq!(with_port("a.test", 80, Scheme::Http), "a.test");
+        assert_eq!(with_port("a.test", 443, Scheme::Https), "a.test");
+        assert_eq!(with_port("a.test", 443, Scheme::Http), "a.test:443");
+        assert_eq!(with_port("10.0.0.1", 8080, Scheme::Http), "10.0.0.1:8080");
+    }
+
+    #[test]
+    fn a_host_header_has_one_port_and_an_ipv6_address_in_brackets() {
+        assert_eq!(with_port("::1", 8080, Scheme::Http), "[::1]:8080");
+        assert_eq!(with_port("::1", 80, Scheme::Http), "[::1]");
+        assert_eq!(with_port("[::1]", 8080, Scheme::Http), "[::1]:8080");
+        assert_eq!(with_port("a.test:8443", 9000, Scheme::Https), "a.test:8443");
+    }
+
+    #[test]
+    fn expressions_match_on_the_protocol() {
+        let of = |names: &[&str], flavor| {
+            let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
+            channel(&names, flavor)
+        };
+        for (protocols, expected) in [
+            (&["http", "https"][..], Channel::Any),
+            (&["http"], Channel::Plain),
+            (&["https"], Channel::Any),
+            (&["grpc"], Channel::Plain),
+            (&["grpcs"], Channel::Tls),
+        ] {
+            assert_eq!(of(protocols, Flavor::Expressions), expected, "{protocols:?}");
+            for flavor in [Flavor::TraditionalCompatible, Flavor::Traditional] {
+                assert_eq!(of(protocols, flavor), Channel::Any);
+            }
+        }
+    }
+
+    #[test]
+    fn path_handling_v1_applies_in_the_traditional_flavor_only() {
+        for (value, flavor, expected) in [
+            (Some("v1"), Flavor::Traditional, PathHandling::V1),
+            (Some("v0"), Flavor::Traditional, PathHandling::V0),
+            (None, Flavor::Traditional, PathHandling::V0),
+            (Some("v1"), Flavor::TraditionalCompatible, PathHandling::V0),
+            (Some("v1"), Flavor::Expressions, PathHandling::V0),
+        ] {
+            assert_eq!(path_handling(value, flavor), expected, "{value:?} {flavor:?}");
+        }
+    }
+
+    #[test]
+    fn protocols_determine_which_requests_a_route_matches() {
+        let of =
+            |names: &[&str]| RouteProtocols::of(&names.iter().map(|n| n.to_string()).collect::<Vec<_>>());
+        assert_eq!(of(&["http", "https"]), Some(RouteProtocols::Any));
+        assert_eq!(of(&["https"]), Some(RouteProtocols::Https));
+        assert_eq!(of(&["grpc", "grpcs"]), Some(RouteProtocols::Grpc));
+        assert_eq!(of(&["grpcs"]), Some(RouteProtocols::Grpcs));
+        assert_eq!(of(&["tcp", "tls"]), None);
+    }
+}

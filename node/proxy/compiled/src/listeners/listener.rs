@@ -1,0 +1,117 @@
+//! One listener, as stored and as compiled.
+//!
+//! One that lacks a certificate or an authority stays, and serves nothing. Left out, its names would belong to another
+//! listener of the port, which may ask less of clients.
+
+use crate::{
+    certificates::Certificates,
+    listener_tls::{ListenerCertificates, ListenerTls, VerifyClient},
+    tls_clients::UpstreamTlsCache,
+};
+use rustls::{RootCertStore, crypto::CryptoProvider};
+use serde::Deserialize;
+use std::{collections::BTreeSet, sync::Arc};
+use uuid::Uuid;
+
+#[derive(Debug, Deserialize)]
+pub struct ListenerRecord {
+    pub id: Uuid,
+    pub name: Arc<str>,
+    pub protocol: Protocol,
+    pub port: u16,
+    pub hostname: Option<Box<str>>,
+    pub public_port: Option<u16>,
+    pub public_scheme: Option<PublicScheme>,
+    pub proxy_protocol: bool,
+    #[serde(default)]
+    pub quic: bool,
+    pub enabled: bool,
+    pub certificates: Option<Vec<Uuid>>,
+    pub verify_client: VerifyClient,
+    pub ca_certificates: Option<Vec<Uuid>>,
+    /// Unix time in seconds, with millisecond precision.
+    pub created_at: Option<f64>,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
+#[serde(rename_all = "snake_case")]
+pub enum Protocol {
+    Http,
+    Https,
+    Tls,
+    TlsPassthrough,
+    Tcp,
+    Udp,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
+#[serde(rename_all = "snake_case")]
+pub enum PublicScheme {
+    Http,
+    Https,
+}
+
+impl ListenerRecord {
+    pub fn uses_any_of(&self, ids: &BTreeSet<Uuid>) -> bool {
+        let lists = self.certificates.iter().chain(&self.ca_certificates);
+        lists.flatten().any(|id| ids.contains(id))
+    }
+}
+
+#[derive(Debug)]
+pub struct Listener {
+    pub record: Arc<ListenerRecord>,
+    /// Of one that serves and ends TLS.
+    pub tls: Option<Arc<ListenerTls>>,
+    /// Why it serves nothing although it is enabled.
+    pub problem: Option<String>,
+}
+
+impl Listener {
+    pub fn compile(
+        record: Arc<ListenerRecord>,
+        certificates: &Certificates,
+        authorities: &UpstreamTlsCache,
+        provider: &Arc<CryptoProvider>,
+    ) -> Listener {
+        let ends_tls = record.enabled && matches!(record.protocol, Protocol::Https | Protocol::Tls);
+        let tls = ends_tls.then(|| compile_tls(&record, certificates, authorities, provider));
+        let (tls, problem) = match tls.transpose() {
+            Ok(tls) => (tls.map(Arc::new), None),
+            Err(problem) => (None, Some(problem)),
+        };
+        Listener { record, tls, problem }
+    }
+
+    pub fn serves(&self) -> bool {
+        self.record.enabled && self.problem.is_none()
+    }
+}
+
+fn compile_tls(
+    record: &ListenerRecord,
+    certificates: &Certificates,
+    authorities: &UpstreamTlsCache,
+    provider: &Arc<CryptoProvider>,
+) -> Result<ListenerTls, String> {
+    let mut own = Vec::new();
+    for id in record.certificates.iter().flatten() {
+        let keys = certificates.certified_keys(*id);
+        if !keys.is_usable() {
+            return Err(format!("certificate {id} does not exist or cannot be used"));
+        }
+        own.push(keys);
+    }
+    let mut roots = RootCertStore::empty();
+    for id in record.ca_certificates.iter().flatten() {
+        let found = authorities.authority(*id);
+        let authority = found.ok_or_else(|| format!("CA certificate {id} does not exist"))?;
+        let added = roots.add(authority.clone());
+        added.map_err(|error| format!("CA certificate {id} cannot be used: {error}"))?;
+    }
+    let verifier = record.verify_client.verifier(roots, provider);
+    Ok(ListenerTls {
+        certificates: (!own.is_empty()).then(|| Arc::new(ListenerCertificates(own))),
+        verifier: verifier.map_err(|error| format!("clients cannot be verified: {error}"))?,
+    })
+}

@@ -1,0 +1,444 @@
+//! Looks up consumers, credentials and groups for plugins: first in the cache, then in the store.
+//!
+//! A hit returns at once. A miss reads the local store on the control runtime's blocking threads, so that a
+//! slow disk delays one request and not the worker. The number of concurrent reads is limited.
+
+pub mod background_tasks;
+pub mod cache;
+pub mod pending;
+pub mod record_writer;
+
+use crate::{
+    lookup::{
+        cache::{CACHED_RECORDS, CERTIFICATE_NAMES, CachedEntity, Expiry, GROUPS, LookupCache, LookupKey},
+        pending::PendingRecords,
+    },
+    records::CONFIG_ENTITIES,
+};
+use http::HeaderValue;
+use serde_json::{Value, json};
+use std::{sync::Arc, time::Duration};
+use troop_catalog::{Catalog, CatalogError, PLUGIN_CODE, PageQuery, Parent, Selector};
+use troop_plugin_api::{
+    Consumer, ConsumerGroup, ConsumerGroups, Credential, Groups, Lookup, LookupError, LookupFuture,
+};
+use troop_runtime::DiskReads;
+use troop_schema::Record;
+use troop_stdx::clock::now_ms;
+use troop_store::{Event, Key, ReadView, Store, read};
+use uuid::Uuid;
+
+/// A read of the local store takes micro- to milliseconds; longer than this the disk hangs.
+pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Page size: nearly every consumer has fewer groups.
+const GROUPS_PER_PAGE: usize = 1_000;
+
+/// Whether there is an upstream with this name.
+pub type HasUpstream = dyn Fn(&str) -> bool + Send + Sync;
+
+/// One per node, shared by all workers.
+#[derive(Clone)]
+pub struct ConsumerLookup {
+    cache: Arc<LookupCache>,
+    /// For [`CACHED_RECORDS`]. The same as `cache`, except under a roll-out.
+    record_cache: Arc<LookupCache>,
+    store_reader: Arc<StoreReader>,
+    upstreams: Option<Arc<HasUpstream>>,
+}
+
+#[derive(Clone)]
+struct StoreReader {
+    pending: Option<Arc<dyn PendingRecords>>,
+    store: Arc<dyn Store>,
+    catalog: Catalog,
+    reads: DiskReads,
+}
+
+impl ConsumerLookup {
+    pub fn new(cache: Arc<LookupCache>, store: Arc<dyn Store>, catalog: Catalog, reads: DiskReads) -> Self {
+        ConsumerLookup {
+            record_cache: Arc::clone(&cache),
+            cache,
+            store_reader: Arc::new(StoreReader {
+                pending: None,
+                store,
+                catalog,
+                reads,
+            }),
+            upstreams: None,
+        }
+    }
+
+    /// Finds what a pending change leaves. Most changes have no consumers, and keep the filled cache of those.
+    pub fn over(&self, change: &Arc<dyn PendingRecords>) -> Self {
+        let mut entities = change.records().into_iter().map(|(entity, ..)| entity);
+        let is_config = entities.all(|entity| CONFIG_ENTITIES.contains(&entity) || entity == PLUGIN_CODE);
+        let own = Arc::new(self.cache.another());
+        ConsumerLookup {
+            cache: Arc::clone(if is_config { &self.cache } else { &own }),
+            record_cache: own,
+            store_reader: Arc::new(StoreReader {
+                pending: Some(Arc::clone(change)),
+                ..StoreReader::clone(&self.store_reader)
+            }),
+            upstreams: None,
+        }
+    }
+
+    /// Keeps the cache current that [`ConsumerLookup::over`] has made.
+    pub fn invalidate_after(&self, events: &[Event]) {
+        for event in events {
+            self.record_cache.invalidate_after(&event.body);
+        }
+    }
+
+    pub fn with_upstreams(self, upstreams: Arc<HasUpstream>) -> Self {
+        ConsumerLookup {
+            upstreams: Some(upstreams),
+            ..self
+        }
+    }
+
+    /// Reads a record from the store without the cache; for background tasks.
+    pub fn read_record(
+        &self,
+        entity: &'static str,
+        id: Uuid,
+    ) -> impl Future<Output = Result<Option<Record>, LookupError>> + Send + use<> {
+        let found = Arc::clone(&self.store_reader).record(entity, id);
+        let what = "a record";
+        async move { found.await.map_err(|reason| LookupError { what, reason }) }
+    }
+
+    fn consumer_by(&self, key: LookupKey<'_>, selector: impl FnOnce() -> Selector) -> LookupFuture<Consumer> {
+        self.get(key, pick_consumer, "a consumer", || {
+            let selector = selector();
+            move |reader: &StoreReader| reader.consumer(&selector)
+        })
+    }
+
+    /// From the cache, or from the store and then cached. `fetch` is only called on a miss.
+    fn get<T: 'static, F>(
+        &self,
+        key: LookupKey<'_>,
+        pick: fn(CachedEntity) -> Option<Arc<T>>,
+        what: &'static str,
+        fetch: impl FnOnce() -> F,
+    ) -> LookupFuture<T>
+    where
+        F: FnOnce(&StoreReader) -> Result<CachedEntity, String> + Send + 'static,
+    {
+        let cache = match key {
+            LookupKey::Record(..) => &self.record_cache,
+            _ => &self.cache,
+        };
+        let cache_key = cache.cache_key(key);
+        let epoch = match cache.get(cache_key) {
+            Ok(cached) => return LookupFuture::now(Ok(pick(cached))),
+            Err(epoch) => epoch,
+        };
+        let fetch = fetch();
+        let (cache, store_reader) = (Arc::clone(cache), Arc::clone(&self.store_reader));
+        LookupFuture::Later(Box::pin(async move {
+            let cached = StoreReader::run(store_reader, fetch)
+                .await
+                .map_err(|reason| LookupError { what, reason })?;
+            cache.insert(cache_key, cached.clone(), epoch);
+            Ok(pick(cached))
+        }))
+    }
+}
+
+impl StoreReader {
+    async fn run<T: Send + 'static>(
+        store_reader: Arc<StoreReader>,
+        fetch: impl FnOnce(&StoreReader) -> Result<T, String> + Send + 'static,
+    ) -> Result<T, String> {
+        let reader = Arc::clone(&store_reader);
+        let fetched = store_reader.reads.run(move || fetch(&reader)).await;
+        fetched.unwrap_or_else(|error| Err(error.to_string()))
+    }
+
+    async fn record(self: Arc<Self>, entity: &'static str, id: Uuid) -> Result<Option<Record>, String> {
+        StoreReader::run(self, move |reader| reader.find(entity, &Selector::Id(id))).await
+    }
+
+    fn read<T>(&self, mut find: impl FnMut(&dyn ReadView) -> T) -> T {
+        read(&*self.store, |view| {
+            let Some(pending) = &self.pending else {
+                return find(view);
+            };
+            let mut found = None;
+            pending.read_over(view, &mut |view| found = Some(find(view)));
+            found.expect("invariant: a pending change calls its reader")
+        })
+    }
+
+    fn find(&self, entity: &str, selector: &Selector) -> Result<Option<Record>, String> {
+        let found = self.read(|view| self.catalog.find(view, entity, selector, now_ms()));
+        Ok(found.map_err(|e| e.to_string())?.map(|found| found.record))
+    }
+
+    fn consumer(&self, selector: &Selector) -> Result<CachedEntity, String> {
+        let found = self.find("consumers", selector)?;
+        Ok(CachedEntity::Consumer(
+            found.as_ref().and_then(consumer).map(Arc::new),
+        ))
+    }
+
+    /// Also a token or a session, which have no consumer of their own.
+    fn credential(&self, schema: &str, selector: &Selector) -> Result<CachedEntity, String> {
+        let found = self.read(|view| {
+            let Some(found) = self.catalog.find(view, schema, selector, now_ms())? else {
+                return Ok(None);
+            };
+            let row = view.get(&Key::record(schema, found.id.as_bytes()))?;
+            Ok::<_, CatalogError>(row.map(|row| (found.id, row)))
+        });
+        let Some((id, row)) = found.map_err(|e| e.to_string())? else {
+            return Ok(CachedEntity::Credential(None, None));
+        };
+        let record: Record = serde_json::from_slice(&row.value).map_err(|e| e.to_string())?;
+        let ends: Expiry = record.get("expires_at_ms").and_then(Value::as_u64);
+        Ok(CachedEntity::Credential(
+            credential(id, record).map(Arc::new),
+            ends,
+        ))
+    }
+
+    fn groups(&self, consumer: Uuid) -> Result<CachedEntity, String> {
+        let mut query = PageQuery {
+            size: GROUPS_PER_PAGE,
+            parent: Some(Parent {
+                field: "consumer",
+                id: consumer,
+            }),
+            ..PageQuery::default()
+        };
+        let names = self.read(|view| {
+            let mut names = Vec::new();
+            loop {
+                let page = self.catalog.page(view, GROUPS, &query, now_ms())?;
+                let group = |record: &Record| Some(record.get("group")?.as_str()?.to_owned());
+                names.extend(page.data.iter().filter_map(group));
+                query.offset = page.offset;
+                if query.offset.is_none() {
+                    return Ok::<_, CatalogError>(names);
+                }
+            }
+        });
+        let names = names.map_err(|e| e.to_string())?;
+        Ok(CachedEntity::Groups(Arc::new(Groups::new(names))))
+    }
+
+    fn consumer_groups(&self, consumer: Uuid) -> Result<CachedEntity, String> {
+        let found = self.read(|view| self.catalog.groups_of(view, consumer, now_ms()));
+        let groups = found.map_err(|e| e.to_string())?.into_iter().map(|group| {
+            let name = group.record.get("name").and_then(Value::as_str);
+            ConsumerGroup::new(group.id, name.unwrap_or_default().to_owned())
+        });
+        Ok(CachedEntity::ConsumerGroups(Arc::new(ConsumerGroups::new(
+            groups.collect(),
+        ))))
+    }
+}
+
+fn pick_consumer(cached: CachedEntity) -> Option<Arc<Consumer>> {
+    match cached {
+        CachedEntity::Consumer(consumer) => consumer,
+        _ => None,
+    }
+}
+
+fn pick_credential(cached: CachedEntity) -> Option<Arc<Credential>> {
+    match cached {
+        CachedEntity::Credential(credential, ends) => {
+            credential.filter(|_| ends.is_none_or(|at| now_ms() < at))
+        }
+        _ => None,
+    }
+}
+
+fn pick_groups(cached: CachedEntity) -> Option<Arc<Groups>> {
+    match cached {
+        CachedEntity::Groups(groups) => Some(groups),
+        _ => None,
+    }
+}
+
+fn pick_consumer_groups(cached: CachedEntity) -> Option<Arc<ConsumerGroups>> {
+    match cached {
+        CachedEntity::ConsumerGroups(groups) => Some(groups),
+        _ => None,
+    }
+}
+
+fn pick_consumer_group(cached: CachedEntity) -> Option<Arc<ConsumerGroup>> {
+    match cached {
+        CachedEntity::ConsumerGroup(group) => group,
+        _ => None,
+    }
+}
+
+fn pick_record(cached: CachedEntity) -> Option<Arc<Record>> {
+    match cached {
+        CachedEntity::Record(record) => record,
+        _ => None,
+    }
+}
+
+fn id_text(id: Uuid) -> HeaderValue {
+    HeaderValue::try_from(id.to_string()).expect("invariant: an id is hexadecimal digits and hyphens")
+}
+
+fn consumer(record: &Record) -> Option<Consumer> {
+    let text = |field: &str| {
+        let text = record.get(field).and_then(Value::as_str)?;
+        HeaderValue::from_bytes(text.as_bytes()).ok()
+    };
+    let id = record.get("id").and_then(Value::as_str)?.parse().ok()?;
+    let tags = record.get("tags").and_then(Value::as_array);
+    let tags = tags.into_iter().flatten().filter_map(Value::as_str);
+    Some(Consumer {
+        id,
+        id_text: id_text(id),
+        username: text("username"),
+        custom_id: text("custom_id"),
+        tags: tags.map(str::to_owned).collect(),
+    })
+}
+
+fn credential(id: Uuid, record: Record) -> Option<Credential> {
+    let consumer = match record.get("consumer") {
+        Some(consumer) => consumer.get("id")?.as_str()?.parse().ok()?,
+        None => Uuid::nil(),
+    };
+    Some(Credential::new(id, consumer, record))
+}
+
+impl Lookup for ConsumerLookup {
+    fn credential(&self, entity: &'static str, field: &'static str, value: &str) -> LookupFuture<Credential> {
+        let key = LookupKey::Credential {
+            schema: entity,
+            field,
+            value,
+        };
+        self.get(key, pick_credential, "a credential", || {
+            let selector = match value.parse() {
+                Ok(id) if field == "id" => Selector::Id(id),
+                _ => unique(field, value),
+            };
+            move |store_reader: &StoreReader| store_reader.credential(entity, &selector)
+        })
+    }
+
+    fn consumer(&self, id: Uuid) -> LookupFuture<Consumer> {
+        self.consumer_by(LookupKey::Consumer(id), || Selector::Id(id))
+    }
+
+    fn consumer_by_username(&self, username: &str) -> LookupFuture<Consumer> {
+        self.consumer_by(LookupKey::Username(username), || unique("username", username))
+    }
+
+    fn consumer_by_custom_id(&self, custom_id: &str) -> LookupFuture<Consumer> {
+        self.consumer_by(LookupKey::CustomId(custom_id), || unique("custom_id", custom_id))
+    }
+
+    fn groups(&self, consumer: Uuid) -> LookupFuture<Groups> {
+        self.get(
+            LookupKey::Groups(consumer),
+            pick_groups,
+            "a consumer's groups",
+            || move |store_reader: &StoreReader| store_reader.groups(consumer),
+        )
+    }
+
+    fn consumer_groups(&self, consumer: Uuid) -> LookupFuture<ConsumerGroups> {
+        self.get(
+            LookupKey::ConsumerGroups(consumer),
+            pick_consumer_groups,
+            "consumer groups",
+            || move |store_reader: &StoreReader| store_reader.consumer_groups(consumer),
+        )
+    }
+
+    fn consumer_group_by_name(&self, name: &str) -> LookupFuture<ConsumerGroup> {
+        let key = LookupKey::ConsumerGroupName(name);
+        self.get(key, pick_consumer_group, "a consumer group", || {
+            let name = name.to_owned();
+            move |reader: &StoreReader| {
+                let found = reader.find("consumer_groups", &unique("name", &name))?;
+                let id = found.and_then(|record| record.get("id")?.as_str()?.parse::<Uuid>().ok());
+                let group = id.map(|id| Arc::new(ConsumerGroup::new(id, name)));
+                Ok(CachedEntity::ConsumerGroup(group))
+            }
+        })
+    }
+
+    fn has_upstream(&self, name: &str) -> Option<bool> {
+        self.upstreams.as_ref().map(|has_upstream| has_upstream(name))
+    }
+
+    fn record(&self, entity: &'static str, id: Uuid) -> LookupFuture<Record> {
+        let found = self.read_record(entity, id);
+        LookupFuture::Later(Box::pin(
+            async move { found.await.map(|found| found.map(Arc::new)) },
+        ))
+    }
+
+    fn cached_record(&self, entity: &'static str, id: Uuid) -> LookupFuture<Record> {
+        if !CACHED_RECORDS.contains(&entity) {
+            return self.record(entity, id);
+        }
+        self.get(LookupKey::Record(entity, id), pick_record, "a record", || {
+            move |reader: &StoreReader| {
+                let found = reader.find(entity, &Selector::Id(id))?;
+                Ok(CachedEntity::Record(found.map(Arc::new)))
+            }
+        })
+    }
+
+    fn certificate_credential(
+        &self,
+        subject_name: &str,
+        authority: Option<Uuid>,
+    ) -> LookupFuture<Credential> {
+        let key = LookupKey::CertificateName(subject_name, authority);
+        self.get(key, pick_credential, "a credential", || {
+            let (name, authority) = (json!(subject_name), json!(authority.map(|id| json!({"id": id}))));
+            move |reader: &StoreReader| {
+                let found = reader.read(|view| {
+                    let values = [&name, &authority];
+                    reader
+                        .catalog
+                        .find_together(view, CERTIFICATE_NAMES, &values, now_ms())
+                });
+                let found = found.map_err(|e| e.to_string())?;
+                let credential = found.and_then(|found| credential(found.id, found.record));
+                Ok(CachedEntity::Credential(credential.map(Arc::new), None))
+            }
+        })
+    }
+}
+
+fn unique(field: &'static str, value: &str) -> Selector {
+    let value = value.to_owned();
+    Selector::Unique { field, value }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plugins_see_the_tags_of_a_consumer() {
+        let id = Uuid::from_u128(7).to_string();
+        let tags_of = |tags: Value| {
+            let record = json!({ "id": id, "username": "ada", "tags": tags });
+            consumer(record.as_object().unwrap()).unwrap().tags
+        };
+        assert_eq!(tags_of(json!(["gold", "eu"])), ["gold", "eu"]);
+        assert!(tags_of(Value::Null).is_empty());
+    }
+}

@@ -1,0 +1,451 @@
+//! A bounded cache of consumers, credentials and groups, shared by all workers. Reads take no lock, as those of
+//! `quick_cache` would.
+//!
+//! When the young generation is full it becomes the old one, and entries unused since the last change are
+//! dropped. A value read from the store before an invalidation is returned once but not cached.
+
+use crate::records::CONFIG_ENTITIES;
+use arc_swap::ArcSwap;
+use imbl::{GenericHashMap, shared_ptr::DefaultSharedPtr};
+use rustc_hash::FxBuildHasher;
+use serde_json::Value;
+use siphasher::sip128::SipHasher24;
+use std::{hash::BuildHasher, sync::Arc};
+use troop_plugin_api::{Consumer, ConsumerGroup, ConsumerGroups, Credential, Groups};
+use troop_schema::{MEMBERSHIPS, Record};
+use troop_store::EventBody;
+use uuid::Uuid;
+
+/// More shards than workers on any machine, so that two writers rarely meet.
+const SHARDS: usize = 64;
+
+/// The entity that assigns consumers to ACL groups.
+pub(crate) const GROUPS: &str = "acls";
+
+/// The entity that assigns names in certificates to consumers.
+pub(crate) const CERTIFICATE_NAMES: &str = "mtls_auth_credentials";
+
+/// The entities of the compiled configuration that are also cached as whole records.
+pub(crate) const CACHED_RECORDS: [&str; 3] = ["ca_certificates", "routes", "services"];
+
+#[derive(Clone, Copy)]
+pub enum LookupKey<'a> {
+    /// Of one of [`CACHED_RECORDS`].
+    Record(&'a str, Uuid),
+    /// A name in a certificate, and its CA.
+    CertificateName(&'a str, Option<Uuid>),
+    Consumer(Uuid),
+    Username(&'a str),
+    CustomId(&'a str),
+    Groups(Uuid),
+    ConsumerGroups(Uuid),
+    ConsumerGroupName(&'a str),
+    /// A credential by a unique field.
+    Credential {
+        schema: &'a str,
+        field: &'a str,
+        value: &'a str,
+    },
+}
+
+/// An id, or a 128-bit hash with a secret of this process: clients cannot choose colliding keys, and credentials
+/// are not kept in memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct CacheKey(u128);
+
+type CacheMap = GenericHashMap<CacheKey, CachedEntity, FxBuildHasher, DefaultSharedPtr>;
+
+/// `None` inside means that the entity does not exist.
+#[derive(Clone)]
+pub enum CachedEntity {
+    Record(Option<Arc<Record>>),
+    Consumer(Option<Arc<Consumer>>),
+    Credential(Option<Arc<Credential>>, Expiry),
+    Groups(Arc<Groups>),
+    ConsumerGroups(Arc<ConsumerGroups>),
+    ConsumerGroup(Option<Arc<ConsumerGroup>>),
+}
+
+/// When a credential expires, in milliseconds since 1970.
+pub(crate) type Expiry = Option<u64>;
+
+#[derive(Clone, Default)]
+struct Generations {
+    young: CacheMap,
+    old: CacheMap,
+    epoch: u64,
+}
+
+pub struct LookupCache {
+    shards: Vec<ArcSwap<Generations>>,
+    hasher: SipHasher24,
+    /// Makes keys of ids, which need no hashing: clients do not choose them.
+    id_masks: [u128; 3],
+    generation_max: usize,
+}
+
+/// The number of invalidations when the store read began.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Epoch(u64);
+
+/// Nearly all keys are shorter and are hashed in one call.
+const INLINE_KEY_BYTES: usize = 128;
+
+impl LookupCache {
+    /// `entries_max` is approximate.
+    pub fn new(entries_max: usize) -> Self {
+        LookupCache {
+            shards: (0..SHARDS).map(|_| ArcSwap::default()).collect(),
+            hasher: SipHasher24::new_with_keys(rand::random(), rand::random()),
+            id_masks: rand::random(),
+            generation_max: (entries_max / SHARDS / 2).max(1),
+        }
+    }
+
+    /// An empty cache of the same size.
+    pub fn another(&self) -> Self {
+        LookupCache::new(self.generation_max * 2 * SHARDS)
+    }
+
+    pub fn cache_key(&self, lookup_key: LookupKey<'_>) -> CacheKey {
+        match lookup_key {
+            LookupKey::Record(schema, id) => self.hashed_with_id(schema, Some(id), ""),
+            LookupKey::CertificateName(name, authority) => {
+                self.hashed_with_id(CERTIFICATE_NAMES, authority, name)
+            }
+            LookupKey::Consumer(id) => CacheKey(id.as_u128() ^ self.id_masks[0]),
+            LookupKey::Groups(consumer) => CacheKey(consumer.as_u128() ^ self.id_masks[1]),
+            LookupKey::ConsumerGroups(consumer) => CacheKey(consumer.as_u128() ^ self.id_masks[2]),
+            LookupKey::ConsumerGroupName(name) => self.hashed("consumer_groups", "name", name),
+            LookupKey::Username(name) => self.hashed("consumers", "username", name),
+            LookupKey::CustomId(id) => self.hashed("consumers", "custom_id", id),
+            LookupKey::Credential { schema, field, value } => self.hashed(schema, field, value),
+        }
+    }
+
+    /// Not inlined, so that the usual keys do not pay for it.
+    #[inline(never)]
+    fn hashed_with_id(&self, schema: &str, id: Option<Uuid>, name: &str) -> CacheKey {
+        let id = id.map(|id| id.to_string()).unwrap_or_default();
+        self.hashed(schema, "", &format!("{id} {name}"))
+    }
+
+    /// Schema and field are constants, so a short hash tells them apart. Clients choose the value.
+    fn hashed(&self, schema: &str, field: &str, value: &str) -> CacheKey {
+        let kind = FxBuildHasher.hash_one((schema, field)).to_le_bytes();
+        let mut short = [0; INLINE_KEY_BYTES];
+        let length = kind.len() + value.len();
+        let hash = if let Some(place) = short.get_mut(kind.len()..length) {
+            place.copy_from_slice(value.as_bytes());
+            short[..kind.len()].copy_from_slice(&kind);
+            self.hasher.hash(&short[..length])
+        } else {
+            self.hasher.hash(&[&kind, value.as_bytes()].concat())
+        };
+        CacheKey(hash.as_u128())
+    }
+
+    fn shard(&self, key: CacheKey) -> &ArcSwap<Generations> {
+        &self.shards[key.0 as usize % SHARDS]
+    }
+
+    /// The cached entity, or on a miss the epoch to pass to [`insert`](LookupCache::insert).
+    pub fn get(&self, key: CacheKey) -> Result<CachedEntity, Epoch> {
+        let contents = self.shard(key).load();
+        if let Some(entity) = contents.young.get(&key) {
+            return Ok(entity.clone());
+        }
+        let epoch = Epoch(contents.epoch);
+        let entity = contents.old.get(&key).cloned().ok_or(epoch)?;
+        // Used again: it moves to the young generation.
+        drop(contents);
+        self.insert(key, entity.clone(), epoch);
+        Ok(entity)
+    }
+
+    /// Caches an entity unless there was an invalidation since `epoch`.
+    pub fn insert(&self, key: CacheKey, entity: CachedEntity, epoch: Epoch) {
+        self.shard(key).rcu(|contents| {
+            let mut next = Generations::clone(contents);
+            if next.epoch != epoch.0 {
+                return next;
+            }
+            if next.young.len() >= self.generation_max {
+                next.old = std::mem::take(&mut next.young);
+            }
+            next.young.insert(key, entity.clone());
+            next
+        });
+    }
+
+    pub fn invalidate(&self, lookup_key: LookupKey<'_>) {
+        let key = self.cache_key(lookup_key);
+        self.shard(key).rcu(|contents| {
+            let mut next = Generations::clone(contents);
+            next.young.remove(&key);
+            next.old.remove(&key);
+            next.epoch += 1;
+            next
+        });
+    }
+
+    pub fn invalidate_all(&self) {
+        for cache in &self.shards {
+            cache.rcu(|contents| Generations {
+                epoch: contents.epoch + 1,
+                ..Generations::default()
+            });
+        }
+    }
+
+    /// Removes what an event changed: under old and new values, including cached "does not exist" answers.
+    pub fn invalidate_after(&self, event: &EventBody) {
+        let EventBody::Crud {
+            schema,
+            id,
+            entity,
+            old_entity,
+            ..
+        } = event
+        else {
+            return;
+        };
+        if CACHED_RECORDS.contains(&schema.as_str())
+            && let Ok(id) = Uuid::from_slice(id)
+        {
+            self.invalidate(LookupKey::Record(schema, id));
+        }
+        if CONFIG_ENTITIES.contains(&schema.as_str()) {
+            return;
+        }
+        if schema == "consumer_groups" {
+            // Cached memberships have the name. Those of a deleted group are deleted by events of their own.
+            let name = |bytes: &[u8]| serde_json::from_slice::<Value>(bytes).ok()?.get("name").cloned();
+            if let (Some(new), Some(old)) = (entity, old_entity)
+                && name(new) != name(old)
+            {
+                self.invalidate_all();
+            }
+        }
+        if schema == "consumers"
+            && let Ok(id) = Uuid::from_slice(id)
+        {
+            self.invalidate(LookupKey::Consumer(id));
+        }
+        for bytes in [entity, old_entity].into_iter().flatten() {
+            each_lookup_key(schema, bytes, |lookup_key| self.invalidate(lookup_key));
+        }
+    }
+}
+
+/// All keys under which a record may be looked up. Every text field counts, because only the schema knows
+/// which are unique; an unused key costs nothing to remove.
+fn each_lookup_key(schema: &str, bytes: &[u8], mut visit: impl FnMut(LookupKey<'_>)) {
+    let Ok(Value::Object(record)) = serde_json::from_slice(bytes) else {
+        return;
+    };
+    if schema == "consumers" {
+        if let Some(name) = record.get("username").and_then(Value::as_str) {
+            visit(LookupKey::Username(name));
+        }
+        if let Some(id) = record.get("custom_id").and_then(Value::as_str) {
+            visit(LookupKey::CustomId(id));
+        }
+        return;
+    }
+    if schema == "consumer_groups" {
+        if let Some(name) = record.get("name").and_then(Value::as_str) {
+            visit(LookupKey::ConsumerGroupName(name));
+        }
+        return;
+    }
+    if schema == GROUPS || schema == MEMBERSHIPS {
+        let id = record
+            .get("consumer")
+            .and_then(|consumer| consumer.get("id")?.as_str());
+        if let Some(id) = id.and_then(|id| id.parse().ok()) {
+            visit(match schema {
+                GROUPS => LookupKey::Groups(id),
+                _ => LookupKey::ConsumerGroups(id),
+            });
+        }
+        return;
+    }
+    if schema == CERTIFICATE_NAMES {
+        let name = record.get("subject_name").and_then(Value::as_str);
+        let authority = record
+            .get("ca_certificate")
+            .and_then(|authority| authority.get("id")?.as_str()?.parse().ok());
+        return visit(LookupKey::CertificateName(name.unwrap_or_default(), authority));
+    }
+    for (field, value) in &record {
+        if let Some(value) = value.as_str() {
+            visit(LookupKey::Credential { schema, field, value });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+    use troop_store::Operation;
+
+    fn absent() -> CachedEntity {
+        CachedEntity::Credential(None, None)
+    }
+
+    fn key(value: &str) -> LookupKey<'_> {
+        LookupKey::Credential {
+            schema: "keyauth_credentials",
+            field: "key",
+            value,
+        }
+    }
+
+    fn look(cache: &LookupCache, lookup_key: LookupKey<'_>) -> Result<CachedEntity, Epoch> {
+        cache.get(cache.cache_key(lookup_key))
+    }
+
+    fn fill(cache: &LookupCache, lookup_key: LookupKey<'_>, entity: CachedEntity) {
+        let epoch = look(cache, lookup_key).err().expect("a gap");
+        cache.insert(cache.cache_key(lookup_key), entity, epoch);
+    }
+
+    #[test]
+    fn every_lookup_has_its_own_cache_key() {
+        let cache = LookupCache::new(1000);
+        let long = "x".repeat(2 * INLINE_KEY_BYTES);
+        let credential = |schema, field, value| LookupKey::Credential { schema, field, value };
+        let id = Uuid::from_bytes(*b"0123456789abcdef");
+        let lookup_key = [
+            credential("a", "b", "c"),
+            credential("a", "b", "c\0"),
+            credential("ab", "", "c"),
+            credential("a", "bc", ""),
+            credential("a", "b", &long),
+            credential("a", "b", &long[1..]),
+            LookupKey::Username("c"),
+            LookupKey::Username("0123456789abcdef"),
+            LookupKey::CustomId("c"),
+            LookupKey::Consumer(id),
+            LookupKey::Groups(id),
+            LookupKey::ConsumerGroups(id),
+        ];
+        let places: std::collections::HashSet<u128> = lookup_key
+            .iter()
+            .map(|lookup_key| cache.cache_key(*lookup_key).0)
+            .collect();
+        assert_eq!(places.len(), lookup_key.len());
+        assert_eq!(
+            cache.cache_key(credential("a", "b", &long)),
+            cache.cache_key(lookup_key[4])
+        );
+    }
+
+    #[test]
+    fn a_cached_entity_is_found_until_it_is_invalidated() {
+        let cache = LookupCache::new(1000);
+        fill(&cache, key("a"), absent());
+        assert!(look(&cache, key("a")).is_ok());
+        cache.invalidate(key("a"));
+        assert!(look(&cache, key("a")).is_err());
+        fill(&cache, key("a"), absent());
+        cache.invalidate_all();
+        assert!(look(&cache, key("a")).is_err());
+    }
+
+    #[test]
+    fn a_value_read_before_an_invalidation_is_not_cached() {
+        let cache = LookupCache::new(1000);
+        let epoch = look(&cache, key("a")).err().expect("a gap");
+        cache.invalidate(key("a"));
+        cache.insert(cache.cache_key(key("a")), absent(), epoch);
+        assert!(look(&cache, key("a")).is_err());
+    }
+
+    #[test]
+    fn the_cache_does_not_grow_beyond_its_limit() {
+        let cache = LookupCache::new(SHARDS * 4);
+        for n in 0..10_000 {
+            fill(&cache, key(&n.to_string()), absent());
+        }
+        let held: usize = cache
+            .shards
+            .iter()
+            .map(|s| s.load().young.len() + s.load().old.len())
+            .sum();
+        assert!(held <= SHARDS * 4, "{held}");
+    }
+
+    #[test]
+    fn an_event_invalidates_old_and_new_values() {
+        let cache = LookupCache::new(1000);
+        let record = |value: &str| {
+            Some(Bytes::from(format!(
+                r#"{{"key":"{value}","consumer":{{"id":"x"}}}}"#
+            )))
+        };
+        for value in ["old", "new", "other"] {
+            fill(&cache, key(value), absent());
+        }
+        cache.invalidate_after(&EventBody::Crud {
+            schema: "keyauth_credentials".into(),
+            operation: Operation::Update,
+            id: Bytes::new(),
+            entity: record("new"),
+            old_entity: record("old"),
+        });
+        assert!(look(&cache, key("old")).is_err() && look(&cache, key("new")).is_err());
+        assert!(look(&cache, key("other")).is_ok());
+    }
+
+    #[test]
+    fn a_change_of_groups_invalidates_the_groups_of_the_consumer() {
+        let cache = LookupCache::new(1000);
+        let (bob, eve) = (Uuid::from_u128(1), Uuid::from_u128(2));
+        for id in [bob, eve] {
+            fill(
+                &cache,
+                LookupKey::Groups(id),
+                CachedEntity::Groups(Arc::default()),
+            );
+        }
+        cache.invalidate_after(&EventBody::Crud {
+            schema: GROUPS.into(),
+            operation: Operation::Delete,
+            id: Bytes::new(),
+            entity: None,
+            old_entity: Some(Bytes::from(format!(
+                r#"{{"group":"g","consumer":{{"id":"{bob}"}}}}"#
+            ))),
+        });
+        assert!(look(&cache, LookupKey::Groups(bob)).is_err());
+        assert!(look(&cache, LookupKey::Groups(eve)).is_ok());
+    }
+
+    #[test]
+    fn a_consumer_is_invalidated_by_id_name_and_custom_id() {
+        let cache = LookupCache::new(1000);
+        let id = Uuid::from_u128(5);
+        let all = [
+            LookupKey::Consumer(id),
+            LookupKey::Username("bob"),
+            LookupKey::CustomId("b-1"),
+        ];
+        for lookup_key in all {
+            fill(&cache, lookup_key, CachedEntity::Consumer(None));
+        }
+        cache.invalidate_after(&EventBody::Crud {
+            schema: "consumers".into(),
+            operation: Operation::Delete,
+            id: Bytes::copy_from_slice(id.as_bytes()),
+            entity: None,
+            old_entity: Some(Bytes::from_static(br#"{"username":"bob","custom_id":"b-1"}"#)),
+        });
+        assert!(
+            all.into_iter()
+                .all(|lookup_key| look(&cache, lookup_key).is_err())
+        );
+    }
+}

@@ -1,0 +1,178 @@
+//! The committed configuration with the change of a roll-out laid over it, whole or not at all.
+//!
+//! Both share what the change does not touch, and the committed one stays as it is, so an abort compiles nothing.
+//! After any other change of the configuration the pending one is compiled again.
+
+use crate::{
+    builder::ConfigBuilder,
+    config::CompiledConfig,
+    lookup::{ConsumerLookup, pending::PendingRecords},
+    plugin_set::PluginSet,
+    plugins::PluginRegistry,
+    records::{CONFIG_ENTITIES, CompileError},
+};
+use bytes::Bytes;
+use std::{collections::HashSet, sync::Arc};
+use troop_backends::{clock::now_ms, resolver::Resolver, upstream::Upstream};
+use troop_catalog::PLUGIN_CODE;
+use troop_store::{Event, EventBody, EventPage, Operation, Revision};
+use uuid::Uuid;
+
+pub(crate) struct Overlay {
+    pub change: Arc<dyn PendingRecords>,
+    /// The change as events, with the revision that names the roll-out.
+    pub page: EventPage,
+    pub lookup: ConsumerLookup,
+    /// `None` if the change has no code.
+    pub plugins: Option<Arc<PluginSet>>,
+    /// The result of [`Overlay::compile`].
+    pub config: Arc<CompiledConfig>,
+    /// Those of `config` that the committed configuration does not share.
+    pub upstreams: Vec<Arc<Upstream>>,
+    written: HashSet<(String, Bytes)>,
+}
+
+impl Overlay {
+    pub fn new(change: Arc<dyn PendingRecords>, revision: Revision, lookup: &ConsumerLookup) -> Self {
+        let mut records = change.records();
+        // Deletions free names. The rest is in the order of a full load.
+        records.sort_by_key(|(entity, _, json)| {
+            (
+                json.is_some(),
+                CONFIG_ENTITIES.iter().position(|own| own == entity),
+            )
+        });
+        let (mut events, mut written) = (Vec::new(), HashSet::new());
+        for (ordinal, (entity, id, json)) in (0..).zip(records) {
+            let id = Bytes::copy_from_slice(id.as_bytes());
+            written.insert((entity.to_owned(), id.clone()));
+            let body = EventBody::Crud {
+                schema: entity.to_owned(),
+                operation: json.map_or(Operation::Delete, |_| Operation::Create),
+                id,
+                entity: json.map(Bytes::copy_from_slice),
+                // What it replaces stays in memory.
+                old_entity: None,
+            };
+            events.push(Event {
+                revision,
+                ordinal,
+                body,
+            });
+        }
+        Overlay {
+            lookup: lookup.over(&change),
+            change,
+            page: EventPage {
+                events,
+                upto: revision,
+            },
+            plugins: None,
+            config: Arc::default(),
+            upstreams: Vec::new(),
+            written,
+        }
+    }
+
+    pub fn entities(&self) -> impl Iterator<Item = &str> {
+        self.written.iter().map(|(entity, _)| entity.as_str())
+    }
+
+    /// Whether an event writes what the change writes: it is the commit, or a conflict.
+    pub fn is_overwritten_by(&self, event: &Event) -> bool {
+        let EventBody::Crud { schema, id, .. } = &event.body else {
+            return false;
+        };
+        (self.plugins.is_some() && schema == PLUGIN_CODE)
+            || self.written.contains(&(schema.clone(), id.clone()))
+    }
+
+    /// An error says what of the change cannot be served.
+    pub fn compile(
+        &mut self,
+        committed: &CompiledConfig,
+        mut registry: Arc<PluginRegistry>,
+        resolver: &Resolver,
+    ) -> Result<(), String> {
+        if let Some(plugins) = &self.plugins {
+            registry = Arc::new(registry.with_changed(plugins.running()));
+        }
+        let named = |upstream: &Arc<Upstream>| (Arc::clone(&upstream.name), Arc::clone(upstream));
+        let mut start = committed.clone();
+        // The builder changes the backends of the upstreams that it finds, so it must not find committed ones.
+        start.upstreams = self.upstreams.iter().map(named).collect();
+        let mut builder = ConfigBuilder::new(start, registry);
+        for name in self.plugins.iter().flat_map(|plugins| plugins.changed()) {
+            builder.replace_plugin(name);
+        }
+        for event in &self.page.events {
+            apply(&mut builder, &event.body)?;
+        }
+        let (mut config, rebuilt) = builder.finish(committed.revision, resolver);
+        if let Some(problem) = config.unusable.first_not_in(&committed.unusable) {
+            return Err(problem.to_owned());
+        }
+        let mut upstreams = committed.upstreams.clone();
+        for (name, upstream) in &committed.upstreams {
+            if config
+                .upstream_records
+                .get(&upstream.id)
+                .is_none_or(|record| record.name != *name)
+            {
+                upstreams.remove(name);
+            }
+        }
+        for upstream in &rebuilt {
+            if self.config.rollout.is_none()
+                && let Some(before) = committed.upstream(upstream.id)
+            {
+                copy_health(before, upstream);
+            }
+            upstreams.insert(Arc::clone(&upstream.name), Arc::clone(upstream));
+        }
+        config.upstreams = upstreams.clone();
+        let has_upstream = Arc::new(move |name: &str| upstreams.contains_key(name));
+        config.lookup = Some(self.lookup.clone().with_upstreams(has_upstream));
+        config.rollout = Some(self.page.upto.get());
+        config.instances.is_pending = true;
+        config.streams.instances.is_pending = true;
+        (self.config, self.upstreams) = (Arc::new(config), rebuilt);
+        Ok(())
+    }
+}
+
+fn apply(builder: &mut ConfigBuilder, event: &EventBody) -> Result<(), String> {
+    let EventBody::Crud {
+        schema, id, entity, ..
+    } = event
+    else {
+        return Ok(());
+    };
+    let id = Uuid::from_slice(id).unwrap_or_default();
+    match builder.apply(schema, id, entity.as_deref()) {
+        // The configuration keeps the reason of the latter.
+        Ok(()) | Err(CompileError::Unusable) => Ok(()),
+        Err(error) => Err(format!("{schema}/{id} cannot be compiled: {error}")),
+    }
+}
+
+/// A backend that is down stays down, as it would after the commit.
+fn copy_health(from: &Upstream, to: &Upstream) {
+    let (before, now) = (from.backends(), to.backends());
+    for (_, down) in before
+        .entries()
+        .iter()
+        .enumerate()
+        .filter(|(at, _)| !before.is_up(*at))
+    {
+        for entry in now
+            .entries()
+            .iter()
+            .filter(|entry| entry.backend.address == down.backend.address)
+        {
+            entry.stats.health.set(false);
+            entry.stats.set_ejected(down.stats.is_ejected().then(now_ms));
+        }
+    }
+    to.shared_backends.refresh();
+}

@@ -1,0 +1,646 @@
+//! Plugin instances by plugin and scope, and the plugin chain of a request.
+//!
+//! The chain has the most specific instance of each plugin, by priority. It depends on route, service, consumer
+//! and consumer groups only, so workers cache it until the instances change.
+
+use crate::{
+    ordering::{self, Step},
+    recorder::Recorder,
+    records::{OrderingRecord, PluginRecord},
+    unusable::{UnusableInstance, listed},
+    vaults::{VaultSettings, Vaults},
+};
+use imbl::{HashMap, HashSet, OrdMap};
+use rustls::crypto::CryptoProvider;
+use std::{
+    cmp::Ordering,
+    collections::BTreeSet,
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+use troop_backends::{certified_keys::CurrentKeys, options::UpstreamVerification};
+use troop_client::Egress;
+use troop_expression::Flavor;
+use troop_model::{Model, Protocols, Scope as InstanceScope, Traffic};
+use troop_plugin_api::{BackgroundTasks, Handler, Phases, Plugin, Scope, Setup, gateway::Offer, runs_before};
+use troop_schema::{MessageMask, PluginSchema, Record, managed::EXTERNAL_ONLY_TAG};
+use troop_vault::Secrets;
+use uuid::Uuid;
+
+/// The place of a plugin in the order of execution. It depends on the plugin alone, so plugins may come and
+/// go while others run. Only an `ordering` puts a plugin before the place of another one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Position {
+    priority: i32,
+    name: &'static str,
+    /// How many places before that of `priority` and `name`.
+    ahead: u16,
+    plugin: &'static str,
+}
+
+impl Position {
+    pub fn new(priority: i32, name: &'static str) -> Self {
+        Position {
+            priority,
+            name,
+            ahead: 0,
+            plugin: name,
+        }
+    }
+
+    pub fn plugin(self) -> &'static str {
+        self.plugin
+    }
+}
+
+impl Ord for Position {
+    fn cmp(&self, other: &Self) -> Ordering {
+        runs_before((self.priority, self.name), (other.priority, other.name))
+            .then(other.ahead.cmp(&self.ahead))
+    }
+}
+
+impl PartialOrd for Position {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+/// The plugins of this node, and the other inputs of compilation: TLS provider and router flavor.
+#[derive(Clone)]
+pub struct PluginRegistry {
+    /// Those that cannot change while the node runs come first.
+    plugins: Vec<(Arc<dyn Plugin>, Arc<PluginSchema>)>,
+    /// How many cannot change.
+    fixed: usize,
+    background_tasks: Arc<dyn BackgroundTasks>,
+    provider: Arc<CryptoProvider>,
+    client_keys: Option<CurrentKeys>,
+    pub verification: UpstreamVerification,
+    vault_settings: VaultSettings,
+    flavor: Flavor,
+}
+
+/// A configured plugin, ready to run.
+#[derive(Clone)]
+pub struct PluginInstance {
+    pub id: Uuid,
+    pub position: Position,
+    pub scope: Scope,
+    pub group: Option<Uuid>,
+    pub ordering: Option<Arc<OrderingRecord>>,
+    pub protocols: Protocols,
+    pub handler: Arc<dyn Handler>,
+    /// The handler, if the instance cannot be used.
+    pub unusable: Option<Arc<UnusableInstance>>,
+    /// Empty unless the handler has an offer.
+    pub tags: Box<[String]>,
+    pub skips_envelopes: bool,
+    /// `None` if this node does not have the plugin.
+    pub schema: Option<Arc<PluginSchema>>,
+    /// The values that the vault references had when the handler was configured. Traces mask them.
+    pub vault_values: Box<[String]>,
+}
+
+/// A handler, and the values of the vault references in its configuration.
+type Configured = (Arc<dyn Handler>, Box<[String]>);
+
+#[derive(Clone, Default)]
+pub struct PluginInstances {
+    /// Changes with every change of the instances; cached chains of another epoch are invalid.
+    pub epoch: u64,
+    /// They are those with the change of a roll-out, which may be served beside the committed ones.
+    pub is_pending: bool,
+    by_id: HashMap<Uuid, Arc<PluginInstance>>,
+    by_position: OrdMap<Position, HashMap<InstanceScope, Arc<PluginInstance>>>,
+    /// Number of instances per consumer; consumers without any are absent.
+    by_consumer: HashMap<Uuid, usize>,
+    /// The same per consumer group.
+    by_group: HashMap<Uuid, usize>,
+    /// The same per route and service, of the instances for any group.
+    with_group: HashMap<Scope, usize>,
+    /// The routes for `ws` or `wss`.
+    websocket_routes: HashSet<Uuid>,
+    /// Of the one request that these instances are for.
+    pub recorder: Option<Recorder>,
+}
+
+#[derive(Clone)]
+pub struct PluginEntry {
+    /// Of the instance. One whose `access` an `ordering` has moved has two entries.
+    pub id: Uuid,
+    pub position: Position,
+    pub phases: Phases,
+    pub handler: Arc<dyn Handler>,
+}
+
+impl PluginRegistry {
+    pub fn new(plugins: Vec<Arc<dyn Plugin>>, background_tasks: Arc<dyn BackgroundTasks>) -> Self {
+        PluginRegistry {
+            fixed: plugins.len(),
+            plugins: plugins.into_iter().map(with_schema).collect(),
+            background_tasks,
+            provider: Arc::new(troop_client::tls_provider()),
+            client_keys: None,
+            verification: UpstreamVerification::default(),
+            vault_settings: VaultSettings::default(),
+            flavor: Flavor::default(),
+        }
+    }
+
+    /// The same with these plugins instead of all that can change.
+    pub fn with_changed(&self, plugins: impl Iterator<Item = Arc<dyn Plugin>>) -> Self {
+        let fixed = self.plugins[..self.fixed].iter().cloned();
+        PluginRegistry {
+            plugins: fixed.chain(plugins.map(with_schema)).collect(),
+            ..self.clone()
+        }
+    }
+
+    pub fn with_flavor(self, flavor: Flavor) -> Self {
+        PluginRegistry { flavor, ..self }
+    }
+
+    pub fn flavor(&self) -> Flavor {
+        self.flavor
+    }
+
+    pub fn provider(&self) -> &Arc<CryptoProvider> {
+        &self.provider
+    }
+
+    /// Sets the default client certificate towards upstreams.
+    pub fn with_client_keys(self, client_keys: Option<CurrentKeys>) -> Self {
+        PluginRegistry { client_keys, ..self }
+    }
+
+    pub fn with_verification(self, verification: UpstreamVerification) -> Self {
+        PluginRegistry { verification, ..self }
+    }
+
+    pub fn with_vaults(self, env_prefix: Option<&str>, is_on: bool) -> Self {
+        let vault_settings = VaultSettings {
+            env_prefix: env_prefix.map(Arc::from),
+            is_off: !is_on,
+            ..self.vault_settings.clone()
+        };
+        PluginRegistry {
+            vault_settings,
+            ..self
+        }
+    }
+
+    pub fn with_secrets(mut self, secrets: Option<Arc<Secrets>>) -> Self {
+        self.vault_settings.secrets = secrets;
+        self
+    }
+
+    pub fn vault_settings(&self) -> &VaultSettings {
+        &self.vault_settings
+    }
+
+    /// The inputs of TLS towards upstreams: the provider and the default client certificate.
+    pub fn upstream_tls(&self) -> (&Arc<CryptoProvider>, Option<&CurrentKeys>) {
+        (&self.provider, self.client_keys.as_ref())
+    }
+
+    /// Compiles an instance with its vault references resolved; `None` if it does not run on this node.
+    pub fn compile(&self, record: &PluginRecord, vaults: &Vaults) -> Option<PluginInstance> {
+        let protocols = Protocols::of(record.protocols.as_deref());
+        if !record.enabled || !(protocols.cover(Traffic::WebSocket) || protocols.cover(Traffic::Stream)) {
+            return None;
+        }
+        let scope = Scope {
+            route: record.route.as_ref().map(|r| r.id),
+            service: record.service.as_ref().map(|s| s.id),
+            consumer: record.consumer.as_ref().map(|c| c.id),
+        };
+        let found = self
+            .plugins
+            .iter()
+            .find(|(plugin, _)| plugin.name() == record.name);
+        let config = || record.config.clone().unwrap_or_default();
+        let (position, configured) = match found {
+            Some(found @ (plugin, _)) => (
+                Position::new(plugin.priority(), plugin.name()),
+                self.configure(found, record, config(), scope, vaults),
+            ),
+            // Last, so that it comes after whatever identifies its consumer.
+            None => (
+                Position::new(i32::MIN, kept(&record.name)),
+                Err("this node does not have the plugin; see the setting `plugins`".to_owned()),
+            ),
+        };
+        let ((handler, vault_values), unusable) = match configured {
+            Ok(configured) => (configured, None),
+            Err(reason) => {
+                let only_observes = found.is_some_and(|(plugin, _)| plugin.only_observes());
+                let part = found.and_then(|found| {
+                    let configure = |config: Record| self.configure(found, record, config, scope, vaults);
+                    let is_usable = |config: Record| configure(config).is_ok();
+                    configure(found.0.usable_part(&config(), &is_usable)?).ok()
+                });
+                let unusable = UnusableInstance::new(record, &reason, only_observes, part.is_some());
+                let unusable = Arc::new(unusable);
+                let configured =
+                    part.unwrap_or_else(|| (Arc::clone(&unusable) as Arc<dyn Handler>, Box::default()));
+                (configured, Some(unusable))
+            }
+        };
+        let tags = handler.offer().and_then(|_| record.tags.clone());
+        Some(PluginInstance {
+            skips_envelopes: unusable.is_none()
+                && found.is_some_and(|(_, own)| own.has_property(troop_schema::Property::SkipsEnvelopes)),
+            tags: tags.unwrap_or_default().into(),
+            id: record.id,
+            position,
+            scope,
+            group: record.consumer_group.map(|group| group.id),
+            ordering: record.ordering.clone(),
+            protocols,
+            handler,
+            unusable,
+            schema: found.map(|(_, schema)| Arc::clone(schema)),
+            vault_values,
+        })
+    }
+
+    /// The error has no secret and no value of a reference.
+    fn configure(
+        &self,
+        (plugin, schema): &(Arc<dyn Plugin>, Arc<PluginSchema>),
+        record: &PluginRecord,
+        mut config: Record,
+        scope: Scope,
+        vaults: &Vaults,
+    ) -> Result<Configured, String> {
+        if record.is_unreadable {
+            return Err("its record cannot be read".to_owned());
+        }
+        let egress = match record.tags.iter().flatten().any(|tag| tag == EXTERNAL_ONLY_TAG) {
+            false => Egress::Any,
+            true if schema.is_described() => Egress::ExternalOnly,
+            // Lua and plugin servers open sockets of their own.
+            true => {
+                tracing::warn!(plugin = plugin.name(), id = %record.id, "an untrusted namespace configures a plugin whose connections are not checked");
+                Egress::Any
+            }
+        };
+        let mut resolved = Vec::new();
+        let dereferenced = schema.dereference(&mut config, &mut |field, reference| {
+            let value = vaults.resolve(field, reference);
+            value.inspect(|value| resolved.push((format!("{field} = {reference}"), value.clone())))
+        });
+        dereferenced.map_err(|references| listed(&references))?;
+        let setup = Setup {
+            id: record.id,
+            scope,
+            config: &config,
+            background_tasks: &self.background_tasks,
+        };
+        let configured = egress.scope(|| match record.consumer_group {
+            Some(group) => plugin.configure_for_group(&setup, group.id),
+            None => plugin.configure(&setup),
+        });
+        let (references, values): (Vec<String>, Vec<String>) = resolved.into_iter().unzip();
+        let handler = configured.map_err(|error| {
+            let hide = |reason: String, value: &String| reason.replace(value.trim(), "******");
+            let reason = values.iter().fold(error.reason, hide);
+            // The reason may also quote a part of such a value, or a secret that the configuration itself has.
+            let secrets = schema.traced_secrets(config.clone());
+            let mask = MessageMask::new(secrets.iter().map(String::as_str)).without_plain_words();
+            let reason = format!("config.{}: {}", error.field, mask.apply(&reason));
+            if references.is_empty() {
+                reason
+            } else {
+                format!("{reason} (with {})", references.join(", "))
+            }
+        })?;
+        Ok((handler, values.into()))
+    }
+}
+
+/// The name of a plugin that this node does not have. Each is kept once, and only names of installed plugins get
+/// into the store.
+fn kept(name: &str) -> &'static str {
+    static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+    let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(known) = names.get(name) {
+        return known;
+    }
+    let name: &'static str = name.to_owned().leak();
+    names.insert(name);
+    name
+}
+
+fn with_schema(plugin: Arc<dyn Plugin>) -> (Arc<dyn Plugin>, Arc<PluginSchema>) {
+    let schema = Arc::new(plugin.schema());
+    (plugin, schema)
+}
+
+/// Unique within the process, so that a rebuilt configuration is not mistaken for an older one.
+fn next_epoch() -> u64 {
+    static EPOCH: AtomicU64 = AtomicU64::new(1);
+    EPOCH.fetch_add(1, Relaxed)
+}
+
+fn with_group(scope: Scope, group: Option<Uuid>) -> InstanceScope {
+    InstanceScope {
+        route: scope.route,
+        service: scope.service,
+        consumer: scope.consumer,
+        group,
+    }
+}
+
+impl PluginInstance {
+    fn whole_scope(&self) -> InstanceScope {
+        with_group(self.scope, self.group)
+    }
+
+    /// Whether it is only for a consumer or a group.
+    fn is_for_some(&self) -> bool {
+        self.scope.consumer.is_some() || self.group.is_some()
+    }
+
+    fn fails_requests(&self) -> bool {
+        self.unusable
+            .as_ref()
+            .is_some_and(|unusable| unusable.fails_requests)
+    }
+}
+
+/// Whether an instance that works may take over once the consumer is known.
+fn may_be_replaced(scopes: &HashMap<InstanceScope, Arc<PluginInstance>>) -> bool {
+    let mut instances = scopes.values();
+    instances.any(|instance| instance.is_for_some() && !instance.fails_requests())
+}
+
+impl PluginInstances {
+    pub fn put(&mut self, instance: PluginInstance) {
+        self.remove(instance.id);
+        let instance = Arc::new(instance);
+        let mut scopes = self
+            .by_position
+            .get(&instance.position)
+            .cloned()
+            .unwrap_or_default();
+        scopes.insert(instance.whole_scope(), Arc::clone(&instance));
+        self.by_position.insert(instance.position, scopes);
+        if let Some(consumer) = instance.scope.consumer {
+            *self.by_consumer.entry(consumer).or_default() += 1;
+        }
+        if let Some(group) = instance.group {
+            *self.by_group.entry(group).or_default() += 1;
+            *self.with_group.entry(instance.scope).or_default() += 1;
+        }
+        self.by_id.insert(instance.id, instance);
+        self.epoch = next_epoch();
+    }
+
+    pub fn remove(&mut self, id: Uuid) {
+        let Some(instance) = self.by_id.remove(&id) else {
+            return;
+        };
+        self.epoch = next_epoch();
+        let one_less = |count: Option<usize>| count?.checked_sub(1).filter(|left| *left > 0);
+        if let Some(consumer) = instance.scope.consumer {
+            self.by_consumer = self.by_consumer.alter(one_less, consumer);
+        }
+        if let Some(group) = instance.group {
+            self.by_group = self.by_group.alter(one_less, group);
+            self.with_group = self.with_group.alter(one_less, instance.scope);
+        }
+        let Some(mut scopes) = self.by_position.get(&instance.position).cloned() else {
+            return;
+        };
+        // In one change set another instance may have taken the scope before this one left it.
+        if scopes
+            .get(&instance.whole_scope())
+            .is_some_and(|held| held.id == id)
+        {
+            scopes.remove(&instance.whole_scope());
+        }
+        if scopes.is_empty() {
+            self.by_position.remove(&instance.position);
+        } else {
+            self.by_position.insert(instance.position, scopes);
+        }
+    }
+
+    pub fn set_websocket_route(&mut self, route: Uuid, is_for_websockets: bool) {
+        if self.websocket_routes.contains(&route) == is_for_websockets {
+            return;
+        }
+        if is_for_websockets {
+            self.websocket_routes.insert(route);
+        } else {
+            self.websocket_routes.remove(&route);
+        }
+        self.epoch = next_epoch();
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.by_id.is_empty()
+    }
+
+    pub fn has_usable(&self, plugin: Position) -> bool {
+        let scopes = self.by_position.get(&plugin);
+        scopes.is_some_and(|scopes| scopes.values().any(|instance| instance.unusable.is_none()))
+    }
+
+    /// One that an `ordering` has moved does not: it may guard the authentication, which envelopes pass too.
+    pub fn skips_envelopes(&self, entry: &PluginEntry) -> bool {
+        let instance = self.by_id.get(&entry.id);
+        instance.is_some_and(|own| {
+            let is_in_place = own.position == entry.position && own.handler.phases() == entry.phases;
+            // A global instance is for all that the gateway serves.
+            own.skips_envelopes && is_in_place && own.scope != Scope::GLOBAL
+        })
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = &Arc<PluginInstance>> {
+        self.by_id.values()
+    }
+
+    /// The same instances for one request, whose steps are recorded.
+    pub fn recorded(&self, recorder: Recorder) -> Self {
+        let mut recorded = self.clone();
+        recorded.put(PluginInstance {
+            skips_envelopes: false,
+            id: Uuid::nil(),
+            position: Position::new(i32::MIN, ""),
+            scope: Scope::GLOBAL,
+            group: None,
+            ordering: None,
+            protocols: Protocols::of(None),
+            handler: recorder.last_handler(),
+            unusable: None,
+            tags: Box::default(),
+            schema: None,
+            vault_values: Box::default(),
+        });
+        recorded.recorder = Some(recorder);
+        recorded
+    }
+
+    /// The values of an instance's vault references and secret fields.
+    pub fn secrets_of(&self, id: Uuid, model: &Model) -> Vec<String> {
+        let Some(instance) = self.by_id.get(&id) else {
+            return Vec::new();
+        };
+        let (mut secrets, record) = (instance.vault_values.to_vec(), model.record(("plugins", id)));
+        if let (Some(schema), Some(config)) = (&instance.schema, record["config"].as_object()) {
+            secrets.extend(schema.traced_secrets(config.clone()));
+        }
+        secrets
+    }
+
+    /// What the instances of a plugin with this tag offer.
+    pub fn offers(&self, plugin: &str, tag: &str) -> Vec<Offer> {
+        let plugins = self.by_position.iter();
+        let own = plugins.filter(|(position, _)| position.plugin == plugin);
+        own.flat_map(|(_, scopes)| scopes.values())
+            .filter(|instance| instance.tags.iter().any(|own| own == tag))
+            .filter_map(|instance| instance.handler.offer())
+            .collect()
+    }
+
+    /// Whether any instance is limited to this consumer.
+    pub fn has_for_consumer(&self, consumer: &Uuid) -> bool {
+        self.by_consumer.contains_key(consumer)
+    }
+
+    /// Whether any instance is limited to this consumer group.
+    pub fn has_for_group(&self, group: &Uuid) -> bool {
+        self.by_group.contains_key(group)
+    }
+
+    /// Whether any instance for a consumer group applies to this route and service.
+    pub fn depend_on_groups(&self, scope: Scope) -> bool {
+        scope
+            .preferred()
+            .any(|scope| self.with_group.contains_key(&scope))
+    }
+
+    /// The plugin chain for this route, service and consumer, and for these groups in the order of their names.
+    pub fn chain(&self, scope: Scope, groups: &[Uuid]) -> Vec<PluginEntry> {
+        let preferred = with_group(scope, None).preferred(groups);
+        let mut entries = Vec::new();
+        for scopes in self.by_position.values() {
+            let Some(instance) = self.choose(scopes, &preferred, scope) else {
+                continue;
+            };
+            let entry = PluginEntry {
+                id: instance.id,
+                position: instance.position,
+                phases: instance.handler.phases(),
+                handler: self.handler_of(instance),
+            };
+            if instance.fails_requests() && !may_be_replaced(scopes) {
+                // Also first: a plugin before it could respond with what it was to filter.
+                let position = Position::new(i32::MAX, instance.position.name);
+                entries.insert(
+                    0,
+                    PluginEntry {
+                        position,
+                        ..entry.clone()
+                    },
+                );
+            }
+            entries.push(entry);
+        }
+        self.apply_orderings(scope, &mut entries);
+        // Nearly always sorted already.
+        entries.sort_by_key(|entry| entry.position);
+        entries
+    }
+
+    /// Moves `access` of the entries as the orderings say; other phases stay. The order is the same for all consumers
+    /// of a route, so that their chains can take over from its chain at any position.
+    fn apply_orderings(&self, scope: Scope, entries: &mut Vec<PluginEntry>) {
+        let for_all = InstanceScope::of(scope.route, scope.service).preferred(&[]);
+        let chosen = || {
+            let plugins = self.by_position.iter();
+            plugins.map(|(position, scopes)| (*position, scopes, self.choose(scopes, &for_all, scope)))
+        };
+        // Without a route there is no `access`.
+        if scope.route.is_none() || !chosen().any(|(.., own)| own.is_some_and(|own| own.ordering.is_some())) {
+            return;
+        }
+        let may_run =
+            chosen().filter(|(_, scopes, own)| own.is_some() || scopes.values().any(|one| one.is_for_some()));
+        let (positions, steps): (Vec<Position>, Vec<Step<'_>>) = may_run
+            .map(|(position, _, own)| {
+                (
+                    position,
+                    (position.plugin, own.and_then(|own| own.ordering.as_deref())),
+                )
+            })
+            .unzip();
+        let moves = ordering::moves(&steps).unwrap_or_else(|plugin| {
+            let problem =
+                format!("the `ordering` of the plugins of this route makes {plugin} run before itself");
+            entries.push(PluginEntry {
+                id: Uuid::nil(),
+                position: Position::new(i32::MAX, plugin),
+                phases: Phases::ACCESS,
+                handler: Arc::new(UnusableInstance {
+                    problem,
+                    fails_requests: true,
+                }),
+            });
+            Vec::new()
+        });
+        for moved in moves {
+            let own = positions[moved.step];
+            let is_meant =
+                |entry: &&mut PluginEntry| entry.position == own && entry.phases.has(Phases::ACCESS);
+            let Some(entry) = entries.iter_mut().find(is_meant) else {
+                continue;
+            };
+            entry.phases = entry.phases.without(Phases::ACCESS);
+            let position = Position {
+                ahead: u16::try_from(moved.distance).unwrap_or(u16::MAX),
+                plugin: own.plugin,
+                ..positions[moved.before]
+            };
+            let access = PluginEntry {
+                position,
+                phases: Phases::ACCESS,
+                ..entry.clone()
+            };
+            entries.push(access);
+        }
+    }
+
+    /// The first instance with one of the `preferred` scopes that is for the protocol of the request's route.
+    fn choose<'i>(
+        &self,
+        scopes: &'i HashMap<InstanceScope, Arc<PluginInstance>>,
+        preferred: &[InstanceScope],
+        request: Scope,
+    ) -> Option<&'i Arc<PluginInstance>> {
+        let is_websocket = || {
+            request
+                .route
+                .is_some_and(|route| self.websocket_routes.contains(&route))
+        };
+        let mut found = preferred.iter().filter_map(|scope| scopes.get(scope));
+        found.find(|instance| instance.protocols.cover(Traffic::Http) || is_websocket())
+    }
+
+    fn handler_of(&self, instance: &PluginInstance) -> Arc<dyn Handler> {
+        match &self.recorder {
+            Some(recorder) if !instance.id.is_nil() => {
+                recorder.wrap(instance.position.name, instance.id, &instance.handler)
+            }
+            _ => Arc::clone(&instance.handler),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,91 @@
+//! The filters `request_headers` and `response_headers`: headers are removed, then set, then added.
+
+use http::{HeaderName, HeaderValue, header};
+use serde::Deserialize;
+use troop_plugin_api::{Edits, RequestEdits};
+
+/// The gateway writes them itself, unless it is given another value.
+const FORWARDED: [&str; 6] = [
+    "x-forwarded-for",
+    "x-forwarded-host",
+    "x-forwarded-path",
+    "x-forwarded-port",
+    "x-forwarded-prefix",
+    "x-forwarded-proto",
+];
+
+#[derive(Debug, Deserialize)]
+#[serde(try_from = "FilterRecord")]
+pub struct HeaderFilter {
+    remove: Box<[HeaderName]>,
+    pub set: Box<[(HeaderName, HeaderValue)]>,
+    add: Box<[(HeaderName, HeaderValue)]>,
+}
+
+#[derive(Deserialize)]
+struct FilterRecord {
+    remove: Option<Vec<String>>,
+    set: Option<Vec<LineRecord>>,
+    add: Option<Vec<LineRecord>>,
+}
+
+#[derive(Deserialize)]
+struct LineRecord {
+    name: String,
+    value: String,
+}
+
+impl TryFrom<FilterRecord> for HeaderFilter {
+    type Error = http::Error;
+
+    fn try_from(record: FilterRecord) -> Result<Self, http::Error> {
+        let line = |line: LineRecord| -> Result<_, http::Error> {
+            let mut value = HeaderValue::try_from(line.value)?;
+            // It may be a credential, which `Debug` then hides.
+            value.set_sensitive(true);
+            Ok((HeaderName::try_from(line.name)?, value))
+        };
+        let names = record.remove.into_iter().flatten().map(HeaderName::try_from);
+        Ok(HeaderFilter {
+            remove: names.collect::<Result<_, _>>()?,
+            set: record
+                .set
+                .into_iter()
+                .flatten()
+                .map(line)
+                .collect::<Result<_, _>>()?,
+            add: record
+                .add
+                .into_iter()
+                .flatten()
+                .map(line)
+                .collect::<Result<_, _>>()?,
+        })
+    }
+}
+
+impl HeaderFilter {
+    pub fn apply(&self, edits: &mut Edits) {
+        self.remove.iter().for_each(|name| edits.remove(name));
+        self.set.iter().for_each(|(name, value)| edits.set(name, value));
+        self.add.iter().for_each(|(name, value)| edits.add(name, value));
+    }
+
+    /// Also for the headers that the gateway writes itself.
+    pub fn apply_to_request(&self, edits: &mut RequestEdits) {
+        self.apply(&mut edits.headers);
+        if let Some((_, host)) = self.set.iter().rfind(|(name, _)| *name == header::HOST) {
+            edits.host = Some(host.clone());
+        }
+        let nothing = HeaderValue::from_static("");
+        let removed = self.remove.iter().map(|name| (name, &nothing));
+        // The list of addresses goes on after an addition. The others have one value.
+        let added = self.add.iter().filter(|(name, _)| *name != FORWARDED[0]);
+        let written = self.set.iter().chain(added).map(|(name, value)| (name, value));
+        for (name, value) in removed.chain(written) {
+            if FORWARDED.contains(&name.as_str()) {
+                edits.upstream_mut().forwarded.push((name.clone(), value.clone()));
+            }
+        }
+    }
+}

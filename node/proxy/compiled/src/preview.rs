@@ -1,0 +1,105 @@
+//! The router as it is and as it would be after a change, for sampled requests. The second one is made as the next
+//! revision's would be and shares the rest with the first, so its cost follows the change. Nothing is published.
+
+use crate::{
+    builder::ConfigBuilder,
+    compile::{Route, RouteProtocols},
+    config::CompiledConfig,
+    plugins::PluginRegistry,
+    policy::{Policy, path::OldTarget},
+    records::CompileError,
+};
+use std::sync::Arc;
+use troop_impact::{Change, Forwarding, Routing, SampledRequest};
+use troop_router::{PartialRequest, PossibleRoute, Router, upstream_path};
+use troop_schema::Record;
+
+/// They may name certificates that come with the same change, and routing does not need them.
+const TLS_FIELDS: [&str; 3] = ["client_certificate", "ca_certificates", "tls_verify_depth"];
+
+/// Before and after. An error names the record that cannot be compiled.
+pub(crate) fn routers(
+    config: &CompiledConfig,
+    plugin_registry: Arc<PluginRegistry>,
+    changes: &[Change],
+) -> Result<[Box<dyn Routing>; 2], String> {
+    let mut builder = ConfigBuilder::new(config.clone(), plugin_registry);
+    for Change { entity, id, after } in changes {
+        let put = match (entity.as_str(), after) {
+            ("services", Some(service)) => {
+                without_tls(service).and_then(|own| builder.apply(entity, *id, Some(&own)))
+            }
+            ("routes" | "services", _) => builder.apply(entity, *id, after.as_deref()),
+            _ => continue,
+        };
+        put.map_err(|error| format!("{entity}/{id}: {error}"))?;
+    }
+    let routers = [config.router.clone(), builder.into_router()];
+    Ok(routers.map(|router| Box::new(SampleRouter(router)) as Box<dyn Routing>))
+}
+
+fn without_tls(service: &[u8]) -> Result<Vec<u8>, CompileError> {
+    let mut record: Record = serde_json::from_slice(service)?;
+    record.retain(|field, _| !TLS_FIELDS.contains(&field.as_str()));
+    Ok(serde_json::to_vec(&record)?)
+}
+
+struct SampleRouter(Router<Route>);
+
+impl Routing for SampleRouter {
+    fn possible_routes(&self, request: &PartialRequest<'_>) -> Vec<PossibleRoute> {
+        self.0.possible_routes(request)
+    }
+
+    fn forwarding(&self, found: &PossibleRoute, request: &SampledRequest) -> Forwarding {
+        let Some(route) = self.0.get(found.route) else {
+            return Forwarding::default();
+        };
+        let settings = &route.settings;
+        let path_of = |route: &Route| forwarded_path(route, &request.path, found.matched_length);
+        let path = match &route.backends {
+            None => path_of(route),
+            // Known if all services get the same.
+            Some(backends) => {
+                let with_service = backends.parts().filter(|(_, own)| own.service.is_some());
+                let mut paths: Vec<_> = with_service.map(|(_, own)| path_of(own)).collect();
+                paths.dedup();
+                paths.pop().filter(|_| paths.is_empty()).flatten()
+            }
+        };
+        let accepts_protocol = match settings.protocols {
+            RouteProtocols::Any => true,
+            RouteProtocols::Https => request.is_secure,
+            RouteProtocols::Grpc => request.is_grpc,
+            RouteProtocols::Grpcs => request.is_grpc && request.is_secure,
+        };
+        Forwarding {
+            accepts_protocol,
+            path,
+        }
+    }
+}
+
+/// `None` if no service gets the request, or its path depends on what is not known.
+fn forwarded_path(route: &Route, path: &str, matched_length: Option<usize>) -> Option<String> {
+    let (service, settings, policy) = (route.service.as_ref()?, &route.settings, route.policy.as_deref());
+    if policy.is_some_and(|policy| policy.redirect().is_some()) {
+        return None;
+    }
+    match policy.and_then(Policy::new_path) {
+        Some(new) if new.has_groups() => None,
+        Some(new) => {
+            let old = OldTarget {
+                path,
+                matched_length: matched_length?,
+                captures: &[],
+                query: "",
+            };
+            Some(new.apply(&old)?.path)
+        }
+        None => {
+            let stripped = if settings.strip_path { matched_length? } else { 0 };
+            Some(upstream_path(service.path.as_deref(), path, stripped, settings.path_handling).into_owned())
+        }
+    }
+}

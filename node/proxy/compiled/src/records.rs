@@ -1,0 +1,298 @@
+//! Stored records as the data plane reads them: only the fields it uses, typed.
+//!
+//! The schema filled in every field when the record was written, so most fields are required here. A field that was
+//! set to null has its default, unless its type is an `Option`. Other fields are ignored.
+
+use crate::policy::{Backend, Filters, Retry, RouteTimeouts};
+use serde::{Deserialize, Deserializer, de::DeserializeOwned};
+use serde_json::Number;
+use std::{collections::BTreeMap, sync::Arc};
+use thiserror::Error;
+use troop_backends::{certified_keys::CertifiedKeyError, records::Reference};
+use troop_balancer::TargetError;
+use troop_expression::ExpressionError;
+use troop_router::{MatchFields, RouteError};
+use troop_schema::Record;
+use uuid::Uuid;
+
+pub(crate) fn read<T: DeserializeOwned>(entity: &str, bytes: &[u8]) -> Result<T, CompileError> {
+    // Few records need a default, and the others are read without a tree of values.
+    Ok(serde_json::from_slice(bytes).or_else(|_| {
+        let mut record = serde_json::from_slice(bytes)?;
+        troop_schema::fill_nulls(entity, &mut record);
+        serde_json::from_value(record)
+    })?)
+}
+
+/// Kong: an integer without bounds may be any whole floating-point number.
+fn saturating<'de, D: Deserializer<'de>>(from: D) -> Result<Option<i64>, D::Error> {
+    let number = Option::<Number>::deserialize(from)?;
+    Ok(number.and_then(|number| number.as_i64().or(number.as_f64().map(|large| large as i64))))
+}
+
+#[derive(Debug, Deserialize)]
+pub struct ServiceRecord {
+    pub id: Uuid,
+    pub name: Option<Arc<str>>,
+    pub host: String,
+    pub port: u16,
+    pub protocol: String,
+    pub path: Option<String>,
+    pub retries: u32,
+    pub connect_timeout: u64,
+    pub write_timeout: u64,
+    pub read_timeout: u64,
+    pub tls_verify: Option<bool>,
+    #[serde(default)]
+    pub tls_verify_depth: Option<usize>,
+    #[serde(default)]
+    pub ca_certificates: Option<Vec<Uuid>>,
+    #[serde(default)]
+    pub client_certificate: Option<Reference>,
+    pub tls_sans: Option<SansRecord>,
+    pub tls_server_name: Option<Arc<str>>,
+    pub http2: Option<bool>,
+    pub max_concurrent_requests: Option<u32>,
+    pub max_waiting_requests: Option<u32>,
+    pub enabled: bool,
+}
+
+/// Further names for the certificate of a service.
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct SansRecord {
+    pub dnsnames: Option<Vec<String>>,
+    pub uris: Option<Vec<String>>,
+    pub exclusive: Option<bool>,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct RouteRecord {
+    pub id: Uuid,
+    pub name: Option<Arc<str>>,
+    pub service: Option<Reference>,
+    pub protocols: Vec<String>,
+    pub listeners: Option<Vec<Arc<str>>>,
+    pub methods: Option<Vec<String>>,
+    pub hosts: Option<Vec<String>>,
+    pub paths: Option<Vec<String>>,
+    pub headers: Option<BTreeMap<String, Vec<String>>>,
+    pub snis: Option<Vec<String>>,
+    pub alpn: Option<Arc<[String]>>,
+    #[serde(default)]
+    pub sources: Option<Vec<EndpointRecord>>,
+    #[serde(default)]
+    pub destinations: Option<Vec<EndpointRecord>>,
+    #[serde(default, deserialize_with = "saturating")]
+    pub regex_priority: Option<i64>,
+    pub path_handling: Option<String>,
+    /// Seconds of Unix time; may be stored as an integer or a fraction.
+    #[serde(default)]
+    pub created_at: Option<f64>,
+    pub expression: Option<String>,
+    pub priority: Option<u64>,
+    pub strip_path: Option<bool>,
+    pub preserve_host: Option<bool>,
+    pub preserve_port: Option<bool>,
+    pub preserve_path: Option<bool>,
+    pub request_buffering: Option<bool>,
+    pub response_buffering: Option<bool>,
+    pub https_redirect_status_code: Option<u16>,
+    pub https_redirect_port: Option<u16>,
+    pub tags: Option<Vec<String>>,
+    pub r#match: Option<MatchFields>,
+    pub backends: Option<Vec<Backend>>,
+    pub filters: Option<Arc<Filters>>,
+    pub timeouts: Option<RouteTimeouts>,
+    pub retry: Option<Arc<Retry>>,
+}
+
+impl RouteRecord {
+    /// The controller's other routes are those of Gateways, which have listeners.
+    pub fn is_ingress(&self) -> bool {
+        troop_schema::managed::is_id(self.id) && self.listeners.is_none()
+    }
+
+    pub fn is_ingress_nginx(&self) -> bool {
+        let mut tags = self.tags.iter().flatten();
+        tags.any(|tag| tag == troop_schema::managed::INGRESS_NGINX_TAG)
+    }
+
+    /// Creation time in seconds of Unix time.
+    pub fn made_at(&self) -> u64 {
+        self.created_at.unwrap_or_default() as u64
+    }
+}
+
+/// One entry of a route's `sources` or `destinations`.
+#[derive(Debug, Deserialize)]
+pub struct EndpointRecord {
+    pub ip: Option<String>,
+    pub port: Option<u16>,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct PluginRecord {
+    pub id: Uuid,
+    pub name: String,
+    pub instance_name: Option<String>,
+    pub enabled: bool,
+    pub config: Option<Record>,
+    pub protocols: Option<Vec<String>>,
+    pub route: Option<Reference>,
+    pub service: Option<Reference>,
+    pub consumer: Option<Reference>,
+    pub consumer_group: Option<Reference>,
+    pub ordering: Option<Arc<OrderingRecord>>,
+    pub tags: Option<Vec<String>>,
+    #[serde(skip)]
+    pub is_unreadable: bool,
+}
+
+impl PluginRecord {
+    /// Says where an instance applies whose record cannot be read as a whole. A limit that cannot be read is none.
+    pub fn unreadable(id: Uuid, bytes: &[u8]) -> Self {
+        let record: serde_json::Value = serde_json::from_slice(bytes).unwrap_or_default();
+        let reference = |field: &str| Reference::deserialize(&record[field]).ok();
+        let all_protocols = || vec!["http".to_owned(), "tcp".to_owned()];
+        PluginRecord {
+            id,
+            name: record["name"].as_str().unwrap_or("without a name").to_owned(),
+            instance_name: None,
+            enabled: record["enabled"] != false,
+            config: None,
+            protocols: Some(Vec::deserialize(&record["protocols"]).unwrap_or_else(|_| all_protocols())),
+            route: reference("route"),
+            service: reference("service"),
+            consumer: reference("consumer"),
+            consumer_group: reference("consumer_group"),
+            ordering: None,
+            tags: None,
+            is_unreadable: true,
+        }
+    }
+}
+
+/// The plugins that an instance runs before and after.
+#[derive(Debug, Default, Deserialize)]
+pub struct OrderingRecord {
+    before: Option<OrderedPlugins>,
+    after: Option<OrderedPlugins>,
+}
+
+#[derive(Debug, Deserialize)]
+struct OrderedPlugins {
+    access: Option<Vec<String>>,
+}
+
+impl OrderingRecord {
+    pub fn is_before(&self, plugin: &str) -> bool {
+        OrderedPlugins::has(self.before.as_ref(), plugin)
+    }
+
+    pub fn is_after(&self, plugin: &str) -> bool {
+        OrderedPlugins::has(self.after.as_ref(), plugin)
+    }
+}
+
+impl OrderedPlugins {
+    fn has(plugins: Option<&Self>, plugin: &str) -> bool {
+        let names = plugins.and_then(|plugins| plugins.access.as_ref());
+        names.is_some_and(|names| names.iter().any(|name| name == plugin))
+    }
+}
+
+/// A certificate with its key. Must not be logged.
+#[derive(Deserialize)]
+pub struct CertificateRecord {
+    pub id: Uuid,
+    pub cert: String,
+    pub key: String,
+    pub cert_alt: Option<String>,
+    pub key_alt: Option<String>,
+}
+
+impl CertificateRecord {
+    /// All PEM texts; each may be a vault reference.
+    pub fn texts(&self) -> impl Iterator<Item = &str> {
+        let other = [&self.cert_alt, &self.key_alt].into_iter().flatten();
+        [&self.cert, &self.key]
+            .into_iter()
+            .chain(other)
+            .map(String::as_str)
+    }
+}
+
+/// A key for tokens. Must not be logged.
+#[derive(Deserialize)]
+pub struct KeyRecord {
+    pub id: Uuid,
+    jwk: Option<String>,
+    pem: Option<BTreeMap<String, Option<String>>>,
+}
+
+impl KeyRecord {
+    /// Paths and texts of the fields that may be vault references.
+    pub fn texts(&self) -> impl Iterator<Item = (String, &str)> {
+        let pem = self.pem.iter().flatten();
+        let pem = pem.filter_map(|(name, text)| Some((format!("pem.{name}"), text.as_deref()?)));
+        self.jwk
+            .as_deref()
+            .map(|jwk| ("jwk".to_owned(), jwk))
+            .into_iter()
+            .chain(pem)
+    }
+}
+
+#[derive(Debug, Deserialize)]
+pub struct AuthorityRecord {
+    pub id: Uuid,
+    pub cert: String,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct SniRecord {
+    pub id: Uuid,
+    pub name: Arc<str>,
+    pub certificate: Reference,
+}
+
+/// Why a record cannot be compiled.
+#[derive(Debug, Error)]
+pub enum CompileError {
+    /// Fields are missing or have types that this version does not know.
+    #[error("the record cannot be read: {0}")]
+    Unreadable(#[from] serde_json::Error),
+    #[error(transparent)]
+    Route(#[from] RouteError),
+    #[error(transparent)]
+    Expression(#[from] ExpressionError),
+    #[error(transparent)]
+    Target(#[from] TargetError),
+    /// The record was read, and the configuration has the reason why it cannot be used.
+    #[error("the record cannot be used on this node")]
+    Unusable,
+    #[error(transparent)]
+    Certificate(#[from] CertifiedKeyError),
+    #[error("TLS towards upstreams: {0}")]
+    UpstreamTls(#[from] rustls::Error),
+    #[error("a source or destination is neither an address nor a range")]
+    Endpoint,
+    /// The data plane does not support this protocol.
+    #[error("protocol '{0}' is not supported")]
+    Protocol(String),
+}
+
+/// The entities that the compiled configuration consists of.
+pub(crate) const CONFIG_ENTITIES: [&str; 11] = [
+    "vaults",
+    "certificates",
+    "snis",
+    "ca_certificates",
+    "keys",
+    "listeners",
+    "services",
+    "routes",
+    "plugins",
+    "upstreams",
+    "targets",
+];

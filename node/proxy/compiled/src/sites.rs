@@ -1,0 +1,64 @@
+//! A site is a plugin instance on a route. Workers compute its number with one instruction and register nothing.
+//! Finding the names for a number takes a look at all routes, which only the watchdog does, and seldom.
+
+use crate::config::CompiledConfig;
+use rustc_hash::FxHashMap;
+use std::sync::{Arc, Weak};
+use troop_plugin_api::Handler;
+use uuid::Uuid;
+
+/// The tag before there is a route.
+pub const NO_ROUTE: u64 = 0;
+
+pub fn route_tag(route: Uuid) -> u64 {
+    /// Spreads ids that were chosen in sequence, which differ in the same bits as addresses do.
+    const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
+    let (high, low) = route.as_u64_pair();
+    (high.wrapping_mul(SPREAD) ^ low).wrapping_mul(SPREAD)
+}
+
+#[inline]
+pub fn site_id(route_tag: u64, handler: &Arc<dyn Handler>) -> u64 {
+    route_tag ^ (Arc::as_ptr(handler).addr() as u64)
+}
+
+pub struct Site {
+    /// Such as `plugin cors of route shop`.
+    pub name: String,
+    /// Nil before routing.
+    pub route: Uuid,
+    /// Keeps the number from being used again, and tells whether the instance still exists.
+    pub handler: Weak<dyn Handler>,
+}
+
+impl Site {
+    pub fn find(config: &CompiledConfig, id: u64) -> Option<Site> {
+        Site::find_in(config, id).or_else(|| Site::find_in(&config.share.as_ref()?.1, id))
+    }
+
+    pub fn is_in(&self, config: &CompiledConfig) -> bool {
+        let mut instances = config.instances.all().chain(config.streams.instances.all());
+        (self.route.is_nil() || config.routes.contains_key(&self.route))
+            && instances.any(|one| std::ptr::addr_eq(Arc::as_ptr(&one.handler), self.handler.as_ptr()))
+    }
+
+    fn find_in(config: &CompiledConfig, id: u64) -> Option<Site> {
+        let instances = config.instances.all().chain(config.streams.instances.all());
+        // The tag that the route would have if the site were of this instance.
+        let by_tag: FxHashMap<_, _> = instances.map(|one| (site_id(id, &one.handler), one)).collect();
+        let (instance, route, place) = match by_tag.get(&NO_ROUTE) {
+            Some(instance) => (instance, Uuid::nil(), "before routing".to_owned()),
+            None => config.routes.values().find_map(|entry| {
+                let route = entry.settings.matched();
+                let instance = by_tag.get(&route_tag(route.id))?;
+                let name = route.name.map_or_else(|| route.id.to_string(), str::to_owned);
+                Some((instance, route.id, format!("of route {name}")))
+            })?,
+        };
+        Some(Site {
+            name: format!("plugin {} {place}", instance.position.plugin()),
+            route,
+            handler: Arc::downgrade(&instance.handler),
+        })
+    }
+}

@@ -1,0 +1,139 @@
+//! TLS settings towards upstreams, built once and shared by all services with the same settings.
+//!
+//! They are rebuilt only when one of their authorities or the client certificate changes. A missing authority
+//! is skipped; if none is left, no upstream certificate is accepted.
+
+use crate::{
+    certificates::Certificates,
+    records::{AuthorityRecord, ServiceRecord},
+};
+use imbl::HashMap;
+use rustls::crypto::CryptoProvider;
+use rustls_pki_types::CertificateDer;
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Weak},
+};
+use troop_backends::{
+    certified_keys::{CertifiedKeyError, CurrentKeys},
+    options::{UpstreamVerification, VerificationDefaults},
+    verification::{Authorities, UpstreamTls, Verification},
+};
+use troop_client::OtherNames;
+use troop_schema::pki::Certificate;
+use uuid::Uuid;
+
+/// The TLS settings of a service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct UpstreamTlsKey {
+    /// Maximum number of intermediate certificates; `None` turns verification off.
+    depth: Option<usize>,
+    /// Trusted authorities; if empty, those of `defaults`.
+    authorities: BTreeSet<Uuid>,
+    defaults: VerificationDefaults,
+    other_names: OtherNames,
+    client_certificate: Option<Uuid>,
+}
+
+#[derive(Clone, Default)]
+pub struct UpstreamTlsCache {
+    authorities: HashMap<Uuid, CertificateDer<'static>>,
+    cached: HashMap<UpstreamTlsKey, Weak<UpstreamTls>>,
+}
+
+impl UpstreamTlsKey {
+    /// Without verification the authorities are ignored.
+    pub fn of(record: &ServiceRecord, verification: &UpstreamVerification) -> Self {
+        let defaults = match record.protocol.as_str() {
+            "https" | "wss" => verification.https.clone(),
+            "tls" => verification.tls.clone(),
+            _ => VerificationDefaults::default(),
+        };
+        let verify = record.tls_verify.unwrap_or(defaults.verify);
+        let sans = record.tls_sans.clone().unwrap_or_default();
+        UpstreamTlsKey {
+            depth: verify.then(|| record.tls_verify_depth.unwrap_or(defaults.depth)),
+            authorities: record
+                .ca_certificates
+                .iter()
+                .flatten()
+                .copied()
+                .filter(|_| verify)
+                .collect(),
+            client_certificate: record.client_certificate.map(|reference| reference.id),
+            defaults,
+            other_names: OtherNames {
+                hosts: sans.dnsnames.unwrap_or_default(),
+                uris: sans.uris.unwrap_or_default(),
+                is_exclusive: sans.exclusive.unwrap_or_default(),
+            },
+        }
+    }
+
+    fn uses_any_of(&self, ids: &BTreeSet<Uuid>) -> bool {
+        self.client_certificate.is_some_and(|id| ids.contains(&id)) || !self.authorities.is_disjoint(ids)
+    }
+}
+
+impl UpstreamTlsCache {
+    pub fn put_authority(&mut self, record: &AuthorityRecord) -> Result<(), CertifiedKeyError> {
+        let certificates = Certificate::all_der(&record.cert).map_err(|_| CertifiedKeyError::Certificate)?;
+        let certificate = certificates
+            .into_iter()
+            .next()
+            .ok_or(CertifiedKeyError::Certificate)?;
+        self.authorities.insert(record.id, certificate.into());
+        Ok(())
+    }
+
+    pub fn authority(&self, id: Uuid) -> Option<&CertificateDer<'static>> {
+        self.authorities.get(&id)
+    }
+
+    pub fn remove_authority(&mut self, id: Uuid) {
+        self.authorities.remove(&id);
+    }
+
+    /// Drops all settings that use one of these ids. They are rebuilt on next use.
+    pub fn invalidate(&mut self, changed: &BTreeSet<Uuid>) {
+        self.cached.retain(|key, _| !key.uses_any_of(changed));
+    }
+
+    pub fn get(
+        &mut self,
+        key: &UpstreamTlsKey,
+        certificates: &Certificates,
+        (provider, by_default): (&Arc<CryptoProvider>, Option<&CurrentKeys>),
+    ) -> Result<Arc<UpstreamTls>, rustls::Error> {
+        if let Some(cached) = self.cached.get(key).and_then(Weak::upgrade) {
+            return Ok(cached);
+        }
+        let client_certificate = key.client_certificate.map(|id| certificates.certified_keys(id));
+        let cached = Arc::new(UpstreamTls::new(
+            self.verification(key),
+            client_certificate,
+            by_default.cloned(),
+            provider,
+        )?);
+        self.cached.retain(|_, tls| tls.strong_count() > 0);
+        self.cached.insert(key.clone(), Arc::downgrade(&cached));
+        Ok(cached)
+    }
+
+    fn verification(&self, key: &UpstreamTlsKey) -> Verification {
+        let Some(depth) = key.depth else {
+            return Verification::None;
+        };
+        let named = key.authorities.iter();
+        let authorities = if key.authorities.is_empty() {
+            Authorities::by_default(&key.defaults)
+        } else {
+            Authorities::Own(named.filter_map(|id| self.authorities.get(id)).cloned().collect())
+        };
+        Verification::Chain {
+            authorities,
+            depth,
+            other_names: key.other_names.clone(),
+        }
+    }
+}

@@ -1,0 +1,601 @@
+//! Follows the event log of the store and publishes a new compiled configuration for each change.
+//!
+//! Order: clear changed entries from the lookup cache, swap the configuration, then announce the revision as
+//! served. Every request that starts after that uses it. A record that cannot be compiled is logged and
+//! counted, and replaces its previous version all the same. A plugin or certificate then fails what depends on it.
+
+mod serving;
+
+use crate::{
+    builder::ConfigBuilder,
+    config::CompiledConfig,
+    first_reads::{FirstReads, may_need_a_read},
+    load_guard::{LoadGuard, Step},
+    lookup::{cache::LookupCache, record_writer::addressee},
+    metrics::ConfigMetrics,
+    plugin_set::{PluginSet, Plugins},
+    plugins::PluginRegistry,
+    preview,
+    records::CONFIG_ENTITIES,
+    rollout::{Attempt, RolloutContext},
+};
+use arc_swap::{ArcSwap, ArcSwapOption};
+use bytes::Bytes;
+use std::{
+    cell::LazyCell,
+    collections::{BTreeMap, VecDeque},
+    error::Error,
+    ops::RangeInclusive,
+    pin::pin,
+    sync::{
+        Arc, Mutex, OnceLock, PoisonError,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
+};
+use tokio::{
+    runtime::Handle,
+    sync::{broadcast, watch},
+};
+use troop_backends::{
+    endpoint_changes::follow_endpoints,
+    health_check::{HealthChecker, TargetState},
+    resolver::Resolver,
+    upstream::{Upstream, keep_resolved},
+};
+use troop_balancer::HealthOverride;
+use troop_impact::{Change, Routing};
+use troop_model::{ENTITIES, Model, Snapshot, Subject};
+use troop_runtime::TaskSet;
+use troop_stdx::{Backoff, LargeChange, clock::now_s};
+use troop_store::{
+    ChangeNote, Event, EventBody, EventPage, EventsError, Key, Operation, Revision, Store, Subscription,
+    ViewError, read, scan_all,
+};
+use troop_vault::Secrets;
+use uuid::Uuid;
+
+/// Page size of a full load.
+const SCAN_ROWS: usize = 1_000;
+
+/// Only a page with a large revision has so many. With their compiled records they take some MiB.
+const LARGE_PAGE_EVENTS: usize = 2_048;
+
+/// Delays between attempts when this node's storage fails.
+const RETRY_FIRST: Duration = Duration::from_millis(100);
+
+const RETRY_MAX: Duration = Duration::from_secs(10);
+
+/// How many broadcasts a slow receiver may lag behind; beyond it the oldest are lost. They are rare:
+/// operators cause them.
+const BROADCASTS_MAX: usize = 64;
+
+/// Secrets that were written together arrive within this time, and are compiled together.
+const ROTATION_DELAY: Duration = Duration::from_millis(50);
+
+/// Changes whose problems are kept: two full batches. Their writers ask as soon as they are served.
+const PROBLEM_CHANGES_MAX: usize = 256;
+
+/// Between looks at a node that serves a change and gets no entries. It adds to the time for which workers are stuck.
+const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A broadcast to all nodes; every node receives them in the order of the log.
+#[derive(Clone, Debug)]
+pub struct Broadcast {
+    pub channel: Arc<str>,
+    pub data: Bytes,
+}
+
+/// For each revision in a page of events, the entities of the model that the revision has written or deleted.
+type Written = BTreeMap<Revision, Vec<Subject>>;
+
+pub struct ConfigWatcher {
+    /// The configuration that requests use.
+    pub config: Arc<ArcSwap<CompiledConfig>>,
+    /// The same without the change of a roll-out.
+    pub committed: Arc<ArcSwap<CompiledConfig>>,
+    /// The model of `committed` with the served revision. `None` until the configuration is loaded.
+    pub snapshot: ArcSwapOption<Snapshot>,
+    pub rollouts: OnceLock<RolloutContext>,
+    attempt: Mutex<Option<Attempt>>,
+    pub lookup_cache: Arc<LookupCache>,
+    pub resolver: Arc<Resolver>,
+    pub served: watch::Sender<Revision>,
+    pub broadcasts: broadcast::Sender<Broadcast>,
+    /// Records that could not be compiled so far.
+    pub records_skipped: AtomicU64,
+    pub metrics: ConfigMetrics,
+    pub plugins: Arc<Plugins>,
+    /// Called with each new configuration in place, before its revision is announced.
+    pub on_publish: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    plugin_registry: ArcSwap<PluginRegistry>,
+    /// What the last changes left unusable, by their revisions.
+    problems: Mutex<VecDeque<(RangeInclusive<Revision>, Vec<String>)>>,
+    store: Arc<dyn Store>,
+    guard: LoadGuard,
+    health_checker: Arc<HealthChecker>,
+    tasks: TaskSet,
+}
+
+impl ConfigWatcher {
+    /// Starts with an empty configuration.
+    pub fn new(
+        (plugins, plugin_registry): (Arc<Plugins>, PluginRegistry),
+        (guard, store): (LoadGuard, Arc<dyn Store>),
+        cache: Arc<LookupCache>,
+        resolver: Arc<Resolver>,
+        health_checker: Arc<HealthChecker>,
+        served: watch::Sender<Revision>,
+        tasks: TaskSet,
+    ) -> Self {
+        let missing = Arc::new(CompiledConfig {
+            is_missing: true,
+            ..CompiledConfig::default()
+        });
+        ConfigWatcher {
+            config: Arc::new(ArcSwap::new(Arc::clone(&missing))),
+            committed: Arc::new(ArcSwap::new(missing)),
+            snapshot: ArcSwapOption::empty(),
+            rollouts: OnceLock::new(),
+            attempt: Mutex::default(),
+            lookup_cache: cache,
+            resolver,
+            served,
+            broadcasts: broadcast::Sender::new(BROADCASTS_MAX),
+            records_skipped: AtomicU64::new(0),
+            metrics: ConfigMetrics::default(),
+            plugins,
+            on_publish: OnceLock::new(),
+            plugin_registry: ArcSwap::from_pointee(plugin_registry),
+            problems: Mutex::default(),
+            store,
+            guard,
+            health_checker,
+            tasks,
+        }
+    }
+
+    /// Builds the configuration from the whole state and publishes it, if the [`LoadGuard`] allows that. Returns the
+    /// revision of the state. Blocks, so it must run on a blocking thread of the control runtime.
+    pub fn load_all(&self) -> Result<Revision, ViewError> {
+        let started = Instant::now();
+        let (mut with_secrets, generation) = (Vec::new(), self.store.generation());
+        let (builder, plugins, revision) = read(&*self.store, |view| {
+            let plugins = self.plugins.load(view)?;
+            if !self.guard.begin_load(view)? {
+                return Ok((None, plugins, view.revision()));
+            }
+            let mut builder = ConfigBuilder::new(
+                CompiledConfig {
+                    generation,
+                    model: Model::new(self.plugins.catalog().load().registry().descriptors().clone()),
+                    ..CompiledConfig::default()
+                },
+                self.plugin_registry_of(&plugins),
+            );
+            for schema in CONFIG_ENTITIES {
+                for row in scan_all(view, &Key::record(schema, &[]), SCAN_ROWS) {
+                    let (key, row) = row?;
+                    let id = key.as_record().and_then(|(_, id)| Uuid::from_slice(id).ok());
+                    let id = id.unwrap_or_default();
+                    if schema != "vaults" && may_need_a_read(&row.value) {
+                        with_secrets.push((schema, id, row));
+                    } else {
+                        self.apply_record(&mut builder, schema, id, Some(&row.value), row.modified);
+                    }
+                }
+            }
+            Ok::<_, ViewError>((Some(builder), plugins, view.revision()))
+        })?;
+        let Some(mut builder) = builder else {
+            self.lookup_cache.invalidate_all();
+            self.plugins.publish(&plugins);
+            return Ok(revision);
+        };
+        let reads = FirstReads::of_records(
+            builder.vaults(),
+            with_secrets.iter().map(|(.., row)| &row.value[..]),
+        );
+        Handle::current().block_on(reads.wait());
+        for (schema, id, row) in &with_secrets {
+            self.apply_record(&mut builder, schema, *id, Some(&row.value), row.modified);
+        }
+        self.lookup_cache.invalidate_all();
+        self.publish(builder, revision, &Written::new());
+        self.plugins.publish(&plugins);
+        self.guard.end_load();
+        self.announce(revision);
+        self.metrics.build.observe(started.elapsed());
+        Ok(revision)
+    }
+
+    /// The router before and after changes that are not made.
+    pub fn routers(&self, changes: &[Change]) -> Result<[Box<dyn Routing>; 2], String> {
+        preview::routers(
+            &self.committed.load_full(),
+            self.plugin_registry.load_full(),
+            changes,
+        )
+    }
+
+    /// Applies the events after `from` until the store closes.
+    pub async fn follow(self: Arc<Self>, from: Revision) {
+        tokio::select! {
+            () = self.follow_events(from) => {}
+            () = self.guard.keep_reporting() => {}
+        }
+    }
+
+    async fn follow_events(self: &Arc<Self>, from: Revision) {
+        let mut subscription = Subscription::since_start(Arc::clone(&self.store), from);
+        let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
+        let mut secrets = self.secrets().map(|secrets| secrets.changes());
+        // Some may have arrived since the start.
+        secrets.iter_mut().for_each(watch::Receiver::mark_changed);
+        loop {
+            let generation = subscription.generation();
+            let (upto, has_overlay) = (subscription.position(), self.config.load().pending().is_some());
+            let next = async {
+                tokio::select! {
+                    next = subscription.next() => Some(next),
+                    () = self.guard.retry_due() => None,
+                    () = tokio::time::sleep(REVIEW_INTERVAL), if has_overlay => {
+                        Some(Ok(Some(EventPage { events: Vec::new(), upto })))
+                    }
+                }
+            };
+            let next = self.rotating_secrets(&mut secrets, next).await;
+            let step = match next {
+                None => Step::Reload,
+                Some(Ok(Some(page))) => {
+                    backoff.reset();
+                    self.take_events(page).await
+                }
+                Some(Err(_)) if subscription.generation() != generation => {
+                    self.forget_revisions();
+                    Step::Reload
+                }
+                Some(Ok(None)) => return self.leave_rollout(),
+                Some(Err(EventsError::Compacted { after, floor })) => {
+                    tracing::warn!(%after, %floor, "events compacted; rebuilding the configuration");
+                    Step::Reload
+                }
+                Some(Err(EventsError::View(error))) => {
+                    self.leave_rollout();
+                    self.back_off(&error, &mut backoff).await;
+                    continue;
+                }
+            };
+            if step == Step::Reload {
+                self.leave_rollout();
+                subscription.skip_to(self.reload(&mut backoff).await);
+            }
+        }
+    }
+
+    /// The state was replaced. Requests use the former configuration, which has no revision, until the new one is loaded.
+    fn forget_revisions(&self) {
+        self.served.send_replace(Revision::ZERO);
+        self.plugins.forget_revisions();
+        let mut problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
+        problems.clear();
+    }
+
+    async fn take_events(self: &Arc<Self>, page: EventPage) -> Step {
+        let _large = (page.events.len() >= LARGE_PAGE_EVENTS).then(LargeChange::begin);
+        let step = self.guard.step(&page);
+        if step == Step::Compile {
+            let reads = FirstReads::of_events(&self.committed.load().vaults, &page);
+            reads.wait().await;
+            let plugins = self.compile_plugins(&page).await;
+            self.apply_events(page, plugins);
+            self.begin_rollout().await;
+            return step;
+        }
+        self.review_rollout(&page);
+        self.leave_rollout();
+        // Credentials are still revoked, and the Admin API needs the current schemas to accept a write.
+        for event in &page.events {
+            self.lookup_cache.invalidate_after(&event.body);
+            self.handle_broadcast(&event.body);
+        }
+        if let Some(plugins) = self.compile_plugins(&page).await {
+            self.plugins.publish(&plugins);
+        }
+        step
+    }
+
+    /// Tries until the store can be read. It takes seconds if the configuration is large.
+    async fn reload(self: &Arc<Self>, backoff: &mut Backoff) -> Revision {
+        loop {
+            self.plugins.messages_lost();
+            let watcher = Arc::clone(self);
+            match tokio::task::spawn_blocking(move || watcher.load_all()).await {
+                Ok(Ok(revision)) => return revision,
+                Ok(Err(error)) => self.back_off(&error, backoff).await,
+                Err(error) => self.back_off(&error, backoff).await,
+            }
+        }
+    }
+
+    /// Starts the task that applies changes of endpoints to upstreams.
+    pub fn follow_endpoints(&self) {
+        let (table, config) = (Arc::clone(&self.resolver.endpoints), Arc::clone(&self.config));
+        let committed = Arc::clone(&self.committed);
+        let following = follow_endpoints(table, move || {
+            let (served, mut all) = (config.load(), committed.load().upstreams.clone());
+            for (name, upstream) in served
+                .pending()
+                .into_iter()
+                .flat_map(|pending| &pending.upstreams)
+            {
+                all.insert(format!("pending {name}").into(), Arc::clone(upstream));
+            }
+            all
+        });
+        self.tasks.spawn("follow endpoints", following);
+    }
+
+    pub fn secrets(&self) -> Option<Arc<Secrets>> {
+        self.plugin_registry.load().vault_settings().secrets.clone()
+    }
+
+    /// What the change with this revision left unusable. An entity that nobody wrote counts for all changes that were
+    /// compiled together.
+    pub fn problems_of(&self, revision: Revision) -> Vec<String> {
+        let problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
+        let found = problems
+            .iter()
+            .filter(|(revisions, _)| revisions.contains(&revision));
+        found.flat_map(|(_, problems)| problems.clone()).collect()
+    }
+
+    /// Waits for `next`, and meanwhile publishes new values of secrets. One task does both, so neither undoes the other.
+    async fn rotating_secrets<T>(
+        &self,
+        changes: &mut Option<watch::Receiver<()>>,
+        next: impl Future<Output = T>,
+    ) -> T {
+        let Some(changes) = changes else {
+            return next.await;
+        };
+        let mut next = pin!(next);
+        loop {
+            tokio::select! {
+                next = &mut next => return next,
+                Ok(()) = changes.changed() => {}
+            }
+            tokio::time::sleep(ROTATION_DELAY).await;
+            changes.mark_unchanged();
+            let config = CompiledConfig::clone(&self.committed.load());
+            let revision = config.revision;
+            let mut builder = ConfigBuilder::new(config, self.plugin_registry.load_full());
+            let is_outdated = |pending: &CompiledConfig| !pending.vaults.outdated().is_empty();
+            if builder.rotate_secrets() {
+                self.publish(builder, revision, &Written::new());
+            } else if self.config.load().pending().is_some_and(is_outdated) {
+                self.recompile_and_serve();
+            }
+        }
+    }
+
+    fn keep_problems(&self, page: &EventPage, written: &Written, before: &CompiledConfig) {
+        let writers = LazyCell::new(|| {
+            let pairs = written
+                .iter()
+                .flat_map(|(revision, all)| all.iter().map(|one| (*one, *revision)));
+            BTreeMap::from_iter(pairs)
+        });
+        let writer = |entity: &Subject| writers.get(entity).copied();
+        let first = page.events.first().map_or(page.upto, |event| event.revision);
+        for (revision, new) in self.committed.load().unusable.set_since(&before.unusable, writer) {
+            let revisions = revision.map_or(first..=page.upto, |own| own..=own);
+            let mut problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
+            problems.truncate(PROBLEM_CHANGES_MAX - 1);
+            problems.push_front((revisions, new.warnings()));
+        }
+    }
+
+    async fn back_off(&self, error: &(dyn Error + Sync), backoff: &mut Backoff) {
+        troop_telemetry::background::retrying("the proxy cannot read changes", &error);
+        tracing::error!(%error, "store cannot be read; serving the last configuration");
+        tokio::time::sleep(backoff.next_delay(rand::random())).await;
+    }
+
+    /// The plugins after these events, if their code changed. Compiling takes time, so it has a thread.
+    async fn compile_plugins(&self, page: &EventPage) -> Option<Arc<PluginSet>> {
+        if !page.events.iter().any(Plugins::is_concerned) {
+            return None;
+        }
+        let (plugins, events) = (Arc::clone(&self.plugins), page.events.clone());
+        let compiled = tokio::task::spawn_blocking(move || plugins.after(&events)).await;
+        if let Err(error) = &compiled {
+            tracing::error!(%error, "plugins from the cluster not compiled; keeping the former ones");
+        }
+        compiled.ok()
+    }
+
+    /// Replaces the plugins whose code can change.
+    fn plugin_registry_of(&self, plugins: &PluginSet) -> Arc<PluginRegistry> {
+        let registry = Arc::new(self.plugin_registry.load().with_changed(plugins.running()));
+        self.plugin_registry.store(Arc::clone(&registry));
+        registry
+    }
+
+    fn apply_events(&self, page: EventPage, plugins: Option<Arc<PluginSet>>) {
+        let started = Instant::now();
+        let (mut builder, mut written) = (None, Written::new());
+        if let Some(plugins) = &plugins {
+            let registry = self.plugin_registry_of(plugins);
+            let config = CompiledConfig::clone(&self.committed.load());
+            let builder = builder.insert(ConfigBuilder::new(config, registry));
+            for name in plugins.changed() {
+                let instances = builder.replace_plugin(name);
+                written.entry(page.upto).or_default().extend(instances);
+            }
+        }
+        for event in &page.events {
+            self.lookup_cache.invalidate_after(&event.body);
+            if let Some(subject) = self.apply_event(&mut builder, event) {
+                written.entry(event.revision).or_default().push(subject);
+            }
+        }
+        let has_rollout_changed = self.review_rollout(&page);
+        if let Some(builder) = builder {
+            let before = self.committed.load_full();
+            self.publish(builder, page.upto, &written);
+            self.keep_problems(&page, &written, &before);
+            self.metrics.build.observe(started.elapsed());
+        } else if has_rollout_changed {
+            self.serve();
+        }
+        if let Some(plugins) = &plugins {
+            self.plugins.publish(plugins);
+        }
+        page.events
+            .iter()
+            .for_each(|event| self.handle_broadcast(&event.body));
+        self.announce(page.upto);
+        self.record_propagation(&page);
+    }
+
+    /// Records how long each revision of the page took until it was served.
+    fn record_propagation(&self, page: &EventPage) {
+        let mut revisions: Vec<Revision> = page.events.iter().map(|event| event.revision).collect();
+        revisions.dedup();
+        for applied in revisions
+            .into_iter()
+            .filter_map(|revision| self.store.applied_at(revision))
+        {
+            self.metrics.propagation.observe(applied.elapsed());
+        }
+    }
+
+    /// Applies health overrides to their upstream, gives plugins their messages, and passes all broadcasts on to
+    /// the subscribers.
+    fn handle_broadcast(&self, body: &EventBody) {
+        let EventBody::Broadcast { channel, data, .. } = body else {
+            return;
+        };
+        // Every change of records comes with a note. These would push other messages out of the queue.
+        if ChangeNote::is_in(body) {
+            return;
+        }
+        if channel == HealthOverride::CHANNEL {
+            self.handle_health_override(data);
+        }
+        if let Some(name) = addressee(channel) {
+            self.plugins.receive(name, data);
+        }
+        // An error means that there are no subscribers.
+        let _ = self.broadcasts.send(Broadcast {
+            channel: channel.as_str().into(),
+            data: data.clone(),
+        });
+    }
+
+    fn handle_health_override(&self, data: &[u8]) {
+        match HealthOverride::from_bytes(data) {
+            Ok(health_override) => {
+                let (committed, served) = (self.committed.load_full(), self.config.load_full());
+                let sides = served.pending().into_iter().chain([&*committed]);
+                for upstream in sides.filter_map(|config| config.upstream(health_override.upstream)) {
+                    upstream.apply_override(&health_override);
+                }
+            }
+            Err(error) => {
+                tracing::error!(%error, "invalid health override ignored")
+            }
+        }
+    }
+
+    /// Applies one event, and returns its entity if that is in the model. The builder is created by the first event
+    /// that concerns the configuration.
+    fn apply_event(&self, builder: &mut Option<ConfigBuilder>, event: &Event) -> Option<Subject> {
+        let EventBody::Crud {
+            schema,
+            operation,
+            id,
+            entity,
+            ..
+        } = &event.body
+        else {
+            return None;
+        };
+        if !CONFIG_ENTITIES.contains(&schema.as_str()) {
+            return None;
+        }
+        let builder = builder.get_or_insert_with(|| {
+            let config = CompiledConfig::clone(&self.committed.load());
+            ConfigBuilder::new(config, self.plugin_registry.load_full())
+        });
+        let id = Uuid::from_slice(id).unwrap_or_default();
+        let written = entity
+            .as_deref()
+            .filter(|_| matches!(operation, Operation::Create | Operation::Update));
+        self.apply_record(builder, schema, id, written, event.revision);
+        Some((ENTITIES.into_iter().find(|own| own == schema)?, id))
+    }
+
+    fn apply_record(
+        &self,
+        builder: &mut ConfigBuilder,
+        schema: &str,
+        id: Uuid,
+        written: Option<&[u8]>,
+        revision: Revision,
+    ) {
+        if builder.apply_committed(schema, id, written, revision).is_err() {
+            self.records_skipped.fetch_add(1, Relaxed);
+        }
+    }
+
+    fn publish(&self, builder: ConfigBuilder, revision: Revision, written: &Written) {
+        let (mut config, rebuilt) = builder.finish(revision, &self.resolver);
+        for (revision, entities) in written {
+            config.note_change(&self.committed.load(), entities, *revision, now_s());
+        }
+        self.committed.store(Arc::new(config));
+        self.recompile_and_serve();
+        self.start_upstreams(&rebuilt);
+    }
+
+    /// Whoever has waited for a revision finds its model.
+    fn announce(&self, revision: Revision) {
+        let config = self.committed.load();
+        self.snapshot.store(Some(Arc::new(Snapshot {
+            model: config.model.clone(),
+            generation: config.generation,
+            revision,
+        })));
+        self.served.send_replace(revision);
+    }
+
+    fn start_upstreams(&self, rebuilt: &[Arc<Upstream>]) {
+        for upstream in rebuilt {
+            // A change of endpoints during the compilation was applied to the generation before.
+            upstream.refresh_endpoints();
+            self.keep_resolved(upstream);
+            self.start_health_checks(upstream);
+        }
+    }
+
+    fn keep_resolved(&self, upstream: &Arc<Upstream>) {
+        if upstream.has_names() {
+            let resolver = Arc::clone(&self.resolver);
+            self.tasks.spawn(
+                "resolve upstream targets",
+                keep_resolved(Arc::downgrade(upstream), resolver),
+            );
+        }
+    }
+
+    fn start_health_checks(&self, upstream: &Arc<Upstream>) {
+        for state in [TargetState::Up, TargetState::Down] {
+            if upstream.check_interval(state).is_some() {
+                let rounds = Arc::clone(&self.health_checker).run(Arc::downgrade(upstream), state);
+                self.tasks.spawn("check upstream health", rounds);
+            }
+        }
+    }
+}

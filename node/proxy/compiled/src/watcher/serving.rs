@@ -1,0 +1,181 @@
+//! Gives requests the committed configuration, or that with the change of a roll-out.
+//!
+//! The task that follows the events does this, too. So a revision is served on both sides when it is announced.
+
+use super::ConfigWatcher;
+use crate::{
+    config::CompiledConfig,
+    first_reads::FirstReads,
+    overlay::Overlay,
+    plugin_set::Plugins,
+    rollout::{Attempt, Phase, RolloutStage},
+};
+use std::sync::{Arc, MutexGuard, PoisonError};
+use tokio::{runtime::Handle, task::spawn_blocking};
+use troop_store::{EventPage, ViewError, read};
+
+impl ConfigWatcher {
+    /// Decides what is served after these events. Returns whether [`ConfigWatcher::serve`] has to follow.
+    pub(super) fn review_rollout(&self, page: &EventPage) -> bool {
+        let Some(context) = self.rollouts.get() else {
+            return false;
+        };
+        let mut attempt = self.attempt();
+        let summary = |attempt: &Attempt| (attempt.status(), attempt.stage.percent);
+        let before = attempt.as_ref().map(summary);
+        if let Some(overlay) = attempt.as_ref().and_then(Attempt::overlay) {
+            overlay.lookup.invalidate_after(&page.events);
+        }
+        if let Err(error) = read(&*self.store, |view| context.review(&mut attempt, view, page))
+            && let Some(attempt) = &mut *attempt
+        {
+            attempt.fail(unreadable(error));
+        }
+        before != attempt.as_ref().map(summary)
+    }
+
+    /// For a node that misses events: one of them may revoke what the change has.
+    pub(super) fn leave_rollout(&self) {
+        if let Some(attempt) = &mut *self.attempt() {
+            attempt.fail("it cannot follow the committed configuration".to_owned());
+        }
+        self.serve();
+    }
+
+    /// Compiles and serves a change that is due. Later events wait, as they do behind any change.
+    pub(super) async fn begin_rollout(self: &Arc<Self>) {
+        let stage = match &*self.attempt() {
+            Some(attempt) if matches!(attempt.phase, Phase::Loading) => attempt.stage,
+            _ => return,
+        };
+        let watcher = Arc::clone(self);
+        let loaded = spawn_blocking(move || watcher.load_overlay(stage)).await;
+        let mut rebuilt = Vec::new();
+        if let Some(attempt) = &mut *self.attempt() {
+            match loaded {
+                Ok(Ok(None)) => {}
+                Ok(Ok(Some(overlay))) => {
+                    tracing::info!(revision = %stage.revision, percent = stage.percent, "serving the change of a roll-out");
+                    rebuilt.clone_from(&overlay.upstreams);
+                    attempt.phase = Phase::Serving(overlay);
+                }
+                Ok(Err(reason)) => attempt.fail(reason),
+                Err(_) => attempt.fail("compiling the change ended in a panic".to_owned()),
+            }
+        }
+        self.serve();
+        self.start_upstreams(&rebuilt);
+    }
+
+    /// After a change of the committed configuration, or of a secret.
+    pub(super) fn recompile_and_serve(&self) {
+        let mut rebuilt = Vec::new();
+        if let Some(attempt) = &mut *self.attempt()
+            && let Phase::Serving(overlay) = &mut attempt.phase
+        {
+            match self.compile_overlay(overlay) {
+                Ok(()) => rebuilt.clone_from(&overlay.upstreams),
+                Err(reason) => attempt.fail(reason),
+            }
+        }
+        self.serve();
+        self.start_upstreams(&rebuilt);
+    }
+
+    pub(super) fn serve(&self) {
+        let (attempt, committed) = (self.attempt(), self.committed.load_full());
+        let overlay = attempt.as_ref().and_then(Attempt::overlay);
+        let config = match overlay.zip(attempt.as_ref().map(|attempt| attempt.stage.percent)) {
+            None => committed,
+            Some((overlay, 100..)) => Arc::clone(&overlay.config),
+            Some((overlay, percent)) => Arc::new(CompiledConfig {
+                share: Some((percent, Arc::clone(&overlay.config))),
+                ..CompiledConfig::clone(&committed)
+            }),
+        };
+        let before = self.config.load_full();
+        config.vaults.serve_after(&before.vaults);
+        if let Some(context) = self.rollouts.get().filter(|_| config.rollout != before.rollout) {
+            let change = config
+                .rollout
+                .and(overlay)
+                .map(|overlay| Arc::clone(&overlay.change));
+            context.options.source.set_served(change);
+        }
+        self.config.store(config);
+        if overlay.is_some() || before.pending().is_some() {
+            self.plugins
+                .run_with(overlay.and_then(|overlay| overlay.plugins.as_deref()));
+        }
+        if let Some(on_publish) = self.on_publish.get() {
+            on_publish();
+        }
+        if let Some(context) = self.rollouts.get() {
+            let status = attempt.as_ref().map(Attempt::status);
+            context
+                .status
+                .send_if_modified(|told| std::mem::replace(told, status) != *told);
+        }
+    }
+
+    /// `None` if the roll-out has ended meanwhile. Blocks.
+    fn load_overlay(&self, stage: RolloutStage) -> Result<Option<Overlay>, String> {
+        let Some(context) = self.rollouts.get() else {
+            return Ok(None);
+        };
+        context.note(stage.id)?;
+        let found = read(&*self.store, |view| {
+            let Some(change) = context.options.source.change(view, stage.revision)? else {
+                return Ok(None);
+            };
+            Ok::<_, ViewError>(Some((change.conflict(view)?, change)))
+        });
+        let mut overlay = match found.map_err(unreadable)? {
+            None => return Ok(None),
+            Some((Some(conflict), _)) => return Err(conflict),
+            Some((None, change)) => Overlay::new(change, stage.revision, &context.lookup),
+        };
+        let catalog = self.plugins.catalog().load();
+        // Ports and the caches of scripts are those of the whole node.
+        let is_of_node = |entity: &&str| *entity == "listeners" || catalog.registry().is_of_plugin(entity);
+        if stage.percent < 100
+            && let Some(entity) = overlay.entities().find(is_of_node)
+        {
+            return Err(format!(
+                "{entity} cannot differ between the requests of one node; use a guard for this change"
+            ));
+        }
+        if !self.guard.has_room_for(&overlay.page.events) {
+            return Err(
+                "memory_limit has no room for the change beside the committed configuration".to_owned(),
+            );
+        }
+        if overlay.page.events.iter().any(Plugins::is_concerned) {
+            let plugins = self.plugins.after(&overlay.page.events);
+            if let Some(error) = plugins.error_at(stage.revision) {
+                return Err(error);
+            }
+            overlay.plugins = Some(plugins);
+        }
+        let reads = FirstReads::of_events(&self.committed.load().vaults, &overlay.page);
+        Handle::current().block_on(reads.wait());
+        self.compile_overlay(&mut overlay)?;
+        Ok(Some(overlay))
+    }
+
+    fn compile_overlay(&self, overlay: &mut Overlay) -> Result<(), String> {
+        overlay.compile(
+            &self.committed.load_full(),
+            self.plugin_registry.load_full(),
+            &self.resolver,
+        )
+    }
+
+    fn attempt(&self) -> MutexGuard<'_, Option<Attempt>> {
+        self.attempt.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn unreadable(error: ViewError) -> String {
+    format!("its store cannot be read: {error}")
+}
