@@ -141,12 +141,12 @@ totals: 42
     #[test]
     fn our_files_have_paths_relative_to_the_root() {
         assert_eq!(
-            owner_of("/work/x/node/proxy/gateway/src/proxy/validate.rs"),
-            "node/proxy/gateway/src/proxy/validate.rs"
+            owner_of("/work/x/node/proxy/gateway/src/proxy/route/validate.rs"),
+            "node/proxy/gateway/src/proxy/route/validate.rs"
         );
         assert_eq!(
-            owner_of("node/proxy/gateway/src/proxy/validate.rs"),
-            "node/proxy/gateway/src/proxy/validate.rs"
+            owner_of("node/proxy/gateway/src/proxy/route/validate.rs"),
+            "node/proxy/gateway/src/proxy/route/validate.rs"
         );
     }
 

@@ -166,7 +166,7 @@ pub struct RouteSettings {
     /// Response status for plain requests to a route that is for TLS only.
     pub redirect_status: u16,
     pub redirect_port: u16,
-    /// See `proxy/ingress_nginx.rs`.
+    /// The route comes from an Ingress that was written for ingress-nginx, and is matched as there.
     pub is_ingress_nginx: bool,
 }
 

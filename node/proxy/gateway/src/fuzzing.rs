@@ -15,7 +15,7 @@ use crate::{
         request::{BodyFraming, ParsedRequest, parse as parse_request},
         response::{set_framing, write_head},
     },
-    proxy::validate::{self, RequestTarget},
+    proxy::route::validate::{self, RequestTarget},
     upstream::http1::{
         request_head::{BodyLength, ForwardedHeaders, RequestHead},
         response_head::{Expected, Framing, HeadError, Parsed, ResponseHead, parse},

@@ -5,7 +5,6 @@ mod served_certificates;
 mod warnings;
 
 use crate::{
-    admission::memory::MemoryWatch,
     downstream::{
         listener::{BoundAddress, ListenError, bind_udp, listen},
         tls::{
@@ -22,13 +21,13 @@ use crate::{
     },
     open_ports::OpenPorts,
     options::{CurrentOptions, GatewayOptions, TlsOptions},
+    protections::{admission::memory::MemoryWatch, watchdog::Watchdog},
     proxy::{
-        connection_limit::ConnectionLimiter,
-        explain::{ExplainError, explain},
+        client::connection_limit::ConnectionLimiter,
+        route::explain::{ExplainError, explain},
         worker::{WorkerCommand, WorkerParts},
     },
     trial::{TrialError, Trials},
-    watchdog::Watchdog,
     worker::{self, WorkerSockets},
 };
 use control::WorkerControl;
@@ -265,7 +264,10 @@ impl Gateway {
         let samples_requests = shared.options.samples_requests;
         let control = WorkerControl::new(&shared.options, log_files, &metrics, &mut sockets);
         let mut gateway = Gateway {
-            body_budget: crate::proxy::body_budget::new(&shared.options.limits, &config_watcher.config),
+            body_budget: crate::proxy::client::body_budget::new(
+                &shared.options.limits,
+                &config_watcher.config,
+            ),
             config_watcher,
             lookup,
             bound: addresses,

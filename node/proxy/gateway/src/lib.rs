@@ -8,25 +8,22 @@
 //! | `gateway` | start, drain and stop of the data plane |
 //! | `open_ports` | opens and closes the ports of the entities `listeners` |
 //! | `worker` | one thread with its runtime: accept loop and sockets |
-//! | `watchdog` | reports stuck workers, and the routes whose plugins keep workers busy |
 //! | `trial` | requests that people try, with a record of each step |
 //! | `subrequests` | requests that plugins send through the routes |
 //! | `stream` | TCP, TLS passthrough and UDP proxying |
 //! | `downstream` | listeners, PROXY protocol, TLS termination, HTTP/1.1 and HTTP/2 connections, WebSocket tunnels |
 //! | `proxy` | the phases of a request: validate, route, plugins, forward, respond, log |
 //! | `upstream` | retries, connection pools, HTTP/1.1 and HTTP/2 towards the service |
-//! | `admission` | room for connections and requests, and the share of each service |
-//! | `worker_time` | the turns that routes with slow plugins take |
+//! | `protections` | the share of each service, turns for slow plugins, overload detection, and the watchdog |
 //! | `observe` | access log, span export, metrics, traffic by route |
 //! | `sharing` | traffic, samples and reports that nodes exchange |
 //! | `options` | the argument of [`Gateway::start`] |
-//! | the rest | overload detection, and the verification of clients of the node's own APIs |
+//! | the rest | the verification of clients of the node's own APIs |
 //!
 //! Workers own their connections, pools and counters and never wait for each other. Store reads, DNS and
 //! compilation of the configuration run on the control runtime. Workers get the result as one immutable
 //! `CompiledConfig`, which a request reads once.
 
-mod admission;
 mod certificate_expiry;
 mod client_authorities;
 mod downstream;
@@ -38,16 +35,14 @@ pub mod kong_metrics;
 mod observe;
 mod open_ports;
 mod options;
-mod overload;
+mod protections;
 mod proxy;
 pub mod sharing;
 mod stream;
 mod subrequests;
 mod trial;
 mod upstream;
-mod watchdog;
 mod worker;
-mod worker_time;
 
 pub use crate::{
     certificate_expiry::CertificateExpiry,
@@ -74,7 +69,7 @@ pub use crate::{
         Charset, GatewayOptions, KeepaliveOptions, KeyFiles, ListenOptions, ListenerBounds, TlsOptions,
         Tracing,
     },
-    proxy::explain::ExplainError,
+    proxy::route::explain::ExplainError,
     trial::TrialError,
 };
 pub use troop_backends::{

@@ -1,87 +1,47 @@
 //! The phases of a request, in order:
 //!
 //! ```text
-//! validate       refuses malformed requests                          validate.rs
-//! rewrite        global plugins                                      rewritten.rs
+//! validate       refuses malformed requests                          route/validate.rs
+//! rewrite        global plugins                                      route/rewritten.rs
 //! route          finds the route, checks its protocol                route.rs
-//! admit          refuses a service that has its share of the worker  admit.rs
-//! access         plugins of route, service and consumer              plugins.rs
-//! policy         filters, mirrors, timeouts and retries of a route   policy.rs
+//! admit          refuses a service that has its share of the worker  access/admit.rs
+//! access         plugins of route, service and consumer              access/plugins.rs
+//! policy         filters, mirrors, timeouts and retries of a route   access/policy.rs
 //! forward        picks a backend, sends the request, retries         forward.rs
-//! fail_over      plugins that know another upstream                  failover.rs
-//! response       plugins that need the whole response                response_phase.rs
-//! exit           plugins that change the gateway's own responses     exit_phase.rs
+//! fail_over      plugins that know another upstream                  forward/failover.rs
+//! response       plugins that need the whole response                respond/response_phase.rs
+//! exit           plugins that change the gateway's own responses     respond/exit_phase.rs
 //! header_filter  plugins, then the gateway's own headers             respond.rs
-//! body_filter    plugins, while the body is sent                     body_filters.rs
-//! log            plugins, access log, spans                          exchange_log.rs
+//! body_filter    plugins, while the body is sent                     respond/body_filters.rs
+//! log            plugins, access log, spans                          log/exchange_log.rs
 //! ```
 //!
 //! Each phase may end the request with a response; the last three run in any case. No phase takes a lock.
 
-mod admit;
-mod attempts;
-pub(crate) mod body_budget;
-mod body_filters;
-pub(crate) mod certificate_phase;
+pub(crate) mod access;
 pub(crate) mod client;
-pub(crate) mod client_response;
-pub(crate) mod client_tls;
-pub(crate) mod connection_limit;
-mod counting;
-mod early_headers;
-mod edited_service;
-mod edited_tls;
-pub(crate) mod exchange_log;
-mod exit_phase;
-pub(crate) mod explain;
-mod failover;
-pub(crate) mod flush_tracker;
-mod forward;
-mod http3_hosts;
-mod identity_headers;
-mod ingress_nginx;
-mod internal_redirects;
-mod late_info;
-pub(crate) mod min_rate;
-mod mirror_load;
-mod mirrors;
-pub(crate) mod plugins;
-mod policy;
-pub(crate) mod port_connection;
-pub(crate) mod refused_head;
-mod request_filters;
-mod respond;
-pub(crate) mod response_body;
-mod response_buffering;
-pub(crate) mod response_headers;
-mod response_parts;
-mod response_phase;
-mod rewritten;
-mod route;
-mod routed_request;
-mod sample;
-mod spans;
-mod stored_response;
-mod tail_line;
-mod trace;
-pub(crate) mod validate;
-pub(crate) mod withheld_token;
+pub(crate) mod forward;
+pub(crate) mod log;
+pub(crate) mod respond;
+pub(crate) mod route;
 pub(crate) mod worker;
 
 use crate::{
     in_place::boxed,
     proxy::{
-        client::Client,
-        client_response::ClientResponse,
-        client_tls::TlsInfo,
-        exchange_log::MatchedEntity,
-        identity_headers::remove_other_spellings,
-        plugins::{AccessOutcome, PluginChain},
-        response_parts::ResponseParts,
-        rewritten::RewrittenHead,
-        routed_request::RoutedRequest,
-        trace::ExchangeTrace,
-        validate::RequestTarget,
+        access::{
+            identity_headers::remove_other_spellings,
+            plugins::{self, AccessOutcome, PluginChain},
+            request_filters, withheld_token,
+        },
+        client::{Client, http3_hosts, tls::TlsInfo},
+        log::{exchange_log::MatchedEntity, trace::ExchangeTrace},
+        respond::{client_response::ClientResponse, response_parts::ResponseParts},
+        route::{
+            rewritten::RewrittenHead,
+            routed_request::RoutedRequest,
+            validate::{self, RequestTarget},
+        },
         worker::ConfigHandle,
     },
     upstream::retry::{AttemptLog, UpstreamResponse},

@@ -4,10 +4,8 @@
 use crate::{
     downstream::{client_io::ClientIo, http1},
     proxy::{
-        client::{Client, ClientSource},
-        client_tls::TlsInfo,
-        port_connection::PortConnection,
-        withheld_token,
+        access::withheld_token,
+        client::{Client, ClientSource, port_connection::PortConnection, tls::TlsInfo},
         worker::Worker,
     },
 };

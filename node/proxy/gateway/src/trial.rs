@@ -5,9 +5,7 @@
 use crate::{
     downstream::{client_io::ClientIo, http1},
     proxy::{
-        client::{Client, ClientSource},
-        client_tls::TlsInfo,
-        port_connection::PortConnection,
+        client::{Client, ClientSource, port_connection::PortConnection, tls::TlsInfo},
         worker::Worker,
     },
 };

@@ -9,11 +9,11 @@ mod quic;
 use crate::{
     downstream::tls::TlsAcceptors,
     options::ListenOptions,
+    protections::watchdog::Watchdog,
     proxy::worker::{Worker, WorkerParts},
     stream::udp,
     subrequests,
     trial::{self, Trial},
-    watchdog::Watchdog,
     worker::{
         accept::{ListenerProtocol, accept_all},
         listeners::PortSocket,

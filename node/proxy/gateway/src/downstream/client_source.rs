@@ -3,8 +3,8 @@
 //! Connections of trusted proxies are not limited: many clients share one proxy.
 
 use crate::{
-    admission::connections::ConnectionSlot,
     downstream::proxy_protocol::{self, ProxyHeaderError},
+    protections::admission::connections::ConnectionSlot,
     proxy::{
         client::{ClientSource, DRAIN_GRACE},
         worker::Worker,

@@ -18,7 +18,7 @@ use crate::{
         client_io::ClientIo,
         http1::{close::close, close_reason::CloseReason, connection::Http1Connection, exchange::Exchange},
     },
-    proxy::{client::Client, response_headers::AfterResponse},
+    proxy::{client::Client, respond::response_headers::AfterResponse},
 };
 use std::{future::poll_fn, rc::Rc, task::Poll};
 

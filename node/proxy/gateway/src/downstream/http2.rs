@@ -15,7 +15,11 @@ use crate::{
         websocket_over_http2,
     },
     in_place::boxed,
-    proxy::{self, client::Client, flush_tracker::FlushTracker, refused_head::log_unreadable_request},
+    proxy::{
+        self,
+        client::{Client, flush_tracker::FlushTracker},
+        log::refused_head::log_unreadable_request,
+    },
 };
 use http::{Request, Response, Version};
 use hyper::{body::Incoming, rt::Executor, server::conn::http2, service::service_fn};

@@ -1,12 +1,12 @@
 //! The socket below the HTTP/2 codec. Windows say how much a client is willing to receive; whether it reads shows only
 //! here. A client that does not read holds the buffers of all its streams, and the kernel's. So the rate is measured as
-//! over HTTP/1.1 ([`MinRate`](crate::proxy::min_rate::MinRate)), and a stalled connection is reset.
+//! over HTTP/1.1 ([`MinRate`](crate::proxy::client::min_rate::MinRate)), and a stalled connection is reset.
 //! The codec writes and flushes each response by itself. Small writes are gathered until it has no more to do
 //! ([`Http2Io::poll_send`]). The limit for heads in its SETTINGS is replaced by the one that holds.
 
 use crate::{
     downstream::{client_io::ClientIo, http2_targets::TargetFilter},
-    proxy::{client::Client, flush_tracker::FlushTracker},
+    proxy::client::{Client, flush_tracker::FlushTracker},
 };
 use bytes::{Buf, Bytes, BytesMut};
 use http::Uri;

@@ -5,7 +5,7 @@
 
 use crate::{
     downstream::{stream_body::StreamBody, stream_headers::response_map, stream_resets::ResetPace},
-    proxy::{client::Client, client_response::ClientResponse},
+    proxy::{client::Client, respond::client_response::ClientResponse},
 };
 use http::{HeaderMap, HeaderValue, Response, header};
 use std::{

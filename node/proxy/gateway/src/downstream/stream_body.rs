@@ -4,7 +4,7 @@
 //! therefore shared with the task of its stream, which goes on reading when the codec does not.
 
 use crate::{
-    proxy::{client::BufferedResponse, response_body::ResponseBody},
+    proxy::{client::BufferedResponse, respond::response_body::ResponseBody},
     upstream::http1::response_body::ResponseBodyError,
 };
 use bytes::Bytes;

@@ -23,7 +23,7 @@ use crate::{
         },
     },
     options::TlsOptions,
-    proxy::client_tls::TlsInfo,
+    proxy::client::tls::TlsInfo,
 };
 use arc_swap::ArcSwap;
 use rustls::{

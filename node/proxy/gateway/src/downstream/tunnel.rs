@@ -8,7 +8,7 @@ use crate::{
     downstream::lingering::linger,
     proxy::{
         client::{Client, Tunnel},
-        exchange_log::ExchangeLog,
+        log::exchange_log::ExchangeLog,
     },
 };
 use bytes::{Buf, Bytes};

@@ -1,12 +1,25 @@
 //! A client connection, or one stream of it, as its requests see it: addresses, deadlines, counters,
 //! and whether the connection can serve another request.
 
+pub(crate) mod body_budget;
+pub(crate) mod certificate_phase;
+pub(crate) mod connection_limit;
+pub(crate) mod flush_tracker;
+pub(crate) mod http3_hosts;
+mod min_rate;
+pub(crate) mod port_connection;
+pub(crate) mod tls;
+
 use crate::{
-    admission::{connections::ConnectionSlot, shares::Share},
     options::CurrentOptions,
+    protections::admission::{connections::ConnectionSlot, shares::Share},
     proxy::{
-        client_tls::TlsInfo, connection_limit::ConnectionPermit, exchange_log::ExchangeLog,
-        flush_tracker::FlushTracker, min_rate::MinRate, port_connection::PortConnection, worker::Worker,
+        client::{
+            connection_limit::ConnectionPermit, flush_tracker::FlushTracker, min_rate::MinRate,
+            port_connection::PortConnection, tls::TlsInfo,
+        },
+        log::exchange_log::ExchangeLog,
+        worker::Worker,
     },
     upstream::{http1::request_head::ConnectionLines, io::UpstreamIo, pool::ClientPool},
 };

@@ -1,9 +1,17 @@
 //! The `forward` phase: builds the upstream request from the client's request and the plugins' edits, and
 //! sends it.
 
+mod attempts;
+mod edited_service;
+mod edited_tls;
+mod failover;
+pub(crate) mod mirror_load;
+mod mirrors;
+
 use crate::{
     proxy::{
-        ProxyOutcome, RequestState, admit::wait_for_turn, client::Client, routed_request::RoutedRequest,
+        ProxyOutcome, RequestState, access::admit::wait_for_turn, client::Client,
+        route::routed_request::RoutedRequest,
     },
     upstream::{
         context::UpstreamRequest,

@@ -1,22 +1,32 @@
 //! From the outcome of a request to the response: headers, the `header_filter` phase, and what is kept for
 //! the log.
 
+mod body_filters;
+pub(crate) mod client_response;
+mod early_headers;
+mod exit_phase;
+mod late_info;
+pub(crate) mod response_body;
+mod response_buffering;
+pub(crate) mod response_headers;
+pub(crate) mod response_parts;
+mod response_phase;
+mod stored_response;
+
 use crate::{
     proxy::{
         ProxyOutcome, RequestState,
-        body_filters::BodyFilters,
-        client::Tunnel,
-        client_response::ClientResponse,
-        early_headers,
-        exchange_log::{ExchangeLog, LogPhase, millis_since},
-        http3_hosts,
-        late_info::Late,
+        client::{Tunnel, http3_hosts},
+        log::exchange_log::{ExchangeLog, LogPhase, millis_since},
         plugin_failed,
-        response_body::{ResponseBody, ResponseSource},
-        response_buffering,
-        response_headers::{self, AfterResponse, ResponseOrigin},
-        response_parts::ResponseParts,
-        stored_response,
+        respond::{
+            body_filters::BodyFilters,
+            client_response::ClientResponse,
+            late_info::Late,
+            response_body::{ResponseBody, ResponseSource},
+            response_headers::{AfterResponse, ResponseOrigin},
+            response_parts::ResponseParts,
+        },
     },
     upstream::{
         http1::{

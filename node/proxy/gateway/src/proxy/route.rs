@@ -1,11 +1,17 @@
 //! The `route` phase: finds the route of a request as `rewrite` left it.
 
+pub(crate) mod explain;
+mod ingress_nginx;
+pub(crate) mod rewritten;
+pub(crate) mod routed_request;
+mod sample;
+pub(crate) mod validate;
+
 use crate::proxy::{
     RequestState,
-    exchange_log::MatchedEntity,
-    port_connection::{NoListener, PortConnection},
-    routed_request::check_protocol,
-    validate::RequestTarget,
+    client::port_connection::{NoListener, PortConnection},
+    log::exchange_log::MatchedEntity,
+    route::{routed_request::check_protocol, validate::RequestTarget},
 };
 use http::{HeaderName, HeaderValue};
 use std::{net::SocketAddr, sync::Arc};

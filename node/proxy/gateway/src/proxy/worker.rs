@@ -3,7 +3,6 @@
 //! Nothing in it is shared with other workers except behind an `Arc`.
 
 use crate::{
-    admission::{Admission, Holder, memory::MemoryWatch, shares::Share},
     observe::{
         access_log::loggers::AccessLoggers,
         metrics::WorkerMetrics,
@@ -11,14 +10,17 @@ use crate::{
         traffic::table::{TallySender, TrafficTable},
     },
     options::{CurrentOptions, GatewayOptions},
-    overload::OverloadDetector,
+    protections::{
+        admission::{Admission, Holder, memory::MemoryWatch, shares::Share},
+        overload::OverloadDetector,
+        worker_time::WorkerTime,
+    },
     proxy::{
-        connection_limit::ConnectionLimiter,
-        mirror_load::MirrorLoads,
-        plugins::{PluginChain, PluginChains},
+        access::plugins::{PluginChain, PluginChains},
+        client::connection_limit::ConnectionLimiter,
+        forward::mirror_load::MirrorLoads,
     },
     upstream::{context::UpstreamContext, http2::pool::Http2Pool, pool::Http1Pool},
-    worker_time::WorkerTime,
 };
 use arc_swap::{ArcSwap, Cache};
 use std::{

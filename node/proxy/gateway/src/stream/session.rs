@@ -1,9 +1,9 @@
 //! A TCP or UDP session before data is forwarded: route, plugins, and connecting to a backend.
 
 use crate::{
-    admission::{Holder, connections::ConnectionSlot, shares::Share},
     downstream::client_hello::ClientHello,
-    proxy::{client_tls::TlsInfo, plugins::PluginChain, worker::Worker},
+    protections::admission::{Holder, connections::ConnectionSlot, shares::Share},
+    proxy::{access::plugins::PluginChain, client::tls::TlsInfo, worker::Worker},
     upstream::{
         http1::send::UpstreamError,
         picker::{PickedBackend, Picker},

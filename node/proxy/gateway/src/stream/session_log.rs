@@ -5,7 +5,7 @@
 
 use crate::{
     observe::access_log::loggers::SessionLogger,
-    proxy::client_tls::TlsInfo,
+    proxy::client::tls::TlsInfo,
     stream::session::{RoutedSession, SessionEnd, StreamError, StreamSession},
 };
 use std::{borrow::Cow, time::Instant};

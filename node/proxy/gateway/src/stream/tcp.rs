@@ -12,7 +12,10 @@ use crate::{
         tls::TlsAcceptor,
         tunnel::{self, EarlyBytes, TunnelBytes},
     },
-    proxy::{certificate_phase, client::ClientSource, client_tls::TlsInfo, worker::Worker},
+    proxy::{
+        client::{ClientSource, certificate_phase, tls::TlsInfo},
+        worker::Worker,
+    },
     stream::session::{
         OF_INGRESS, RoutedSession, SessionBytes, SessionEnd, StreamError, StreamSession, Transport,
     },

@@ -3,11 +3,11 @@
 //! A session whose backend is no longer an endpoint moves to another with the client's next datagram.
 //!
 //! Client addresses can be forged, so the number of sessions is limited, and so are the datagrams that wait
-//! for a backend. Idle sessions [make room](crate::admission::udp_sessions); beyond that, datagrams are dropped.
+//! for a backend. Idle sessions [make room](crate::protections::admission::udp_sessions); beyond that, datagrams are dropped.
 
 use crate::{
-    admission::{Holder, udp_sessions::UdpActivity},
     downstream::client_hello::ClientHello,
+    protections::admission::{Holder, udp_sessions::UdpActivity},
     proxy::worker::Worker,
     stream::{
         session::{RoutedSession, SessionEnd, StreamError, StreamSession, Transport},

@@ -13,9 +13,7 @@ use crate::{
         tls::TlsAcceptor,
     },
     proxy::{
-        certificate_phase,
-        client::{Client, ClientSource},
-        client_tls::TlsInfo,
+        client::{Client, ClientSource, certificate_phase, tls::TlsInfo},
         worker::Worker,
     },
     stream::tcp::{self, Inbound},

@@ -4,16 +4,18 @@
 //! listener. When it closes, its connections end after their current requests; streams and WebSockets go on.
 
 use crate::{
-    admission::connections::ConnectionSlot,
     downstream::{
         client_hello::ClientHello,
         client_io::ClientIo,
         client_source::{identify_client, sends_something},
         tls::TlsAcceptors,
     },
+    protections::admission::connections::ConnectionSlot,
     proxy::{
-        client::{Client, ClientSource, DRAIN_GRACE},
-        port_connection::{PortConnection, server_name},
+        client::{
+            Client, ClientSource, DRAIN_GRACE,
+            port_connection::{PortConnection, server_name},
+        },
         worker::Worker,
     },
     stream::{

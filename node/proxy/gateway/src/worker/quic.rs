@@ -11,11 +11,13 @@ use crate::{
         tls::{TlsAcceptor, counting::count_handshake},
     },
     proxy::{
-        body_budget::Http3Memory,
-        certificate_phase,
-        client::{Client, ClientSource},
-        client_tls::TlsInfo,
-        port_connection::{PortConnection, server_name},
+        client::{
+            Client, ClientSource,
+            body_budget::Http3Memory,
+            certificate_phase,
+            port_connection::{PortConnection, server_name},
+            tls::TlsInfo,
+        },
         worker::Worker,
     },
 };

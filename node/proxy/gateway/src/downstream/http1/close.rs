@@ -14,8 +14,8 @@ use crate::{
     },
     proxy::{
         client::Client,
-        refused_head::log_refused_head,
-        response_headers::{AfterResponse, ResponseOrigin, add_gateway_headers, into_parts},
+        log::refused_head::log_refused_head,
+        respond::response_headers::{AfterResponse, ResponseOrigin, add_gateway_headers, into_parts},
     },
 };
 use futures_util::future::LocalBoxFuture;

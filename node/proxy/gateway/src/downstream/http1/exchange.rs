@@ -8,7 +8,10 @@ use crate::{
         close_reason::CloseReason, connection::Http1Connection, request::ParsedRequest,
         response::ResponseSender,
     },
-    proxy::{self, response_body::ResponseBody, response_headers::AfterResponse},
+    proxy::{
+        self,
+        respond::{response_body::ResponseBody, response_headers::AfterResponse},
+    },
 };
 use std::{
     cell::{Cell, RefCell},

@@ -1,6 +1,6 @@
 //! Parses the head of a request, and finds out how long its body is.
 //!
-//! What could be read in two ways is refused, here or in `proxy/validate.rs`. Two things are rewritten: a later
+//! What could be read in two ways is refused, here or in `proxy/route/validate.rs`. Two things are rewritten: a later
 //! version 1.x is read as 1.1, and bytes beyond UTF-8 in the target are escaped, because nginx passes them.
 
 use bytes::{Buf, BytesMut};

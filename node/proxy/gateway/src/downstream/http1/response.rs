@@ -3,7 +3,9 @@
 
 use crate::{
     downstream::http1::{close_reason::CloseReason, connection::Http1Connection},
-    proxy::{client_response::ClientResponse, response_body::ResponseBody, response_headers::AfterResponse},
+    proxy::respond::{
+        client_response::ClientResponse, response_body::ResponseBody, response_headers::AfterResponse,
+    },
     upstream::http1::response_head::Framing,
 };
 use http::StatusCode;

@@ -12,7 +12,7 @@ use crate::{
         multiplexed::{HEAD_FACTOR, MultiplexedConnection, StreamFuture},
     },
     in_place::boxed,
-    proxy::{client::Client, refused_head::log_unreadable_request},
+    proxy::{client::Client, log::refused_head::log_unreadable_request},
 };
 use bytes::Bytes;
 use futures_util::FutureExt;

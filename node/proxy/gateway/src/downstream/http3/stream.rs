@@ -9,7 +9,7 @@ use crate::{
         multiplexed::{join_cookies, stream_response},
         stream_body::StreamBody,
     },
-    proxy::{self, client::Client, refused_head::log_unreadable_request},
+    proxy::{self, client::Client, log::refused_head::log_unreadable_request},
 };
 use bytes::Bytes;
 use h3::{

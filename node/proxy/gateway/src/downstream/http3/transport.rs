@@ -8,7 +8,7 @@ use crate::{
         frame_guard::{FrameError, FrameGuard, READ_MAX_BYTES},
         windows::{OpenResponse, Windows},
     },
-    proxy::{body_budget::Http3Memory, worker::Worker},
+    proxy::{client::body_budget::Http3Memory, worker::Worker},
 };
 use bytes::{Buf, Bytes};
 use futures_util::{

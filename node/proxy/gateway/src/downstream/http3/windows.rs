@@ -3,7 +3,7 @@
 //! They start small, and grow for large transfers while the memory budget has room. Without room a transfer is slower,
 //! and nothing is refused.
 
-use crate::proxy::body_budget::Http3Memory;
+use crate::proxy::client::body_budget::Http3Memory;
 use quinn::{Connection, VarInt};
 use std::{
     cell::{Cell, RefCell},

@@ -1,7 +1,7 @@
 //! Counts handshakes by their server name, so that a wrong certificate shows also beside a busier name.
 
 use super::TlsAcceptor;
-use crate::proxy::{client_tls::TlsInfo, worker::Worker};
+use crate::proxy::{client::tls::TlsInfo, worker::Worker};
 use rustls::DistinguishedName;
 use std::io;
 use tokio_rustls::server::TlsStream;

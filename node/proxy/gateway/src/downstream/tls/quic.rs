@@ -4,7 +4,7 @@
 //! stays off, because whoever records it can send it again.
 
 use super::{TlsAcceptor, bound_tickets::with_bound_tickets};
-use crate::proxy::port_connection::server_name;
+use crate::proxy::client::port_connection::server_name;
 use quinn::crypto::rustls::QuicServerConfig;
 use rustls::{
     ServerConfig,

@@ -1,0 +1,371 @@
+//! Decides which connections and requests a worker takes, so that one service cannot use up what all need.
+//!
+//! A worker has room for a number of connections to clients and to backends, of which each service gets a share. When
+//! the process runs short of files or memory, whatever has taken them, that room shrinks to a little more than is in use.
+//! The only service of a node has nobody to leave room for.
+
+pub(crate) mod connections;
+pub(crate) mod memory;
+pub(crate) mod shares;
+pub(crate) mod udp_sessions;
+
+use crate::{
+    observe::metrics::WorkerMetrics,
+    options::GatewayOptions,
+    protections::admission::{
+        connections::Connections,
+        memory::MemoryWatch,
+        shares::{FACTOR, Load, Share, Shares},
+        udp_sessions::UdpSessions,
+    },
+};
+use std::{cell::Cell, rc::Rc, sync::Arc};
+use troop_compiled::compile::Service;
+use troop_http::{error::Refusal, limits::Limits};
+use troop_plugin_api::Matched;
+use troop_telemetry::incident::{self, IncidentKind};
+
+/// Nothing tells when files are free again, so after ten seconds a worker tries.
+const FILES_SHORT_TICKS: u64 = 100;
+/// The least room when files are short.
+const ROOM_MIN_FILES: u64 = 32;
+/// The same for memory. These take some megabytes, so refusing them would not help a node that is full of other things.
+const ROOM_MIN_MEMORY: u64 = 256;
+const TICKS_PER_SECOND: u64 = 10;
+
+pub(crate) struct Admission {
+    pub connections: Rc<Connections>,
+    pub udp_sessions: UdpSessions,
+    shares: Shares,
+    memory: MemoryWatch,
+    usual: Room,
+    room: Cell<Room>,
+    /// With fewer open requests than this, nothing is short.
+    plenty: Cell<u64>,
+    /// Why the room is smaller than usual.
+    shortage: Cell<Option<Refusal>>,
+    files_short_until: Cell<u64>,
+    /// New connections wait, and none can be closed for them.
+    crowded_until: Cell<u64>,
+    ticks: Cell<u64>,
+    /// Admitted requests that wait for the turn of a slow plugin, and have taken nothing yet.
+    queued: Cell<u64>,
+    /// Whether all routes lead to one service. It is kept up to date only while something is nearly short.
+    has_one_service: Cell<bool>,
+    protects_connections: Cell<bool>,
+    protects_memory: Cell<bool>,
+}
+
+#[derive(Clone, Copy)]
+struct Room {
+    connections: u64,
+    sockets: u64,
+    requests: u64,
+}
+
+/// Whose share a request takes.
+#[derive(Clone, Copy)]
+pub(crate) struct Holder<'a> {
+    /// `service`, or `route` for one without a service.
+    pub kind: &'static str,
+    pub entity: Matched<'a>,
+    /// Each request has a connection to a backend for itself.
+    pub needs_socket: bool,
+}
+
+/// An admitted request counts as queued until this is dropped.
+pub(crate) struct Queued<'a>(&'a Admission);
+
+impl Admission {
+    pub fn new(options: &GatewayOptions, metrics: &Arc<WorkerMetrics>, memory: MemoryWatch) -> Self {
+        let usual = Room {
+            connections: options.limits.connections_per_worker_max,
+            sockets: options.limits.upstream_connections_per_worker_max,
+            requests: u64::MAX,
+        };
+        Admission {
+            connections: Connections::new(Arc::clone(metrics)),
+            udp_sessions: UdpSessions::default(),
+            shares: Shares::new(options.workers.get() as u64),
+            memory,
+            usual,
+            room: Cell::new(usual),
+            plenty: Cell::new(usual.plenty()),
+            shortage: Cell::new(None),
+            files_short_until: Cell::new(0),
+            crowded_until: Cell::new(0),
+            ticks: Cell::new(0),
+            queued: Cell::new(0),
+            has_one_service: Cell::new(false),
+            protects_connections: Cell::new(options.limits.protects_connections),
+            protects_memory: Cell::new(options.limits.protects_memory),
+        }
+    }
+
+    pub fn reload(&self, limits: &Limits) {
+        self.protects_connections.set(limits.protects_connections);
+        self.protects_memory.set(limits.protects_memory);
+    }
+
+    #[inline(always)]
+    pub fn admit(&self, holder: Holder<'_>) -> Result<Share, Refusal> {
+        let load = self.shares.load(holder.entity.id, &|| holder.name());
+        if self.shares.totals.requests.get() >= self.plenty.get() {
+            self.check_share(&load, holder.needs_socket)?;
+        }
+        Ok(load.take(holder.needs_socket))
+    }
+
+    #[cold]
+    fn check_share(&self, load: &Load, needs_socket: bool) -> Result<(), Refusal> {
+        if self.fits(load, needs_socket) {
+            return Ok(());
+        }
+        let (name, own, all) = (&load.name, load.requests.get(), self.shares.totals.requests.get());
+        let is_refused = match self.shortage.get() {
+            Some(Refusal::MemoryShort) => true,
+            _ => self.protects_connections.get(),
+        };
+        let refusal = self.report(name, || {
+            let effect = if is_refused {
+                ", and further ones get 503"
+            } else {
+                ""
+            };
+            format!("{name} has {own} of the {all} open requests of a worker{effect}")
+        });
+        if is_refused { Err(refusal) } else { Ok(()) }
+    }
+
+    /// Whether one more request of a service stays within its share.
+    fn fits(&self, load: &Load, needs_socket: bool) -> bool {
+        let (room, totals) = (self.room.get(), &self.shares.totals);
+        let is_alone = self.has_one_service.get() && self.shortage.get().is_none();
+        let may_take = |used, capacity| (is_alone && used < capacity) || load.may_take(used, capacity);
+        // The connection of this request is busy already.
+        may_take(self.connections.busy().saturating_sub(1), room.connections)
+            && may_take(totals.requests.get(), room.requests)
+            && (!needs_socket || may_take(totals.sockets.get(), room.sockets))
+    }
+
+    /// Whether the share of the holder has room for another request. Unlike [`admit`](Self::admit), it reports nothing.
+    pub fn has_room_for(&self, holder: Holder<'_>) -> bool {
+        let load = self.shares.load(holder.entity.id, &|| holder.name());
+        self.fits(&load, holder.needs_socket)
+    }
+
+    /// Whether more than three quarters of the connections to clients or to backends are in use.
+    pub fn is_nearly_full(&self) -> bool {
+        let room = self.room.get();
+        self.connections.open() > room.connections / 4 * 3
+            || self.shares.totals.sockets.get() > room.sockets.min(room.requests) / 4 * 3
+    }
+
+    /// Whether more than one service has open or recent requests.
+    pub fn has_several_services(&self) -> bool {
+        self.shares.active_services() > 1
+    }
+
+    /// The request is left out when the room shrinks to what is in use. So if the worker
+    /// [`is_short`](Self::is_short) when its turn comes, it has to be admitted again.
+    pub fn queue(&self) -> Queued<'_> {
+        self.queued.update(|count| count + 1);
+        Queued(self)
+    }
+
+    /// Whether the room is smaller than usual, because the process is short of files or memory.
+    pub fn is_short(&self) -> bool {
+        self.shortage.get().is_some()
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.connections.open() >= self.room.get().connections
+    }
+
+    /// A new connection waits. True if others close for it as soon as the caller yields.
+    pub fn make_room(&self) -> bool {
+        let (open, busy) = (self.connections.open(), self.connections.busy());
+        self.report("connections", || {
+            let idle = open - busy;
+            format!(
+                "a worker is full with {open} client connections, and closes the oldest of {idle} idle ones"
+            )
+        });
+        let closes = self.connections.close_unused();
+        self.crowded_until
+            .set(if closes { 0 } else { self.ticks.get() + 2 });
+        closes
+    }
+
+    /// Whether clients have to take turns, and so cannot keep their connections.
+    #[inline]
+    pub fn is_crowded(&self) -> bool {
+        self.ticks.get() < self.crowded_until.get()
+    }
+
+    /// How many idle connections to backends fit beside those in use.
+    pub fn idle_sockets_max(&self) -> u64 {
+        let room = self.room.get();
+        room.sockets
+            .min(room.requests)
+            .saturating_sub(self.shares.totals.sockets.get())
+    }
+
+    pub fn files_are_short(&self) {
+        self.files_short_until.set(self.ticks.get() + FILES_SHORT_TICKS);
+        self.follow_shortage();
+    }
+
+    /// `has_one_service` may take long, and is called only while half of the room is in use.
+    pub fn tick(&self, has_one_service: impl FnOnce() -> bool) {
+        let is_half_used = self.shares.totals.requests.get() >= self.plenty.get();
+        self.has_one_service.set(is_half_used && has_one_service());
+        self.ticks.update(|ticks| ticks + 1);
+        self.connections.tick();
+        self.follow_shortage();
+        if self.ticks.get().is_multiple_of(TICKS_PER_SECOND) {
+            self.shares.each_second();
+        }
+    }
+
+    fn follow_shortage(&self) {
+        let are_files_short = self.ticks.get() < self.files_short_until.get();
+        let (shortage, least) = if are_files_short && self.protects_connections.get() {
+            (Some(Refusal::ConnectionsShort), ROOM_MIN_FILES)
+        } else if self.memory.is_short() && self.protects_memory.get() {
+            (Some(Refusal::MemoryShort), ROOM_MIN_MEMORY)
+        } else {
+            (None, u64::MAX)
+        };
+        if self.shortage.replace(shortage) != shortage {
+            // Who has all that is in use now is at its limit.
+            let around = |used: u64| (used + used / FACTOR).max(least);
+            let room = Room {
+                connections: around(self.connections.open()).min(self.usual.connections),
+                requests: around(
+                    self.shares
+                        .totals
+                        .requests
+                        .get()
+                        .saturating_sub(self.queued.get()),
+                ),
+                ..self.usual
+            };
+            self.room.set(room);
+            self.plenty.set(room.plenty());
+        }
+    }
+
+    fn report(&self, subject: &str, detail: impl Fn() -> String) -> Refusal {
+        let refusal = self.shortage.get().unwrap_or(Refusal::ConnectionsShort);
+        let kind = match refusal {
+            Refusal::MemoryShort => IncidentKind::MemoryShort,
+            _ => IncidentKind::ConnectionsShort,
+        };
+        incident::report(kind, subject, detail);
+        refusal
+    }
+}
+
+impl Drop for Queued<'_> {
+    fn drop(&mut self) {
+        self.0.queued.update(|count| count - 1);
+    }
+}
+
+impl Room {
+    fn plenty(self) -> u64 {
+        self.connections.min(self.sockets).min(self.requests) / 2
+    }
+}
+
+impl<'a> Holder<'a> {
+    #[inline]
+    pub fn of(service: &'a Service) -> Self {
+        Holder {
+            kind: "service",
+            entity: service.matched(),
+            needs_socket: !service.http2,
+        }
+    }
+
+    fn name(&self) -> String {
+        match self.entity.name {
+            Some(name) => format!("{} {name}", self.kind),
+            None => format!("{} {}", self.kind, self.entity.id),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn holder(service: u128) -> Holder<'static> {
+        Holder {
+            kind: "service",
+            entity: Matched {
+                id: uuid::Uuid::from_u128(service),
+                name: None,
+                host: None,
+            },
+            needs_socket: false,
+        }
+    }
+
+    fn admit(admission: &Admission, service: u128) -> Result<Share, Refusal> {
+        admission.admit(holder(service))
+    }
+
+    fn loaded(memory: &MemoryWatch) -> (Admission, Vec<Share>) {
+        let admission = Admission::new(&GatewayOptions::default(), &Arc::default(), memory.clone());
+        let held = (0..700).map(|_| admit(&admission, 1).unwrap()).collect();
+        (admission, held)
+    }
+
+    #[test]
+    fn near_the_memory_limit_only_the_largest_service_is_refused() {
+        let memory = MemoryWatch::default();
+        let (admission, _held) = loaded(&memory);
+        let short = Some(Refusal::MemoryShort);
+        for (percent, refusal) in [(79, None), (80, short), (76, short), (74, None)] {
+            memory.record(percent, 100);
+            admission.tick(|| false);
+            assert_eq!(admit(&admission, 1).err(), refusal, "{percent}");
+            let others: Vec<_> = (0..50).map(|_| admit(&admission, 2)).collect();
+            assert!(others.iter().all(Result::is_ok));
+        }
+    }
+
+    #[test]
+    fn a_service_may_fill_the_worker_if_it_is_the_only_one_or_the_protection_is_off() {
+        for (has_one_service, protects_connections, expected) in
+            [(false, true, 700), (true, true, 800), (false, false, 1_000)]
+        {
+            let mut options = GatewayOptions::default();
+            options.limits.upstream_connections_per_worker_max = 800;
+            options.limits.protects_connections = protects_connections;
+            let admission = Admission::new(&options, &Arc::default(), MemoryWatch::default());
+            let take = |_| {
+                admission.tick(|| has_one_service);
+                let holder = Holder {
+                    needs_socket: true,
+                    ..holder(1)
+                };
+                admission.admit(holder).ok()
+            };
+            let held: Vec<Share> = (0..1_000).filter_map(take).collect();
+            assert_eq!(held.len(), expected);
+        }
+    }
+
+    #[test]
+    fn after_a_shortage_of_files_the_largest_service_is_refused_for_a_while() {
+        let (admission, _held) = loaded(&MemoryWatch::default());
+        admission.files_are_short();
+        assert_eq!(admit(&admission, 1).err(), Some(Refusal::ConnectionsShort));
+        assert!(admit(&admission, 2).is_ok());
+        (0..FILES_SHORT_TICKS).for_each(|_| admission.tick(|| false));
+        assert!(admit(&admission, 1).is_ok());
+    }
+}

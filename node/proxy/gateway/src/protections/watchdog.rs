@@ -1,0 +1,211 @@
+//! A thread that samples the workers, and reports those that are stuck and the routes that keep them busy.
+//!
+//! It refuses nothing: each worker [shares out its own time](crate::protections::worker_time). The thread ends with the last worker.
+
+mod counting;
+mod progress;
+
+use crate::observe::traffic::table::TallySender;
+use arc_swap::ArcSwap;
+use progress::{Progress, Sample, Stall};
+use rustc_hash::FxHashMap;
+use std::{
+    fs::File,
+    io,
+    os::unix::fs::FileExt,
+    sync::{
+        Arc, Weak,
+        atomic::Ordering::Relaxed,
+        mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel},
+    },
+    thread::{self, Thread},
+    time::{Duration, Instant},
+};
+use troop_compiled::{config::CompiledConfig, sites::Site};
+use troop_http::timer::TICK;
+use troop_runtime::Activity;
+use troop_telemetry::incident::{self, IncidentKind};
+
+#[derive(Clone)]
+pub(crate) struct Watchdog(SyncSender<WatchedWorker>);
+
+impl Watchdog {
+    pub fn start(
+        config: &Arc<ArcSwap<CompiledConfig>>,
+        workers: usize,
+        tallies: &TallySender,
+    ) -> io::Result<Watchdog> {
+        let (sender, new_workers) = sync_channel(workers);
+        let watch = Watch {
+            config: Arc::downgrade(config),
+            workers: Vec::new(),
+            busy: FxHashMap::default(),
+            next_count: Instant::now(),
+            tallies: tallies.clone(),
+        };
+        let thread = thread::Builder::new().name("watchdog".to_owned());
+        thread.spawn(move || watch.run(&new_workers))?;
+        Ok(Watchdog(sender))
+    }
+
+    /// Watches this thread until the result is dropped.
+    pub fn watch(self) -> Arc<Watchdog> {
+        let guard = Arc::new(self);
+        // It fails only if the watchdog has panicked. The worker serves without it.
+        _ = guard.0.send(WatchedWorker {
+            guard: Arc::downgrade(&guard),
+            thread: thread::current(),
+            activity: Activity::of_thread(),
+            stat: File::open("/proc/thread-self/stat").ok(),
+            cpu_time: None,
+            progress: Progress::default(),
+        });
+        guard
+    }
+}
+
+struct WatchedWorker {
+    guard: Weak<Watchdog>,
+    thread: Thread,
+    activity: Arc<Activity>,
+    /// Kept open, because files may be short when it is needed.
+    stat: Option<File>,
+    /// At the last sample.
+    cpu_time: Option<Duration>,
+    progress: Progress,
+}
+
+impl WatchedWorker {
+    fn sample(&mut self, elapsed: Duration) -> Sample {
+        let call = self.activity.call();
+        let is_needed = call.is_some() || self.progress.is_late();
+        let stat = self.stat.as_ref().filter(|_| is_needed).and_then(read_stat);
+        let before = std::mem::replace(&mut self.cpu_time, stat.map(|(_, cpu_time)| cpu_time));
+        let used = match stat {
+            Some((false, cpu_time)) => cpu_time.saturating_sub(before.unwrap_or(cpu_time)),
+            None if self.stat.is_some() => Duration::ZERO,
+            // It is blocked, or the system does not tell.
+            _ => elapsed,
+        };
+        // The times belong to a call only if it ran before and after they were read.
+        let call = call.filter(|call| self.activity.call() == Some(*call));
+        Sample {
+            elapsed,
+            used,
+            ticks: self.activity.ticks.load(Relaxed),
+            call,
+        }
+    }
+}
+
+/// Whether a thread is blocked, and its time on a processor; see proc_pid_stat(5).
+fn read_stat(file: &File) -> Option<(bool, Duration)> {
+    let mut bytes = [0; 512];
+    let length = file.read_at(&mut bytes, 0).ok()?;
+    let (_, fields) = std::str::from_utf8(&bytes[..length]).ok()?.rsplit_once(") ")?;
+    let times = fields.split(' ').skip(11).take(2);
+    let hundredths = times.map(|time| time.parse::<u64>().ok()).sum::<Option<u64>>()?;
+    Some((
+        fields.starts_with(['S', 'D']),
+        Duration::from_millis(10 * hundredths),
+    ))
+}
+
+struct Watch {
+    config: Weak<ArcSwap<CompiledConfig>>,
+    workers: Vec<WatchedWorker>,
+    /// The sites that keep some worker busy. `None` for one that the configuration no longer has.
+    busy: FxHashMap<u64, Option<Site>>,
+    next_count: Instant,
+    tallies: TallySender,
+}
+
+impl Watch {
+    fn run(mut self, new_workers: &Receiver<WatchedWorker>) {
+        let mut last = Instant::now();
+        loop {
+            match new_workers.recv_timeout(TICK) {
+                Ok(worker) => self.workers.push(worker),
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+            let now = Instant::now();
+            // More is a pause of the whole process.
+            self.look(now, (now - last).min(2 * TICK));
+            last = now;
+        }
+    }
+
+    fn look(&mut self, now: Instant, elapsed: Duration) {
+        self.workers.retain(|worker| worker.guard.strong_count() > 0);
+        for worker in &mut self.workers {
+            let (before, sample) = (worker.progress.stall, worker.sample(elapsed));
+            let used_by_call = worker.progress.add(sample);
+            worker
+                .activity
+                .long_calls_ms
+                .fetch_add(used_by_call.as_millis() as u64, Relaxed);
+            let has_left = |stall: Stall| before >= stall && worker.progress.stall < stall;
+            if has_left(Stall::Stuck) {
+                incident::resolve(IncidentKind::WorkerStuck, worker.thread.id());
+            }
+            if has_left(Stall::Stopped) {
+                incident::resolve(IncidentKind::ProxyStuck, thread::current().id());
+            }
+        }
+        self.follow_busy_sites();
+        self.report();
+        self.count_busy(now);
+    }
+
+    fn follow_busy_sites(&mut self) {
+        let mut earlier = std::mem::take(&mut self.busy);
+        for id in self
+            .workers
+            .iter()
+            .flat_map(|worker| worker.activity.busy_sites())
+        {
+            if !self.busy.contains_key(&id) {
+                let site = earlier.remove(&id).unwrap_or_else(|| self.find(id));
+                self.busy.insert(id, site);
+            }
+        }
+        for id in earlier.into_keys() {
+            incident::resolve(IncidentKind::RouteShed, id);
+        }
+    }
+
+    fn report(&self) {
+        for (id, site) in self.busy_sites() {
+            incident::report(IncidentKind::RouteShed, id, || site.name.clone());
+        }
+        let are_all_stopped = self.stalled(Stall::Stopped).count() == self.workers.len();
+        for worker in self.stalled(Stall::Stuck) {
+            let detail = || {
+                let site = worker.progress.site().and_then(|id| self.find(id));
+                let place = site
+                    .as_ref()
+                    .map_or("no current plugin of a route", |site| site.name.as_str());
+                format!("{} is in {place}", worker.thread.name().unwrap_or("a worker"))
+            };
+            incident::report(IncidentKind::WorkerStuck, worker.thread.id(), detail);
+            if are_all_stopped {
+                incident::report(IncidentKind::ProxyStuck, thread::current().id(), detail);
+            }
+        }
+    }
+
+    fn stalled(&self, least: Stall) -> impl Iterator<Item = &WatchedWorker> {
+        self.workers.iter().filter(move |own| own.progress.stall >= least)
+    }
+
+    fn busy_sites(&self) -> impl Iterator<Item = (u64, &Site)> {
+        self.busy
+            .iter()
+            .filter_map(|(id, site)| Some((*id, site.as_ref()?)))
+    }
+
+    fn find(&self, id: u64) -> Option<Site> {
+        Site::find(&self.config.upgrade()?.load_full(), id)
+    }
+}

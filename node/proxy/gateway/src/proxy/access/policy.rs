@@ -1,0 +1,196 @@
+//! The phases from `access` to `forward` for a route with filters, timeouts or retries. Other requests never come here.
+//!
+//! Preflights and redirects are answered before plugins run, because browsers send no credentials with the first, and
+//! should send none before the second. Plugins see a rewritten path; changes of headers come after theirs.
+
+use crate::{
+    in_place::boxed,
+    proxy::{
+        ProxyOutcome, RequestState,
+        access::request_filters::{Variables, filter_request_headers},
+        log::exchange_log::MatchedEntity,
+        route::routed_request::{RoutedRequest, client_scheme},
+        worker::ConfigHandle,
+    },
+    upstream::retry::UpstreamResponse,
+};
+use http::StatusCode;
+use std::{mem, rc::Rc};
+use troop_compiled::{
+    policy::{
+        Policy,
+        path::{NewPath, NewTarget, OldTarget},
+        redirect::{Origin, Redirect},
+    },
+    recorder::snapshot::Snapshot,
+};
+use troop_http::{error::ProxyError, host::split_host, optional_body::OptionalBody};
+use troop_plugin_api::{Phases, Reply, Request, Scope, Shared};
+
+impl RequestState<'_> {
+    /// Returns when the head of the response is known.
+    pub async fn run_policy(
+        &mut self,
+        config: &Rc<ConfigHandle>,
+        routed: &RoutedRequest<'_>,
+        policy: &Policy,
+        mut body: OptionalBody,
+    ) -> Result<UpstreamResponse, ProxyOutcome> {
+        let has_plugins = !config.instances.is_empty();
+        self.config = has_plugins.then(|| Rc::clone(config));
+        let mut admitted = self.run_filters(routed, |state| state.filter_before_plugins(routed, policy));
+        if admitted.is_err() {
+            self.skip_access(routed);
+        } else if has_plugins {
+            admitted = boxed(|| self.access(routed, &mut body)).await;
+        }
+        let id = self.id;
+        let variables = Variables {
+            routed,
+            request_id: id.as_str(),
+            address: self.address,
+            is_trusted: self.client.trusted.get(),
+            scheme: self.client.scheme(),
+        };
+        for filter in policy
+            .filters
+            .iter()
+            .filter_map(|own| own.response_headers.as_ref())
+        {
+            self.run_filters(routed, |state| {
+                filter.apply(&mut state.response_headers);
+                for (name, value) in variables.variable_headers(filter) {
+                    state.response_headers.set(name, value);
+                }
+                Ok(())
+            })?;
+        }
+        admitted?;
+        let Some(service) = routed.found.payload.service.as_deref() else {
+            return Err(policy
+                .status
+                .map_or(ProxyError::NoService, ProxyError::NoBackendService)
+                .into());
+        };
+        if !self.chain.has(Phases::AFTER_ACCESS) {
+            let mut request = Request::with_edits(routed.request, &mut body, mem::take(&mut self.edits));
+            let is_changed = filter_request_headers(policy, &variables, &mut request);
+            self.edits = request.into_edits();
+            if is_changed {
+                // The client cannot send a changed header as a trailer either.
+                body.reserve_trailers(|| self.chain.identity_headers.with_edited(&self.edits.headers));
+            }
+        }
+        let body = self.start_mirrors(config, routed, policy, body);
+        self.forward_in_time(routed, service, policy, body).await
+    }
+
+    /// Calls `filters`. For a test request, it also records what they have changed.
+    #[inline(always)]
+    fn run_filters(
+        &mut self,
+        routed: &RoutedRequest<'_>,
+        filters: impl FnOnce(&mut Self) -> Result<(), ProxyOutcome>,
+    ) -> Result<(), ProxyOutcome> {
+        let Some(recorder) = &routed.config.instances.recorder else {
+            return filters(self);
+        };
+        let before = Snapshot::of_request(routed.request, &self.edits, &self.response_headers);
+        let outcome = filters(self);
+        let status = match &outcome {
+            Err(ProxyOutcome::PluginResponse(_, reply)) => Some(reply.status),
+            Err(ProxyOutcome::Error(ProxyError::Redirect(status, _))) => Some(status.as_u16()),
+            _ => None,
+        };
+        let after = Snapshot::of_request(routed.request, &self.edits, &self.response_headers);
+        recorder.add_filters(&before, &after, status);
+        outcome
+    }
+
+    /// An error is the response.
+    fn filter_before_plugins(
+        &mut self,
+        routed: &RoutedRequest<'_>,
+        policy: &Policy,
+    ) -> Result<(), ProxyOutcome> {
+        let request = routed.request;
+        if let Some(cors) = policy.last(|filters| filters.cors.as_ref()) {
+            if cors.apply(&request.method, &request.headers, &mut self.response_headers) {
+                return Err(ProxyOutcome::PluginResponse("cors", Box::new(Reply::empty(204))));
+            }
+            if cors.lists_origin(&request.headers) {
+                self.shared.put(Shared::LISTED_ORIGIN, ());
+            }
+        }
+        if let Some(redirect) = policy.redirect() {
+            let status = StatusCode::from_u16(redirect.status).unwrap_or(StatusCode::FOUND);
+            return Err(ProxyError::Redirect(status, self.location(routed, redirect)?).into());
+        }
+        if let Some(host) = policy.last(|filters| filters.rewrite.as_ref()?.host.as_ref()) {
+            self.edits.host = Some(host.clone());
+        }
+        if let Some(path) = policy.new_path() {
+            let NewTarget { path, query } = self.new_target(routed, path)?;
+            self.edits.path = Some(path);
+            self.edits.query = query.or(self.edits.query.take());
+        }
+        Ok(())
+    }
+
+    fn location(&self, routed: &RoutedRequest<'_>, redirect: &Redirect) -> Result<String, ProxyError> {
+        let new = redirect
+            .path
+            .as_ref()
+            .map(|path| self.new_target(routed, path))
+            .transpose()?;
+        let (_, port) = split_host(routed.target.host.as_str());
+        let requested = Origin {
+            scheme: client_scheme(self.client, &routed.request.headers).as_str(),
+            host: routed.host,
+            port: port.strip_prefix(':').and_then(|digits| digits.parse().ok()),
+        };
+        let path = new.as_ref().map_or(routed.target.raw_path, |new| &new.path);
+        let query = new.as_ref().and_then(|new| new.query.as_deref());
+        Ok(redirect.location(&requested, path, query.unwrap_or(self.query(routed))))
+    }
+
+    fn new_target(&self, routed: &RoutedRequest<'_>, new: &NewPath) -> Result<NewTarget, ProxyError> {
+        let (path, found) = (&*routed.target.path, &routed.found.path);
+        let captures = if new.has_groups() {
+            found.captures(path)
+        } else {
+            Vec::new()
+        };
+        let old = OldTarget {
+            path,
+            matched_length: found.length(),
+            captures: &captures,
+            query: self.query(routed),
+        };
+        new.apply(&old).ok_or(ProxyError::BadRequest)
+    }
+
+    /// Without the question mark.
+    fn query<'q>(&'q self, routed: &RoutedRequest<'q>) -> &'q str {
+        let sent = routed.target.query.strip_prefix('?').unwrap_or_default();
+        self.edits.query.as_deref().unwrap_or(sent)
+    }
+
+    /// The plugins of the route still get the response, and log it.
+    pub fn skip_access(&mut self, routed: &RoutedRequest<'_>) {
+        let route = routed.found.payload;
+        let scope = Scope {
+            route: Some(route.settings.id),
+            service: route.service.as_ref().map(|service| service.id),
+            consumer: None,
+        };
+        self.chain = self
+            .client
+            .worker
+            .plugin_chains
+            .get(&routed.config.instances, scope);
+        if self.chain.has(Phases::LOG) {
+            self.matched = Some(MatchedEntity::of(route));
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! The memory budget for the bodies of a gateway. A service has a share of it, and so has a route without a service.
+
+use crate::proxy::{ProxyOutcome, RequestState, client::Client};
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use std::sync::Arc;
+use troop_compiled::config::CompiledConfig;
+use troop_http::{
+    body_memory::MemorySource,
+    error::{ProxyError, Refusal},
+    limits::Limits,
+    optional_body::OptionalBody,
+};
+use troop_plugin_api::{Reply, ReplyBody, ScriptValue, Shared};
+use troop_stdx::budget::{Budget, Charge, Charged, Need, UNCHARGED_MAX_BYTES};
+use troop_telemetry::incident::{self, IncidentKind};
+use uuid::Uuid;
+
+/// Of the memory limit. The rest is for stored responses, the configuration and connections.
+const PERCENT: u64 = 30;
+
+/// The connections of HTTP/3 have one share together. No entity has this id.
+const HTTP3_OWNER: u128 = u128::MAX;
+/// They take at most one part in this many, because their clients can do without HTTP/3.
+const HTTP3_DIVISOR: usize = 4;
+
+/// Memory that HTTP/3 takes for handshakes, windows or incomplete frames, until this is dropped.
+pub(crate) struct Http3Memory(Charge);
+
+impl Http3Memory {
+    pub fn new(budget: &Arc<Budget>) -> Self {
+        Http3Memory(budget.charge(HTTP3_OWNER))
+    }
+
+    /// Returns false if there is no room. The charge then stays as it is.
+    pub fn resize_required(&mut self, bytes: usize) -> bool {
+        self.resize(bytes, HTTP3_DIVISOR, Need::Required)
+    }
+
+    /// The same for memory that only makes a transfer faster. It leaves half of the share for what is required.
+    pub fn resize_optional(&mut self, bytes: usize) -> bool {
+        self.resize(bytes, 2 * HTTP3_DIVISOR, Need::Optional)
+    }
+
+    fn resize(&mut self, bytes: usize, divisor: usize, need: Need) -> bool {
+        let charge = &mut self.0;
+        if bytes <= charge.bytes() {
+            charge.shrink(bytes);
+            return true;
+        }
+        charge.other_bytes().saturating_add(bytes) <= charge.budget().max_bytes() / divisor
+            && charge.grow(bytes, need)
+    }
+}
+
+pub(crate) fn new(limits: &Limits, config: &Arc<ArcSwap<CompiledConfig>>) -> Arc<Budget> {
+    let config = Arc::clone(config);
+    let report = move |budget: &Budget, owner: u128| {
+        incident::report(IncidentKind::MemoryShort, owner, || {
+            detail(&config.load(), budget, owner)
+        });
+    };
+    let max_bytes = usize::try_from(limits.memory_max_bytes / 100 * PERCENT).unwrap_or(usize::MAX);
+    let budget = Budget::new(max_bytes, Box::new(report));
+    budget.set_enforced(limits.protects_memory);
+    budget
+}
+
+fn detail(config: &CompiledConfig, budget: &Budget, owner: u128) -> String {
+    let name = |owner: u128| {
+        let id = Uuid::from_u128(owner);
+        match config.service(id).map(|service| service.name.as_deref()) {
+            Some(Some(name)) => format!("service {name}"),
+            Some(None) => format!("service {id}"),
+            None if owner == HTTP3_OWNER => "connections of HTTP/3".to_owned(),
+            None if id.is_nil() => "requests without a route yet".to_owned(),
+            None => format!("route {id}"),
+        }
+    };
+    let (largest, bytes) = budget.largest_owner().unwrap_or((owner, 0));
+    format!(
+        "bodies of {} find no room; {} of {} MiB are held by {}",
+        name(owner),
+        bytes >> 20,
+        budget.max_bytes() >> 20,
+        name(largest)
+    )
+}
+
+impl MemorySource for Client {
+    fn charge(&self) -> Charge {
+        let (service, route) = self.body_owner.get();
+        let owner = if service.is_nil() { route } else { service };
+        self.worker.body_budget.charge(owner.as_u128())
+    }
+}
+
+impl RequestState<'_> {
+    /// Bodies count for the route that was found, or for none before that.
+    #[inline]
+    pub fn set_body_owner(&self) {
+        self.client
+            .body_owner
+            .set((self.routing.service, self.routing.route));
+    }
+
+    /// The response of a plugin stays in memory until the client has read it. The cache counts its own.
+    pub fn charged_reply(
+        &self,
+        plugin: &'static str,
+        mut reply: Box<Reply>,
+        request_body: &mut OptionalBody,
+    ) -> ProxyOutcome {
+        if let ReplyBody::Exact { bytes, .. } = &mut reply.body
+            && bytes.len() > UNCHARGED_MAX_BYTES
+            && self.shared.get::<ScriptValue>(Shared::PROXY_CACHE_HIT).is_none()
+        {
+            // It is not needed any more, and may hold the room.
+            *request_body = request_body.empty_like();
+            let mut charge = self.client.charge();
+            if !charge.grow_or_report(bytes.len(), Need::Required) {
+                return ProxyError::Refused(Refusal::MemoryShort).into();
+            }
+            *bytes = Bytes::from_owner(Charged(std::mem::take(bytes), charge));
+        }
+        ProxyOutcome::PluginResponse(plugin, reply)
+    }
+}

@@ -1,0 +1,340 @@
+//! The filter `mirrors`: copies of a request for other services, each sent once, by a task of its own on the worker.
+//!
+//! The request never waits for a copy, and a copy holds nothing of the client's connection. Copies are no traffic of
+//! clients, so they are neither counted nor logged as such, and end with the worker.
+
+use crate::{
+    protections::admission::{Holder, shares::Share},
+    proxy::{
+        RequestState,
+        forward::{forwarded_headers, mirror_load::MirrorLoad},
+        respond::response_body::ResponseSource,
+        route::routed_request::RoutedRequest,
+        worker::{ConfigHandle, Worker},
+    },
+    upstream::{
+        context::UpstreamRequest,
+        http1::{
+            request_body::{Http1RequestBody, announces_empty_body},
+            request_head::ForwardedHeaders,
+            response_body::{BodyTimeouts, Http1ResponseBody},
+            response_head::Expected,
+        },
+        pool::ClientPool,
+        retry::{AttemptLog, UpstreamBody, send_http1, send_http2},
+    },
+};
+use http::{HeaderValue, Method};
+use std::{future::poll_fn, rc::Rc, sync::Arc, time::Duration};
+use tokio::{task::spawn_local, time::timeout};
+use troop_backends::affinity::HashInputs;
+use troop_compiled::{compile::Service, policy::Policy};
+use troop_http::{
+    body_files::BodyFiles,
+    body_memory::MemorySource,
+    error::ProxyError,
+    header_overlay::HeaderOverlay,
+    header_scan::HeaderScan,
+    header_table::HeaderTable,
+    limits::Limits,
+    optional_body::OptionalBody,
+    request_body::{
+        ClientConnection, RequestBody,
+        readers::{CopyOwner, RepeatedBody},
+    },
+    request_id::RequestId,
+    slow_bodies::SlowBody,
+    timer::ConnectionTimer,
+};
+use troop_plugin_api::{Edits, UpstreamEdits};
+use troop_stdx::{ClientAddr, budget::Charge};
+
+/// A response is read so that its connection can be used again, which is not worth more than this.
+const RESPONSE_MAX_BYTES: usize = 1 << 20;
+/// The timeouts of a service are pauses. This one ends a copy that never pauses.
+const COPY_TIME_MAX: Duration = Duration::from_secs(600);
+
+/// What the copies of one request share.
+struct CopiedHead {
+    method: Method,
+    headers: HeaderTable,
+    edits: Edits,
+    host: Option<String>,
+    path: String,
+    query: String,
+    address: ClientAddr,
+    id: RequestId,
+    announces_empty_body: bool,
+    buffers_body: bool,
+    is_trusted: bool,
+    scheme: &'static str,
+    /// Client, connection, host, port, path, prefix and via of [`ForwardedHeaders`].
+    forwarded: [String; 7],
+    forwarded_edits: UpstreamEdits,
+}
+
+/// One copy. To its body, it is the client's connection.
+struct RequestCopy {
+    _share: Share,
+    worker: Rc<Worker>,
+    timer: Rc<ConnectionTimer>,
+    config: Rc<ConfigHandle>,
+    service: Service,
+    target: String,
+    load: Rc<MirrorLoad>,
+}
+
+impl RequestState<'_> {
+    /// Returns the body for the request itself. Handshakes of WebSockets are not copied.
+    pub fn start_mirrors(
+        &self,
+        config: &Rc<ConfigHandle>,
+        routed: &RoutedRequest<'_>,
+        policy: &Policy,
+        body: OptionalBody,
+    ) -> OptionalBody {
+        let mirrors = policy
+            .filters
+            .iter()
+            .flat_map(|filters| filters.mirrors.iter().flatten());
+        let drawn = mirrors.filter(|mirror| rand::random::<f64>() * 100.0 < mirror.percent);
+        let services = drawn.filter_map(|mirror| config.service_of(&mirror.service));
+        let usable = services
+            .filter(|service| service.enabled && !service.raw && !routed.target.scan.wants_websocket());
+        let copies: Vec<_> = usable
+            .filter_map(|service| self.copy_for(config, routed, service))
+            .collect();
+        if copies.is_empty() {
+            return body;
+        }
+        let head = Rc::new(self.copied_head(routed, body.length()));
+        let no_body = body.empty_like();
+        let (own, bodies) = match body.into_inner() {
+            Some(body) => {
+                let (own, bodies) =
+                    RepeatedBody::new(body).read_with_copies(copies.iter().map(owner).collect());
+                (Some(own), bodies)
+            }
+            None => (None, Vec::new()),
+        };
+        let mut bodies = bodies.into_iter();
+        for copy in copies {
+            spawn_local(copy.run(Rc::clone(&head), bodies.next()));
+        }
+        no_body.replaced_by(own)
+    }
+
+    fn copy_for(
+        &self,
+        config: &Rc<ConfigHandle>,
+        routed: &RoutedRequest<'_>,
+        service: &Service,
+    ) -> Option<Rc<RequestCopy>> {
+        let worker = &self.client.worker;
+        let (path, query) = (self.edits.path.as_deref(), self.edits.query.as_deref());
+        Some(Rc::new(RequestCopy {
+            load: worker.mirror_loads.admit(service.id, worker.timers.now_ms())?,
+            _share: worker.admit(Holder::of(service)).ok()?.unwatched(),
+            worker: Rc::clone(worker),
+            timer: worker.timers.register(),
+            config: Rc::clone(config),
+            target: routed.upstream_target(service, path, query).into_owned(),
+            service: Service {
+                retries: 0,
+                ..service.clone()
+            },
+        }))
+    }
+
+    fn copied_head(&self, routed: &RoutedRequest<'_>, length: Option<u64>) -> CopiedHead {
+        let (request, edits, settings) = (routed.request, &self.edits, &routed.found.payload.settings);
+        let address = self.address.to_string();
+        let own = forwarded_headers(self.client, &self.id, routed, &address, None);
+        let method = edits.method.as_ref().unwrap_or(&request.method);
+        let client_host =
+            Some(routed.target.host.as_str()).filter(|host| settings.preserve_host && !host.is_empty());
+        let edited_host = edits.host.as_ref().map(HeaderValue::to_str).and_then(Result::ok);
+        let sent_query = routed.target.query.trim_start_matches('?');
+        CopiedHead {
+            announces_empty_body: announces_empty_body(
+                method,
+                request.version,
+                routed.target.scan.has_length,
+                length,
+            ),
+            method: method.clone(),
+            headers: request.headers.clone(),
+            edits: edits.headers.clone(),
+            host: edited_host.or(client_host).map(str::to_owned),
+            path: routed.target.path.to_string(),
+            query: edits.query.as_deref().unwrap_or(sent_query).to_owned(),
+            address: self.address,
+            id: self.id,
+            buffers_body: settings.request_buffering,
+            is_trusted: own.trusted,
+            scheme: own.scheme,
+            forwarded: [
+                own.client,
+                own.connection,
+                own.host,
+                own.port,
+                own.path,
+                own.prefix,
+                own.via,
+            ]
+            .map(str::to_owned),
+            forwarded_edits: UpstreamEdits {
+                forwarded: edits
+                    .upstream
+                    .iter()
+                    .flat_map(|own| own.forwarded.clone())
+                    .collect(),
+                ..UpstreamEdits::default()
+            },
+        }
+    }
+}
+
+fn owner(copy: &Rc<RequestCopy>) -> CopyOwner {
+    let connection: Rc<dyn ClientConnection> = Rc::<RequestCopy>::clone(copy);
+    (connection, Rc::clone(&copy.load.backlog))
+}
+
+impl CopiedHead {
+    fn forwarded(&self, sends_request_id: bool) -> ForwardedHeaders<'_> {
+        let [client, connection, host, port, path, prefix, via] =
+            self.forwarded.each_ref().map(String::as_str);
+        ForwardedHeaders {
+            client,
+            connection,
+            trusted: self.is_trusted,
+            scheme: self.scheme,
+            host,
+            port,
+            path,
+            prefix,
+            via,
+            request_id: self.id.as_bytes(),
+            sends_request_id,
+            connection_lines: None,
+            edits: Some(&self.forwarded_edits),
+        }
+    }
+}
+
+impl RequestCopy {
+    async fn run(self: Rc<Self>, head: Rc<CopiedHead>, body: Option<Box<RequestBody>>) {
+        let connection = Rc::clone(&self);
+        let body = OptionalBody::new(body, connection);
+        let exchange = async {
+            let mut response = self.send(&head, body).await?;
+            let mut received = 0;
+            while received <= RESPONSE_MAX_BYTES
+                && let Some(Ok(chunk)) = poll_fn(|cx| response.poll_chunk(cx)).await
+            {
+                received += chunk.len();
+            }
+            Ok::<_, ProxyError>(())
+        };
+        // Failures of the service are logged where they happen.
+        if let Ok(Err(error)) = timeout(COPY_TIME_MAX, self.timer.wake_on_timeout(exchange)).await {
+            tracing::debug!(service = %self.service.id, ?error, "a request was not copied to a mirror");
+        }
+        if self.load.backlog.has_overflowed.take() {
+            self.load
+                .warn(self.service.id, self.timer.now_ms(), "queued bodies");
+        }
+    }
+
+    async fn send(&self, head: &CopiedHead, mut body: OptionalBody) -> Result<ResponseSource, ProxyError> {
+        let (config, service, worker) = (&**self.config, &self.service, &self.worker);
+        let headers = HeaderOverlay::new(&head.headers, &head.edits);
+        let (scan, own_pool) = (HeaderScan::scan(headers), ClientPool::default());
+        let forwarded = head.forwarded(worker.options.sends_request_id);
+        let request = UpstreamRequest {
+            method: &head.method,
+            target: &self.target,
+            headers,
+            scan: &scan,
+            forwarded: &forwarded,
+            host: head.host.as_deref(),
+            expected: Expected {
+                head_only: head.method == Method::HEAD,
+                ..Expected::default()
+            },
+            own_pool: &own_pool,
+            hash_inputs: HashInputs {
+                of_scripts: None,
+                identity: None,
+                address: head.address,
+                headers,
+                path: &head.path,
+                query: &head.query,
+                captures: &Vec::new,
+            },
+        };
+        let (context, mut log) = (worker.upstream_context(&self.timer, None), AttemptLog::default());
+        if service.http2 {
+            let (response, _) =
+                send_http2(config, service, &request, body.into_body(), &context, &mut log).await;
+            return match response?.body {
+                UpstreamBody::Http2(body) => Ok(ResponseSource::Http2(body)),
+                UpstreamBody::Http1 { .. } => Err(ProxyError::UpstreamFailed),
+            };
+        }
+        if body.length().is_none() && head.buffers_body {
+            body.buffer(true).await?;
+        }
+        let mut body = Http1RequestBody::new_announced(body.into_inner(), head.announces_empty_body);
+        let response = send_http1(config, service, &request, &mut body, &context, &mut log).await?;
+        let (connection, pool_guard) = response.body;
+        let rest = body.rest(&connection);
+        let timeouts = BodyTimeouts {
+            read: response.read_timeout,
+            send: worker.options.limits.send_timeout,
+        };
+        Ok(ResponseSource::Http1(Http1ResponseBody::new(
+            connection,
+            pool_guard,
+            response.head.framing,
+            response.head.reusable_for,
+            rest,
+            timeouts,
+            Rc::clone(&self.timer),
+        )))
+    }
+}
+
+impl MemorySource for RequestCopy {
+    fn charge(&self) -> Charge {
+        self.worker.body_budget.charge(self.service.id.as_u128())
+    }
+}
+
+impl ClientConnection for RequestCopy {
+    fn timer(&self) -> &ConnectionTimer {
+        &self.timer
+    }
+
+    fn limits(&self) -> &Limits {
+        &self.worker.options.limits
+    }
+
+    fn body_max_bytes(&self) -> u64 {
+        0
+    }
+
+    fn body_files(&self) -> Option<&Arc<BodyFiles>> {
+        None
+    }
+
+    fn is_stream(&self) -> bool {
+        false
+    }
+
+    fn admit_slow_body(&self) -> Option<SlowBody> {
+        None
+    }
+
+    fn leave_body_unread(&self) {}
+}

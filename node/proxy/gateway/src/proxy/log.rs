@@ -1,0 +1,9 @@
+//! The `log` phase, and all else that records a request: traffic counts, spans and the lines of `troop tail`.
+
+mod counting;
+pub(crate) mod exchange_log;
+mod internal_redirects;
+pub(crate) mod refused_head;
+mod spans;
+mod tail_line;
+pub(crate) mod trace;

@@ -1,0 +1,233 @@
+//! What the log phase, the access log and tracing need to know of an exchange when it ends. Created only if
+//! one of them reads it.
+
+use crate::{
+    observe::access_log::loggers::RequestLogger,
+    proxy::{access::plugins::PluginChain, client::tls::TlsInfo, log::trace::ExchangeTrace, worker::Worker},
+};
+use http::Version;
+use std::{rc::Rc, sync::Arc, time::Instant};
+use troop_compiled::compile::Route;
+use troop_http::{
+    client_request::ClientRequest, header_table::HeaderTable, known_header::KnownHeader,
+    request_id::RequestId,
+};
+use troop_plugin_api::{
+    Attempt, Edits, Head, Identity, LogRecord, Matched, Phases, Scheme, Shared, Source, Timing,
+};
+use troop_stdx::ClientAddr;
+use troop_telemetry::{AccessLine, trace::SentRequest};
+use uuid::Uuid;
+
+pub(crate) struct ExchangeLog {
+    pub id: RequestId,
+    pub request: ClientRequest,
+    pub started: Instant,
+    pub started_at_ms: u64,
+    pub head_at: Instant,
+    pub status: u16,
+    pub source: Source,
+    pub gateway_ms: u32,
+    pub upstream_ms: Option<u32>,
+    pub client: ClientAddr,
+    pub route: Option<MatchedEntity>,
+    pub service: Option<MatchedEntity>,
+    pub identity: Option<Identity>,
+    pub attempts: Vec<Attempt>,
+    /// The request of each attempt, if these may become spans.
+    pub sent_requests: Option<Arc<Vec<SentRequest>>>,
+    pub request_body_bytes: u64,
+    /// Whether the access log gets a line.
+    pub is_logged: bool,
+    pub exchange_trace: Option<Box<ExchangeTrace>>,
+    pub chain: Rc<PluginChain>,
+    pub scheme: Scheme,
+    pub tls: Option<Rc<TlsInfo>>,
+    pub port: u16,
+    /// Changes to the headers of the request.
+    pub request_edits: Edits,
+    /// Names of the headers among them that hold secrets.
+    pub hidden: Vec<String>,
+    /// `None` if no plugin has a log phase.
+    pub log_phase: Option<LogPhase>,
+}
+
+/// Read by log plugins only.
+pub(crate) struct LogPhase {
+    pub shared: Shared,
+    pub response: HeaderTable,
+    pub upstream_target: Option<String>,
+}
+
+/// An entity's id and name, kept independently of the configuration they come from.
+pub(crate) struct MatchedEntity {
+    pub id: Uuid,
+    pub name: Option<Arc<str>>,
+    /// The host of a service without a name.
+    pub host: Option<Arc<str>>,
+}
+
+impl MatchedEntity {
+    /// The route and its service.
+    pub fn of(route: &Route) -> (MatchedEntity, Option<MatchedEntity>) {
+        let route_entity = MatchedEntity {
+            id: route.settings.id,
+            name: route.settings.name.clone(),
+            host: None,
+        };
+        let service = route.service.as_ref().map(|service| MatchedEntity {
+            id: service.id,
+            name: service.name.clone(),
+            host: service.unnamed_host.clone(),
+        });
+        (route_entity, service)
+    }
+
+    /// The name, or the id if there is none.
+    pub fn display_name(&self) -> String {
+        self.name
+            .as_deref()
+            .map_or_else(|| self.id.to_string(), str::to_owned)
+    }
+
+    fn matched(&self) -> Matched<'_> {
+        Matched {
+            id: self.id,
+            name: self.name.as_deref(),
+            host: self.host.as_deref(),
+        }
+    }
+}
+
+impl ExchangeLog {
+    /// Writes the access log, runs the log phase and exports the spans. `sent` is the size of the response
+    /// body.
+    pub fn finish(&self, worker: &Worker, sent: u64) {
+        if let Some(logger) = worker
+            .access_loggers
+            .borrow()
+            .requests
+            .as_ref()
+            .filter(|_| self.is_logged)
+        {
+            self.write_line(logger, sent);
+        }
+        if let Some(log_phase) = &self.log_phase {
+            self.run_log_plugins(log_phase, sent);
+        }
+        if let (Some(exchange_trace), Some(tracing)) = (&self.exchange_trace, &worker.options.tracing) {
+            exchange_trace.export_spans(tracing, self, worker);
+        }
+    }
+
+    fn write_line(&self, logger: &RequestLogger, sent: u64) {
+        let headers = &self.request.headers;
+        let username = self.identity.as_ref().and_then(|i| i.consumer.username.as_ref());
+        let last = self.attempts.last();
+        let route = self.route.as_ref().map(MatchedEntity::display_name);
+        let service = self.service.as_ref().map(MatchedEntity::display_name);
+        let trace = self
+            .exchange_trace
+            .as_ref()
+            .map(|exchange_trace| exchange_trace.trace.trace_text());
+        logger.write(&AccessLine {
+            remote: self.client,
+            user: username.and_then(|name| str::from_utf8(name.as_bytes()).ok()),
+            at_ms: self.started_at_ms,
+            method: self.request.method.as_str(),
+            target: self.request.target_bytes(),
+            hidden: &self.chain.secrets,
+            version: version(self.request.version),
+            scheme: self.scheme.as_str(),
+            host: match self.request.target_host() {
+                "" => headers.get(KnownHeader::Host).unwrap_or_default(),
+                host => host.as_bytes(),
+            },
+            port: self.port,
+            header: &|name| self.logged_header(name),
+            status: self.status,
+            body_bytes: sent,
+            request_body_bytes: self.request_body_bytes,
+            request_id: self.id.as_bytes(),
+            request_ms: millis_since(self.started),
+            upstream_ms: self.upstream_ms,
+            proxy_ms: Some(self.gateway_ms),
+            upstream: last.map(|attempt| attempt.address),
+            upstream_status: last.and_then(|attempt| attempt.status.or(attempt.failed_as)),
+            route: route.as_deref(),
+            service: service.as_deref(),
+            trace_id: trace.as_deref(),
+        });
+    }
+
+    /// nginx: the access log has headers as plugins left them. Credentials that they added stay out of it.
+    fn logged_header(&self, name: &str) -> Option<&[u8]> {
+        let is_secret = || name.ends_with("authorization") || self.hidden.iter().any(|own| own == name);
+        if self.request_edits.touches(name) && !is_secret() {
+            self.request_edits.first(&self.request, name)
+        } else {
+            self.request.first(name)
+        }
+    }
+
+    fn run_log_plugins(&self, log_phase: &LogPhase, sent: u64) {
+        let now = Instant::now();
+        let record = LogRecord {
+            request_id: self.id.as_str(),
+            request: &self.request,
+            request_edits: &self.request_edits,
+            scheme: self.scheme,
+            tls: self.tls.as_deref().map(TlsInfo::shown),
+            port: self.port,
+            upstream_target: log_phase.upstream_target.as_deref(),
+            request_body_bytes: self.request_body_bytes,
+            status: self.status,
+            response: &log_phase.response,
+            response_body_bytes: sent,
+            source: self.source,
+            attempts: &self.attempts,
+            timing: Timing {
+                request_ms: millis_between(self.started, now),
+                gateway_ms: self.gateway_ms,
+                upstream_ms: self.upstream_ms,
+                receive_ms: millis_between(self.head_at, now),
+            },
+            client: self.client,
+            started_at_ms: self.started_at_ms,
+            route: self.route.as_ref().map(MatchedEntity::matched),
+            service: self.service.as_ref().map(MatchedEntity::matched),
+            identity: self.identity.as_ref(),
+            trace: self
+                .exchange_trace
+                .as_ref()
+                .map(|exchange_trace| &exchange_trace.trace),
+            shared: &log_phase.shared,
+        };
+        for plugin in self.chain.of(Phases::LOG) {
+            match log_phase.shared.late_identity() {
+                None => plugin.handler.log(&record),
+                Some(identity) => plugin.handler.log(&LogRecord {
+                    identity: identity.as_ref(),
+                    ..record
+                }),
+            }
+        }
+    }
+}
+
+fn version(version: Version) -> &'static str {
+    match version {
+        Version::HTTP_10 => "HTTP/1.0",
+        Version::HTTP_2 => "HTTP/2.0",
+        Version::HTTP_3 => "HTTP/3.0",
+        _ => "HTTP/1.1",
+    }
+}
+
+pub(crate) fn millis_since(since: Instant) -> u32 {
+    millis_between(since, Instant::now())
+}
+
+fn millis_between(start: Instant, end: Instant) -> u32 {
+    u32::try_from(end.saturating_duration_since(start).as_millis()).unwrap_or(u32::MAX)
+}

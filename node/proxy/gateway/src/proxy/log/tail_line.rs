@@ -1,0 +1,62 @@
+//! What `troop tail` shows of a request. Query, headers and body may have credentials, so they are never copied.
+
+use crate::proxy::{RequestState, log::exchange_log::millis_since};
+use troop_api_types::{tail::TailedRequest, traffic::TrafficEntity};
+use troop_http::{client_request::ClientRequest, known_header::KnownHeader};
+use troop_stdx::clock::now_ms;
+use troop_traffic::{Cause, ErrorKind};
+use uuid::Uuid;
+
+/// Clients choose these texts, and a line must stay small.
+const TEXT_MAX_BYTES: usize = 200;
+
+impl RequestState<'_> {
+    #[cold]
+    #[inline(never)]
+    pub fn offer_to_tail(&self, request: &ClientRequest, status: u16) {
+        let of_upstream = ErrorKind::new(status, Cause::UpstreamStatus);
+        // It has the status of HTTP, also if the client gets one of gRPC.
+        let kind = self.error.as_deref().unwrap_or(&of_upstream);
+        self.client
+            .worker
+            .tail
+            .offer(&self.routing, kind.status, || self.tail_line(request, kind));
+    }
+
+    fn tail_line(&self, request: &ClientRequest, kind: &ErrorKind) -> TailedRequest {
+        let entity = |id: Uuid| (!id.is_nil()).then_some(TrafficEntity { id, name: None });
+        let authority = match request.target_host() {
+            "" => request.headers.get(KnownHeader::Host).unwrap_or_default(),
+            host => host.as_bytes(),
+        };
+        let host = authority.rsplit(|byte| *byte == b'@').next();
+        let path = request.target_bytes().split(|byte| b"?#;".contains(byte)).next();
+        // Operators turn the sample off if their paths have secrets.
+        let shows_path = self.client.worker.options.samples_requests;
+        let last_failed = self.attempt_log.failures.last().map(|(backend, _)| *backend);
+        let error = (kind.status >= 400).then(|| kind.shown(1));
+        TailedRequest {
+            at_ms: now_ms(),
+            request_id: self.id.as_str().to_owned(),
+            method: shortened(request.method.as_str().as_bytes()),
+            host: shortened(host.unwrap_or_default()),
+            path: path
+                .filter(|path| shows_path && path.starts_with(b"/"))
+                .map(shortened),
+            status: kind.status,
+            duration_ms: millis_since(self.started),
+            route: entity(self.routing.route),
+            service: entity(self.routing.service),
+            target: self.attempt_log.current_backend().or(last_failed),
+            cause: error.as_ref().map(|error| error.cause.clone()),
+            plugin: error.as_ref().and_then(|error| error.plugin.clone()),
+            message: error.map(|error| error.message),
+        }
+    }
+}
+
+fn shortened(text: &[u8]) -> String {
+    let (kept, rest) = text.split_at(text.len().min(TEXT_MAX_BYTES));
+    let mark = if rest.is_empty() { "" } else { "…" };
+    format!("{}{mark}", String::from_utf8_lossy(kept))
+}

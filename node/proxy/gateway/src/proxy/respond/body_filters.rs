@@ -1,0 +1,137 @@
+//! The `body_filter` phase: each chunk of a response passes the plugins in their order, and then the compressor.
+//! A filter that fails aborts the response. It may hold data, or be there to remove some, so neither the rest of the
+//! body nor a regular end is sent. The same holds if there is no memory for what filters hold back.
+
+use crate::{
+    protections::worker_time::Ticket,
+    proxy::{access::plugins::PluginChain, client::Client},
+    upstream::http1::response_body::ResponseBodyError,
+};
+use bytes::Bytes;
+use std::{
+    rc::Rc,
+    task::{Context, Poll, ready},
+};
+use troop_http::{
+    body_memory::{BodyMemory, Demand, RESPONSE_COPIES, USUAL_MAX_BYTES, WAIT_MAX, length_up_to},
+    compressor::Compressor,
+};
+use troop_plugin_api::{Chunk, Phases, Shared, Source};
+use troop_stdx::budget::UNCHARGED_MAX_BYTES;
+
+/// Plugins that filter or read the body.
+pub(crate) struct BodyFilters {
+    chain: Rc<PluginChain>,
+    pub shared: Shared,
+    /// The plugins have seen the last chunk. One of them may end the body early: then nobody sees the rest.
+    pub ended: bool,
+    /// Whether a plugin wants the body as the upstream sent it, and this is that body.
+    is_read_unfiltered: bool,
+    /// `None` after its last output.
+    pub compressor: Option<Compressor>,
+    /// What the plugins got since their last output. They are taken to hold it.
+    held_bytes: usize,
+    copies: usize,
+    memory: BodyMemory,
+    ticket: Ticket,
+}
+
+impl BodyFilters {
+    /// `None` if there is nothing to do.
+    pub fn of(
+        client: &Rc<Client>,
+        chain: &Rc<PluginChain>,
+        shared: &Shared,
+        source: Source,
+        compressor: Option<Compressor>,
+    ) -> Option<Box<BodyFilters>> {
+        (compressor.is_some() || chain.has(Phases::BODY_FILTER) || chain.has(Phases::BODY_READ)).then(|| {
+            Box::new(BodyFilters {
+                chain: Rc::clone(chain),
+                shared: shared.clone(),
+                ended: false,
+                is_read_unfiltered: chain.has(Phases::UNFILTERED) && source == Source::Upstream,
+                compressor,
+                held_bytes: 0,
+                copies: RESPONSE_COPIES,
+                memory: BodyMemory::new(Rc::<Client>::clone(client)),
+                ticket: Ticket::default(),
+            })
+        })
+    }
+
+    pub fn may_change_length(&self) -> bool {
+        self.has_filtering_plugin() || self.compressor.is_some()
+    }
+
+    pub fn has_filtering_plugin(&self) -> bool {
+        self.chain.has(Phases::BODY_FILTER)
+    }
+
+    /// Waits until the plugins have their turn and the memory for the next chunk. `buffered` is its size if it is in
+    /// memory already, and `left` tells the length of the rest of the body.
+    #[inline]
+    pub fn poll_memory(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffered: usize,
+        left: impl FnOnce() -> Option<u64>,
+    ) -> Poll<Result<(), ResponseBodyError>> {
+        if self.chain.is_contended() {
+            let phases = Phases::BODY_FILTER | Phases::BODY_READ;
+            ready!(self.chain.poll_turn(cx, phases, &mut self.ticket));
+        }
+        let bytes = self.held_bytes.saturating_add(buffered);
+        if bytes <= UNCHARGED_MAX_BYTES || !self.has_filtering_plugin() {
+            return Poll::Ready(Ok(()));
+        }
+        if buffered > 0 {
+            // The body itself is charged already.
+            self.copies = RESPONSE_COPIES - 1;
+        }
+        // A filter that takes more than the usual without output drops it, or is a script, whose VM has a limit.
+        let length = left().map(|left| left.saturating_add(self.held_bytes as u64));
+        let demand = Demand {
+            bytes: bytes.min(USUAL_MAX_BYTES),
+            length: length_up_to(length, USUAL_MAX_BYTES),
+            copies: self.copies,
+            wait_max: WAIT_MAX,
+        };
+        let reserved = self.memory.poll_reserve(cx, demand);
+        reserved.map(|fits| fits.then_some(()).ok_or(ResponseBodyError::Filter))
+    }
+
+    /// What the plugins make of a chunk. Kong: a filter gets data and end as the one before it left them, also both at once.
+    pub fn apply(&mut self, data: Bytes, last: bool) -> Result<Bytes, ResponseBodyError> {
+        let (input, input_bytes) = (data.as_ptr(), data.len());
+        let mut chunk = Chunk { data, last };
+        if self.is_read_unfiltered {
+            for plugin in self.chain.of(Phases::UNFILTERED) {
+                plugin.handler.read_unfiltered_body(&mut self.shared, &chunk);
+            }
+        }
+        for plugin in self.chain.of(Phases::NONE) {
+            if plugin.phases.has(Phases::BODY_FILTER)
+                && let Err(failure) = plugin.handler.body_filter(&mut self.shared, &mut chunk)
+            {
+                let plugin = plugin.position.plugin();
+                tracing::error!(plugin, error = %failure, "body filter failed; the response is aborted");
+                return Err(ResponseBodyError::Filter);
+            }
+            if plugin.phases.has(Phases::BODY_READ) {
+                plugin.handler.read_body(&mut self.shared, &chunk);
+            }
+        }
+        self.ended = chunk.last;
+        if chunk.data.is_empty() {
+            self.held_bytes = self.held_bytes.saturating_add(input_bytes);
+            return Ok(chunk.data);
+        }
+        // New data stays in memory until the client has read it.
+        if std::mem::take(&mut self.held_bytes) > 0 || !std::ptr::eq(chunk.data.as_ptr(), input) {
+            chunk.data = self.memory.attach(chunk.data);
+        }
+        self.memory.release();
+        Ok(chunk.data)
+    }
+}

@@ -1,0 +1,574 @@
+//! The response body on its way to the client, and the end of the exchange.
+//!
+//! HTTP/1.1 sends data from the buffer it was received in; HTTP/2's codec takes it in frames. An exchange ends
+//! exactly once: when the codec drops this body, after the last byte or because the client left. The log phase
+//! runs then.
+
+use crate::{
+    proxy::{
+        client::Client,
+        log::exchange_log::ExchangeLog,
+        respond::{body_filters::BodyFilters, response_buffering::PaceCheck},
+    },
+    upstream::{
+        http1::{
+            response_body::{Http1ResponseBody, ResponseBodyError},
+            spooled_body::SpooledBody,
+        },
+        http2::response_body::Http2ResponseBody,
+    },
+};
+use bytes::{Buf, Bytes};
+use http_body::{Body, Frame, SizeHint};
+use std::{
+    pin::Pin,
+    rc::Rc,
+    task::{Context, Poll, ready},
+};
+use tokio::time::Sleep;
+use troop_api_types::signals::Signal;
+use troop_http::{
+    body_memory::MemorySource as _, compressor::Compressor, spool::Spool, timer::ConnectionState,
+    trailers::Trailers,
+};
+
+pub(crate) enum ResponseSource {
+    Memory(Bytes),
+    Http1(Http1ResponseBody),
+    /// Takes the place of `Http1` when the client has proved slow.
+    Spooled(Box<SpooledBody>),
+    Http2(Box<Http2ResponseBody>),
+    /// Read for plugins, or limited by a timeout of the route.
+    ReadAhead(Box<ReadAhead>),
+}
+
+/// A body of which the first part, or all, was read before the response was sent.
+pub(crate) struct ReadAhead {
+    pub front: Bytes,
+    /// The rest, and the trailers.
+    pub rest: ResponseSource,
+    /// By when the rest must have arrived.
+    pub deadline: Option<Pin<Box<Sleep>>>,
+}
+
+impl ReadAhead {
+    #[inline(never)]
+    fn poll_rest(&mut self, cx: &mut Context<'_>) -> PollChunk {
+        let deadline = self.deadline.as_mut().filter(|_| !self.rest.is_done());
+        if deadline.is_some_and(|deadline| deadline.as_mut().poll(cx).is_ready()) {
+            return Poll::Ready(Some(Err(ResponseBodyError::TimedOut)));
+        }
+        self.rest.poll_chunk(cx)
+    }
+
+    fn length(&self) -> Option<u64> {
+        let rest = match (self.rest.is_done(), self.rest.has_trailers()) {
+            (true, true) => None,
+            (true, false) => Some(0),
+            (false, _) => self.rest.length(),
+        };
+        Some(rest? + self.front.len() as u64)
+    }
+}
+
+impl ResponseSource {
+    /// `None` if it is not known before the end.
+    pub fn length(&self) -> Option<u64> {
+        match self {
+            ResponseSource::Memory(bytes) => Some(bytes.len() as u64),
+            ResponseSource::Http1(body) => body.left(),
+            ResponseSource::Spooled(body) => body.left(),
+            ResponseSource::Http2(_) => None,
+            ResponseSource::ReadAhead(body) => body.length(),
+        }
+    }
+
+    /// `None` after the last chunk.
+    pub fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, ResponseBodyError>>> {
+        match self {
+            ResponseSource::Memory(bytes) if bytes.is_empty() => Poll::Ready(None),
+            ResponseSource::Memory(bytes) => Poll::Ready(Some(Ok(std::mem::take(bytes)))),
+            ResponseSource::Http1(body) => body.poll_chunk(cx),
+            ResponseSource::Spooled(body) => body.poll_chunk(cx),
+            ResponseSource::Http2(body) => body.poll_chunk(cx),
+            ResponseSource::ReadAhead(body) if body.front.is_empty() => body.poll_rest(cx),
+            ResponseSource::ReadAhead(body) => Poll::Ready(Some(Ok(std::mem::take(&mut body.front)))),
+        }
+    }
+
+    pub fn is_done(&self) -> bool {
+        match self {
+            ResponseSource::Memory(bytes) => bytes.is_empty(),
+            ResponseSource::Http1(body) => body.is_done(),
+            ResponseSource::Spooled(body) => body.finished().is_some(),
+            ResponseSource::Http2(body) => body.has_ended(),
+            ResponseSource::ReadAhead(body) => body.front.is_empty() && body.rest.is_done(),
+        }
+    }
+
+    /// The source that reads from the service.
+    fn innermost(&mut self) -> &mut ResponseSource {
+        match self {
+            ResponseSource::ReadAhead(body) => body.rest.innermost(),
+            source => source,
+        }
+    }
+
+    /// The client is waited for, although the last poll was pending.
+    fn stop_waiting(&mut self) {
+        match self {
+            ResponseSource::Memory(_) => {}
+            ResponseSource::Http1(body) => body.stop_waiting(),
+            ResponseSource::Spooled(body) => body.stop_waiting(),
+            ResponseSource::Http2(body) => body.stop_waiting(),
+            ResponseSource::ReadAhead(body) => body.rest.stop_waiting(),
+        }
+    }
+
+    fn has_trailers(&self) -> bool {
+        match self {
+            ResponseSource::Memory(_) => false,
+            ResponseSource::Http1(body) => body.has_trailers(),
+            ResponseSource::Spooled(body) => body.finished().is_some_and(Http1ResponseBody::has_trailers),
+            ResponseSource::Http2(body) => body.has_trailers(),
+            ResponseSource::ReadAhead(body) => body.rest.has_trailers(),
+        }
+    }
+
+    pub fn trailers(&self) -> Option<&Trailers> {
+        match self {
+            ResponseSource::Memory(_) => None,
+            ResponseSource::Http1(body) => body.trailers(),
+            ResponseSource::Spooled(body) => body.finished()?.trailers(),
+            ResponseSource::Http2(body) => body.trailers(),
+            ResponseSource::ReadAhead(body) => body.rest.trailers(),
+        }
+    }
+
+    fn take_trailers(&mut self) -> Option<Box<Trailers>> {
+        match self {
+            ResponseSource::Memory(_) => None,
+            ResponseSource::Http1(body) => body.take_trailers(),
+            ResponseSource::Spooled(body) => body.finished_mut()?.take_trailers(),
+            ResponseSource::Http2(body) => body.take_trailers(),
+            ResponseSource::ReadAhead(body) => body.rest.take_trailers(),
+        }
+    }
+}
+
+pub(crate) struct ResponseBody {
+    source: ResponseSource,
+    /// Taken from the source and not yet sent; only if it cannot be sent from there.
+    chunk: Bytes,
+    client: Rc<Client>,
+    sent: u64,
+    /// On HTTP/2 streams.
+    splitter: Option<Box<FrameSplitter>>,
+    filters: Option<Box<BodyFilters>>,
+    broken: Option<Box<BrokenBody>>,
+    exchange_log: Option<Box<ExchangeLog>>,
+    /// Whether the body is read ahead of a slow client.
+    pub may_buffer: bool,
+    pace: Option<Box<PaceCheck>>,
+}
+
+/// A body that ended early. The codec gets the error when everything before it has been sent.
+struct BrokenBody {
+    error: ResponseBodyError,
+    /// The flush to wait for.
+    flush_number: u64,
+}
+
+impl ResponseBody {
+    pub fn new(
+        source: ResponseSource,
+        client: Rc<Client>,
+        filters: Option<Box<BodyFilters>>,
+        exchange_log: Option<Box<ExchangeLog>>,
+    ) -> Self {
+        ResponseBody {
+            source,
+            chunk: Bytes::new(),
+            splitter: client.is_stream.then(Box::default),
+            client,
+            sent: 0,
+            filters,
+            broken: None,
+            exchange_log,
+            may_buffer: false,
+            pace: None,
+        }
+    }
+
+    /// To be called whenever sending is pending, if [`may_buffer`](Self::may_buffer) is set. Reads ahead of a slow client.
+    #[inline(never)]
+    pub fn buffer(&mut self, cx: &mut Context<'_>) {
+        if let ResponseSource::Http1(body) = self.source.innermost()
+            && !body.is_done()
+            && self.client.timer.state() == ConnectionState::Response
+        {
+            let pace = self
+                .pace
+                .get_or_insert_with(|| Box::new(PaceCheck::new(self.sent, body.left())));
+            if pace.finds_slow(cx, self.sent, body.left()) {
+                self.start_spool();
+            }
+        }
+        if let ResponseSource::Spooled(body) = self.source.innermost() {
+            if body.holds_service()
+                && let Some(pace) = &mut self.pace
+                && pace.finds_slow(cx, self.sent, body.left())
+            {
+                body.read_ahead(cx);
+            }
+            if !body.holds_service()
+                && let Some(share) = &mut *self.client.share.borrow_mut()
+            {
+                // The service has room for another request.
+                share.turn = None;
+            }
+        }
+    }
+
+    /// Does nothing if memory is short. The next call of [`buffer`](Self::buffer) tries again.
+    fn start_spool(&mut self) {
+        let worker = &self.client.worker;
+        let files = worker.body_files.as_ref();
+        let Some(spool) = files.and_then(|files| Spool::new(files, self.client.charge())) else {
+            return;
+        };
+        if self.filters.is_none()
+            && let ResponseSource::Http1(body) = &mut self.source
+        {
+            // The sender may have announced the size of this data, so it stays in one piece.
+            self.chunk = Bytes::copy_from_slice(body.data());
+            body.consume(self.chunk.len());
+        }
+        let source = self.source.innermost();
+        *source = match std::mem::replace(source, ResponseSource::Memory(Bytes::new())) {
+            ResponseSource::Http1(body) => {
+                let (timer, send_timeout) = (worker.timers.register(), worker.options.limits.send_timeout);
+                ResponseSource::Spooled(Box::new(SpooledBody::new(body, spool, timer, send_timeout)))
+            }
+            other => other,
+        };
+    }
+
+    /// `None` if it is not known before the end.
+    pub fn length(&self) -> Option<u64> {
+        let may_change = self
+            .filters
+            .as_ref()
+            .is_some_and(|filters| filters.may_change_length());
+        self.source.length().filter(|_| !may_change)
+    }
+
+    /// Waits until [`data`](Self::data) returns something, and returns its length; `None` at the end.
+    pub fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<usize, ResponseBodyError>>> {
+        if self.filters.is_none()
+            && let ResponseSource::Http1(body) = &mut self.source
+        {
+            return body.poll_data(cx);
+        }
+        while self.chunk.is_empty() {
+            match ready!(self.poll_filtered(cx)) {
+                Some(Ok(chunk)) => self.chunk = chunk,
+                Some(Err(error)) => return Poll::Ready(Some(Err(error))),
+                None => return Poll::Ready(None),
+            }
+        }
+        Poll::Ready(Some(Ok(self.chunk.len())))
+    }
+
+    pub fn data(&self) -> &[u8] {
+        match &self.source {
+            ResponseSource::Http1(body) if self.filters.is_none() => body.data(),
+            _ => &self.chunk,
+        }
+    }
+
+    /// `count` bytes were sent.
+    pub fn consume(&mut self, count: usize) {
+        self.sent += count as u64;
+        match &mut self.source {
+            ResponseSource::Http1(body) if self.filters.is_none() => body.consume(count),
+            _ => self.chunk.advance(count),
+        }
+    }
+
+    /// Tells plugins that read the body that it is empty, because nobody will ask for data.
+    pub fn end_empty(&mut self) {
+        if let Some(filters) = self.filters.as_mut().filter(|filters| !filters.ended) {
+            // Only filters fail, and with a filter no length is known in advance.
+            _ = filters.apply(Bytes::new(), true);
+        }
+    }
+
+    /// Runs the filters of an empty body before the head is sent. If it stays empty, the head ends the stream: gRPC
+    /// clients accept a status in the head only then.
+    pub fn filter_if_empty(&mut self) {
+        let Some(filters) = &mut self.filters else {
+            return;
+        };
+        if !self.source.is_done() || self.source.has_trailers() || filters.compressor.is_some() {
+            return;
+        }
+        match filters.apply(Bytes::new(), true) {
+            Ok(data) => {
+                self.source = ResponseSource::Memory(data);
+                self.filters = None;
+            }
+            Err(error) => self.fail(error),
+        }
+    }
+
+    /// To be called at the end.
+    pub fn take_trailers(&mut self) -> Option<Box<Trailers>> {
+        let trailers = self.source.take_trailers()?;
+        self.client.count_grpc_status(trailers.grpc_status());
+        Some(trailers)
+    }
+
+    fn poll_filtered(&mut self, cx: &mut Context<'_>) -> PollChunk {
+        match &mut self.filters {
+            None => self.source.poll_chunk(cx),
+            Some(filters) => poll_compressed(&mut self.source, filters, cx),
+        }
+    }
+
+    /// The client has `send_timeout` to read what came before the error.
+    pub fn start_last_write(&self, error: &ResponseBodyError) {
+        let client = &self.client;
+        tracing::debug!(client = %client.address_text, %error, "response aborted");
+        client.signal(Signal::BrokenBody);
+        client.timer.wait(
+            ConnectionState::Response,
+            client.worker.options.limits.send_timeout,
+        );
+    }
+
+    fn fail(&mut self, error: ResponseBodyError) {
+        self.start_last_write(&error);
+        let flushed = self.client.flushed.as_ref();
+        self.broken = Some(Box::new(BrokenBody {
+            error,
+            flush_number: flushed.map_or(0, |flushed| flushed.next_flush()),
+        }));
+    }
+
+    fn poll_broken(&mut self, cx: &Context<'_>) -> Poll<Option<Result<Frame<Bytes>, ResponseBodyError>>> {
+        if let (Some(broken), Some(flushed)) = (&self.broken, &self.client.flushed) {
+            ready!(flushed.poll_flush_number(broken.flush_number, cx));
+        }
+        Poll::Ready(self.broken.take().map(|broken| Err(broken.error)))
+    }
+}
+
+type PollChunk = Poll<Option<Result<Bytes, ResponseBodyError>>>;
+
+/// Whenever the upstream pauses, the client gets all that came before.
+#[inline(never)]
+fn poll_compressed(
+    source: &mut ResponseSource,
+    filters: &mut BodyFilters,
+    cx: &mut Context<'_>,
+) -> PollChunk {
+    loop {
+        let needs_input = filters.compressor.as_ref().is_none_or(Compressor::needs_input);
+        let input = needs_input.then(|| poll_plugins(source, filters, cx));
+        let Some(compressor) = &mut filters.compressor else {
+            return input.unwrap_or(Poll::Ready(None));
+        };
+        match input {
+            Some(Poll::Ready(chunk)) => {
+                compressor.push(chunk.transpose()?.unwrap_or_default(), filters.ended)
+            }
+            Some(Poll::Pending) => {
+                let output = compressor.flush().map_err(ResponseBodyError::Compression)?;
+                if output.is_empty() {
+                    return Poll::Pending;
+                }
+                source.stop_waiting();
+                return Poll::Ready(Some(Ok(output)));
+            }
+            None => {}
+        }
+        let (output, is_last) = ready!(compressor.poll_output(cx)).map_err(ResponseBodyError::Compression)?;
+        if is_last {
+            filters.compressor = None;
+        }
+        if !output.is_empty() {
+            return Poll::Ready(Some(Ok(output)));
+        }
+    }
+}
+
+fn poll_plugins(source: &mut ResponseSource, filters: &mut BodyFilters, cx: &mut Context<'_>) -> PollChunk {
+    while !filters.ended {
+        let buffered = match &*source {
+            ResponseSource::Memory(bytes) => bytes.len(),
+            ResponseSource::ReadAhead(body) => body.front.len(),
+            ResponseSource::Http1(_) | ResponseSource::Spooled(_) | ResponseSource::Http2(_) => 0,
+        };
+        ready!(filters.poll_memory(cx, buffered, || source.length()))?;
+        let chunk = ready!(source.poll_chunk(cx));
+        // nginx: the end is an empty chunk of its own, and filters that hold data back rely on it. Without filters
+        // the body may have a length, and then nobody asks again after its last byte.
+        let last = chunk.is_none() || (!filters.has_filtering_plugin() && source.is_done());
+        let data = chunk.transpose()?.unwrap_or_default();
+        // A stored response has no trailers here, because its cache has set them.
+        if last && let Some(trailers) = source.trailers() {
+            filters.shared.trailers = Some(Box::new(trailers.to_map()));
+        }
+        let data = filters.apply(data, last)?;
+        if !data.is_empty() {
+            return Poll::Ready(Some(Ok(data)));
+        }
+    }
+    Poll::Ready(None)
+}
+
+impl Body for ResponseBody {
+    type Data = Bytes;
+    type Error = ResponseBodyError;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, ResponseBodyError>>> {
+        let this = self.get_mut();
+        if let Some(splitter) = &mut this.splitter {
+            this.client.record_progress(splitter.take_written());
+            if let Some(frame) = splitter.next_frame() {
+                this.sent += frame.len() as u64;
+                return Poll::Ready(Some(Ok(Frame::data(frame))));
+            }
+        }
+        if this.broken.is_some() {
+            return this.poll_broken(cx);
+        }
+        let chunk = match ready!(this.poll_filtered(cx)) {
+            Some(Err(error)) => {
+                this.fail(error);
+                return this.poll_broken(cx);
+            }
+            Some(Ok(chunk)) => Some(chunk),
+            None => None,
+        };
+        // HTTP/2 has a frame for trailers and gRPC ends with them, so every client gets them.
+        if chunk.is_none()
+            && let Some(trailers) = this.take_trailers()
+        {
+            return Poll::Ready(Some(Ok(Frame::trailers(trailers.into_map()))));
+        }
+        Poll::Ready(chunk.map(|mut data| {
+            if let Some(splitter) = &mut this.splitter {
+                data = splitter.split(data);
+            }
+            this.sent += data.len() as u64;
+            Ok(Frame::data(data))
+        }))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.source.is_done()
+            && self.broken.is_none()
+            && !self.source.has_trailers()
+            && self.splitter.as_ref().is_none_or(|splitter| splitter.is_empty())
+            && self
+                .filters
+                .as_ref()
+                .is_none_or(|filters| filters.ended && filters.compressor.is_none())
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.length().map_or_else(SizeHint::default, SizeHint::with_exact)
+    }
+}
+
+impl Drop for ResponseBody {
+    fn drop(&mut self) {
+        self.client.response_ended();
+        if let Some(exchange_log) = self.exchange_log.take() {
+            exchange_log.finish(&self.client.worker, self.sent);
+        }
+    }
+}
+
+/// The default frame size of HTTP/2. In the longest pause of a client (60 s) this is hardly more than the
+/// minimum rate, so neither limit undercuts the other. A stream can hold this much of its last chunk unseen
+/// until the connection is idle: two megabytes on 128 streams.
+const FRAME_MAX_BYTES: usize = 16 * 1024;
+
+/// Splits chunks into frames, so that it shows how fast the client reads.
+///
+/// The HTTP/2 codec takes a chunk as soon as the client has window for its first byte, buffers the rest, and
+/// asks for the next chunk when the rest fits too. It could buffer much of a large chunk for long, and it
+/// keeps the last chunk without asking again. The codec would cut chunks to frames anyway.
+#[derive(Default)]
+pub(crate) struct FrameSplitter {
+    frame_bytes: usize,
+    rest: Bytes,
+}
+
+impl FrameSplitter {
+    /// The size of the last frame. To be called when the codec asks for more: then that frame has left, but
+    /// for less than a frame.
+    pub fn take_written(&mut self) -> usize {
+        std::mem::take(&mut self.frame_bytes)
+    }
+
+    /// Returns the first frame of a chunk.
+    pub fn split(&mut self, chunk: Bytes) -> Bytes {
+        self.rest = chunk;
+        self.take_frame()
+    }
+
+    /// The next frame of the chunk, if there is one.
+    pub fn next_frame(&mut self) -> Option<Bytes> {
+        (!self.is_empty()).then(|| self.take_frame())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.rest.is_empty()
+    }
+
+    fn take_frame(&mut self) -> Bytes {
+        let frame = if self.rest.len() > FRAME_MAX_BYTES {
+            self.rest.split_to(FRAME_MAX_BYTES)
+        } else {
+            std::mem::take(&mut self.rest)
+        };
+        self.frame_bytes = frame.len();
+        frame
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(size: usize, expected: &[usize]) {
+        let mut splitter = FrameSplitter::default();
+        let mut next = Some(splitter.split(Bytes::from(vec![b'x'; size])));
+        let mut seen = Vec::new();
+        while let Some(frame) = next {
+            assert_eq!(splitter.take_written(), frame.len());
+            assert_eq!(splitter.take_written(), 0, "each frame is counted once");
+            seen.push(frame.len());
+            next = splitter.next_frame();
+        }
+        assert_eq!(seen, expected, "{size}");
+        assert!(splitter.is_empty());
+    }
+
+    #[test]
+    fn a_chunk_is_split_into_frames_without_loss() {
+        const WHOLE: usize = FRAME_MAX_BYTES;
+        check(0, &[0]);
+        check(7, &[7]);
+        check(WHOLE, &[WHOLE]);
+        check(WHOLE + 1, &[WHOLE, 1]);
+        check(4 * WHOLE - 1, &[WHOLE, WHOLE, WHOLE, WHOLE - 1]);
+    }
+}

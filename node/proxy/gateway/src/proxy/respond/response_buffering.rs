@@ -1,0 +1,75 @@
+//! `response_buffering`: decides whether, and from when on, a response is read ahead of its client.
+//!
+//! Every response begins as a stream. Only when the client has kept it waiting, and while its pace is slow, does the
+//! rest go through a temporary file. So small responses and fast clients pay nothing for it.
+
+use crate::proxy::client::Client;
+use std::{pin::Pin, task::Context, time::Duration};
+use tokio::time::{Instant, Sleep, sleep};
+use troop_http::{grpc::is_grpc, header_table::HeaderTable, known_header::KnownHeader, pace::is_fast};
+
+/// The sockets between service and client take a body of this size without the client's help.
+pub(crate) const SMALL_MAX_BYTES: u64 = 64 * 1024;
+
+/// The pace is measured over this time, which is longer than most round trips and than the pauses of a busy client.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// The first measurement is shorter if more than [`LARGE_BYTES`] are left, because the service waits meanwhile. If it
+/// is wrong, the next one corrects it. A smaller rest would be in the file by then.
+const FIRST_INTERVAL: Duration = Duration::from_millis(100);
+const LARGE_BYTES: u64 = 1 << 20;
+
+/// Whether a response of a route with `response_buffering` may be read ahead. `length` is `None` if it is unknown.
+///
+/// Streams of messages may not: their service should notice a slow client, and not send it more and more that is stale.
+#[inline(never)]
+pub(crate) fn is_allowed(client: &Client, headers: &HeaderTable, length: Option<u64>) -> bool {
+    const EVENT_STREAM: &[u8] = b"text/event-stream";
+    let Some(files) = &client.worker.body_files else {
+        return false;
+    };
+    let media_type = headers.get(KnownHeader::ContentType);
+    let start = media_type.and_then(|value| value.get(..EVENT_STREAM.len()));
+    let is_event_stream = start.is_some_and(|start| start.eq_ignore_ascii_case(EVENT_STREAM));
+    // nginx: a service turns buffering off for one response with this header.
+    let opts_out = headers
+        .first("x-accel-buffering")
+        .is_some_and(|value| value.eq_ignore_ascii_case(b"no"));
+    length.is_none_or(|bytes| bytes <= files.file_max_bytes as u64)
+        && !is_event_stream
+        && !opts_out
+        && !is_grpc(headers)
+}
+
+/// Measures the pace of a client that has kept its response waiting.
+pub(crate) struct PaceCheck {
+    began: Instant,
+    ends: Pin<Box<Sleep>>,
+    /// What the client had got when the interval began.
+    sent_bytes: u64,
+    was_slow: bool,
+}
+
+impl PaceCheck {
+    /// `left_bytes` is what the client has yet to get, if that is known.
+    pub fn new(sent_bytes: u64, left_bytes: Option<u64>) -> Self {
+        let is_large = left_bytes.is_none_or(|left| left > LARGE_BYTES);
+        PaceCheck {
+            began: Instant::now(),
+            ends: Box::pin(sleep(if is_large { FIRST_INTERVAL } else { INTERVAL })),
+            sent_bytes,
+            was_slow: false,
+        }
+    }
+
+    /// Whether the client was slow in the last complete interval. The task is woken at the end of the current one.
+    pub fn finds_slow(&mut self, cx: &mut Context<'_>, sent_bytes: u64, left_bytes: Option<u64>) -> bool {
+        while self.ends.as_mut().poll(cx).is_ready() {
+            let now = Instant::now();
+            self.was_slow = !is_fast(sent_bytes - self.sent_bytes, now - self.began, left_bytes);
+            (self.began, self.sent_bytes) = (now, sent_bytes);
+            self.ends.as_mut().reset(now + INTERVAL);
+        }
+        self.was_slow
+    }
+}

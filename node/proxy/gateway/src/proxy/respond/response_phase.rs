@@ -1,0 +1,175 @@
+//! The `response` phase: plugins that need the whole response, before its head is sent.
+
+use crate::{
+    proxy::{
+        ProxyOutcome, RequestState,
+        client::Client,
+        plugin_failed,
+        respond::{
+            late_info::Late,
+            response_body::{ReadAhead, ResponseSource},
+            response_parts::ResponseParts,
+        },
+    },
+    upstream::{http1::response_body::ResponseBodyError, retry::UpstreamResponse},
+};
+use bytes::{Bytes, BytesMut};
+use std::{future::poll_fn, rc::Rc, time::Instant};
+use troop_http::{
+    body_memory::{BodyMemory, Demand, RESPONSE_COPIES, WAIT_MAX, length_up_to},
+    client_request::ClientRequest,
+    error::{ProxyError, Refusal},
+    timer::ConnectionState,
+};
+use troop_plugin_api::{BodyCheck, Phases, Response, ScriptValue, Shared};
+
+impl RequestState<'_> {
+    /// Reads the response and runs the phase, or else reads only its first chunk. An upgraded connection has no response
+    /// to read.
+    pub async fn prepare_response(
+        &mut self,
+        request: &ClientRequest,
+        response: UpstreamResponse,
+        reads_whole: bool,
+    ) -> ProxyOutcome {
+        let mut memory = BodyMemory::new(Rc::<Client>::clone(self.client));
+        match self.read_parts(request, response, reads_whole, &mut memory).await {
+            Ok(parts) => self.prepare_parts(request, parts, reads_whole, &mut memory).await,
+            Err(error) => error.into(),
+        }
+    }
+
+    /// The first half of [`prepare_response`](Self::prepare_response): no plugin sees the response yet.
+    pub async fn read_parts(
+        &mut self,
+        request: &ClientRequest,
+        response: UpstreamResponse,
+        reads_whole: bool,
+        memory: &mut BodyMemory,
+    ) -> Result<Box<ResponseParts>, ProxyError> {
+        let head_at = Instant::now();
+        let took = head_at.saturating_duration_since(self.started);
+        let mut parts = self.upstream_parts(request, response, head_at, took);
+        let is_stored = self.chain.has(Phases::UNFILTERED) && self.replace_with_stored(request, &mut parts);
+        if parts.tunnel.is_none() && !is_stored {
+            let max_bytes = self.client.worker.options.limits.plugin_response_max_bytes;
+            let may_fit = parts
+                .bytes
+                .length()
+                .is_none_or(|length| length <= max_bytes as u64);
+            let limit = if reads_whole && may_fit { max_bytes } else { 0 };
+            self.read_ahead(&mut parts, limit, memory).await?;
+        }
+        Ok(Box::new(parts))
+    }
+
+    /// The second half.
+    pub async fn prepare_parts(
+        &mut self,
+        request: &ClientRequest,
+        mut parts: Box<ResponseParts>,
+        reads_whole: bool,
+        memory: &mut BodyMemory,
+    ) -> ProxyOutcome {
+        // A stored response has the changes of this phase already.
+        let is_stored = self.shared.get::<ScriptValue>(Shared::PROXY_CACHE_HIT).is_some();
+        if parts.tunnel.is_none() && !is_stored {
+            if reads_whole && let Err(outcome) = self.run_response_phase(request, &mut parts).await {
+                return outcome;
+            }
+            if let ResponseSource::Memory(replaced) = &mut parts.bytes {
+                *replaced = memory.attach(std::mem::take(replaced));
+            }
+        }
+        ProxyOutcome::Prepared(parts)
+    }
+
+    /// Reads the body until it ends or has more than `limit` bytes, and as many as a [`BodyCheck`] asks for.
+    async fn read_ahead(
+        &mut self,
+        parts: &mut ResponseParts,
+        limit: usize,
+        memory: &mut BodyMemory,
+    ) -> Result<(), ProxyError> {
+        let mut rest = std::mem::replace(&mut parts.bytes, ResponseSource::Memory(Bytes::new()));
+        let mut front = BytesMut::new();
+        let length = length_up_to(rest.length(), limit);
+        let check = self.shared.get::<BodyCheck>(BodyCheck::NAME).copied();
+        let is_too_short = |front: &[u8]| {
+            let check = check.filter(|_| front.len() < BodyCheck::MAX_BYTES);
+            check.is_some_and(|BodyCheck(status)| status(&parts.headers, front).is_none())
+        };
+        while front.len() <= limit || is_too_short(&front[..]) {
+            let demand = Demand {
+                bytes: front.len(),
+                length,
+                copies: RESPONSE_COPIES,
+                wait_max: WAIT_MAX,
+            };
+            if !memory.reserve(demand).await {
+                return Err(ProxyError::Refused(Refusal::MemoryShort));
+            }
+            front.reserve(length.unwrap_or(0).saturating_sub(demand.bytes));
+            match poll_fn(|cx| rest.poll_chunk(cx)).await {
+                None => break,
+                Some(Ok(chunk)) => front.extend_from_slice(&chunk),
+                Some(Err(error)) => {
+                    tracing::error!(request = self.id.as_str(), %error, "a response that plugins read ended early");
+                    return Err(match error {
+                        ResponseBodyError::TimedOut => ProxyError::UpstreamTimeout,
+                        _ => ProxyError::UpstreamFailed,
+                    });
+                }
+            }
+        }
+        // The plugins that follow have limits of their own.
+        self.client.timer.wait_without_timeout(ConnectionState::Exchange);
+        self.shared.trailers = rest.trailers().map(|trailers| Box::new(trailers.to_map()));
+        memory.shrink(front.len() * RESPONSE_COPIES);
+        let front = memory.attach(front.freeze());
+        parts.bytes = ResponseSource::ReadAhead(Box::new(ReadAhead {
+            front,
+            rest,
+            deadline: None,
+        }));
+        Ok(())
+    }
+
+    /// The `response` phase. A plugin that responds ends it.
+    async fn run_response_phase(
+        &mut self,
+        request: &ClientRequest,
+        parts: &mut ResponseParts,
+    ) -> Result<(), ProxyOutcome> {
+        let early_headers = self.response_headers.clone();
+        self.apply_early_headers(parts);
+        let chain = Rc::clone(&self.chain);
+        for plugin in chain.of(Phases::RESPONSE) {
+            let mut shared = std::mem::take(&mut self.shared);
+            let body = parts.read_body();
+            let read_info = Late(self, request);
+            let response = Response::new(parts.status.as_u16(), parts.source, &parts.headers, request);
+            let mut response = response
+                .to(self.identity.as_ref())
+                .with_trace(self.exchange_trace.as_deref().map(|own| &own.trace))
+                .with_late_info(&read_info)
+                .with_request_edits(&self.edits.headers)
+                .with_body(body.as_ref());
+            let call = plugin.handler.response(&mut shared, &mut response);
+            let result = chain.watched(plugin, call).await;
+            let edits = response.into_edits();
+            self.shared = shared;
+            if let Err(failure) = result {
+                // The error that the client gets instead needs them as well.
+                self.response_headers = early_headers;
+                return Err(plugin_failed(plugin.position.plugin(), &self.id, &failure));
+            }
+            let responds = edits.reply.is_some();
+            self.apply_response_edits(plugin, edits, parts, request);
+            if responds {
+                break;
+            }
+        }
+        Ok(())
+    }
+}

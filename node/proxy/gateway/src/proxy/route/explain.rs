@@ -1,0 +1,144 @@
+//! Explains which route a request would match, and why others do not. The request is only described, not
+//! sent; it is evaluated against the current configuration.
+
+use crate::proxy::client::port_connection::server_name;
+use http::Uri;
+use std::sync::Arc;
+use thiserror::Error;
+use troop_compiled::{compile::Route, config::CompiledConfig, listeners::ports::PortNumber};
+use troop_router::{
+    Attribute, EvaluatedRoute, ExplainRequest, ExplainResult, RequestHead, Tls, UNSPECIFIED_ADDRESS,
+    normalize_path,
+};
+
+/// Routes in the answer: the match, those it outranks, and a few that nearly match.
+const ROUTES_MAX: usize = 20;
+
+#[derive(Debug, Error, PartialEq, Eq)]
+pub enum ExplainError {
+    #[error("url: expected http://host/path or https://host/path")]
+    Url,
+    #[error("url: a request with this path is refused before it is routed")]
+    Path,
+}
+
+/// Routes by how well they match: the first one that misses nothing is the one that the router picks.
+pub(crate) fn explain(
+    config: &CompiledConfig,
+    request: &ExplainRequest,
+) -> Result<Vec<ExplainResult>, ExplainError> {
+    let url: Uri = request.url.parse().map_err(|_| ExplainError::Url)?;
+    let authority = url.authority().ok_or(ExplainError::Url)?;
+    let (tls, default_port) = match url.scheme_str() {
+        Some("http") => (Tls::Plain, 80),
+        Some("https") => (
+            Tls::Https {
+                sni: Some(authority.host()),
+            },
+            443,
+        ),
+        _ => return Err(ExplainError::Url),
+    };
+    let path = normalize_path(url.path()).map_err(|_| ExplainError::Path)?;
+    let names: Vec<String> = request
+        .headers
+        .iter()
+        .map(|(name, _)| name.to_ascii_lowercase().replace('_', "-"))
+        .collect();
+    let values = request.headers.iter().map(|(_, value)| value.as_str());
+    let headers: Vec<(&str, &str)> = names.iter().map(String::as_str).zip(values).collect();
+    let port = authority.port_u16().unwrap_or(default_port);
+    let of_listeners = config.listeners.ports.get(PortNumber::Tcp(port));
+    let router = of_listeners.map_or(Some(&config.router), |own| {
+        let listener = own.find(&server_name(Some(authority.host())))?;
+        config.listeners.router(listener).filter(|_| listener.serves())
+    });
+    let head = RequestHead {
+        method: &request.method.to_ascii_uppercase(),
+        host: authority.as_str(),
+        port: of_listeners.map_or(port, |own| own.settings.public_port),
+        path: &path,
+        query: url.query().unwrap_or_default(),
+        headers: &headers[..],
+        tls,
+        source: UNSPECIFIED_ADDRESS,
+        destination: UNSPECIFIED_ADDRESS,
+    };
+    let routes = router.map(|router| router.explain(&head, ROUTES_MAX));
+    Ok(routes.into_iter().flatten().map(explain_result).collect())
+}
+
+fn explain_result(evaluated: EvaluatedRoute<'_, Route>) -> ExplainResult {
+    let text = |name: &Option<Arc<str>>| name.as_deref().map(str::to_owned);
+    let route = evaluated.payload;
+    let hints = match evaluated.misses.is_empty() {
+        true => outcomes(route),
+        false => evaluated.hints,
+    };
+    ExplainResult {
+        id: evaluated.route,
+        name: text(&route.settings.name),
+        service: route
+            .service
+            .as_ref()
+            .map(|service| (service.id, text(&service.name))),
+        misses: evaluated.misses.into_iter().map(Attribute::as_str).collect(),
+        hints,
+        is_near: evaluated.is_near,
+    }
+}
+
+/// What becomes of the requests of a route, unless all of them go to its service.
+fn outcomes(route: &Route) -> Vec<String> {
+    let Some(backends) = &route.backends else {
+        let response = own_response(route).map(|response| format!("it responds with {response}"));
+        return response.into_iter().collect();
+    };
+    let sentence = |(part, backend): (f64, &Arc<Route>)| {
+        let percent = (part * 10_000.0).round() / 100.0;
+        match (own_response(backend), &backend.service) {
+            (None, Some(service)) => {
+                let name = service
+                    .name
+                    .as_deref()
+                    .map_or_else(|| service.id.to_string(), str::to_owned);
+                format!("{percent}% go to the service {name}")
+            }
+            (response, _) => format!("{percent}% get {}", response.unwrap_or_default()),
+        }
+    };
+    backends.parts().map(sentence).collect()
+}
+
+fn own_response(route: &Route) -> Option<String> {
+    let policy = route.policy.as_ref()?;
+    let redirect = policy
+        .redirect()
+        .map(|redirect| format!("a redirect ({})", redirect.status));
+    redirect.or(policy
+        .status
+        .map(|status| format!("{status} for lack of a service")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn explain_needs_a_complete_url() {
+        for (url, expected) in [
+            ("http://a.test/x?y=1", Ok(Vec::new())),
+            ("https://a.test:8443/", Ok(Vec::new())),
+            ("/x", Err(ExplainError::Url)),
+            ("ftp://a.test/", Err(ExplainError::Url)),
+            ("", Err(ExplainError::Url)),
+            ("http://a.test/../x", Err(ExplainError::Path)),
+        ] {
+            let request = ExplainRequest {
+                url: url.to_owned(),
+                ..ExplainRequest::default()
+            };
+            assert_eq!(explain(&CompiledConfig::default(), &request), expected, "{url}");
+        }
+    }
+}

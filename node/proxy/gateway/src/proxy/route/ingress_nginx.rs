@@ -1,0 +1,77 @@
+//! On the routes of Ingresses that were written for ingress-nginx, paths are matched with their escapes decoded.
+//! Such routes have the tag [`troop_schema::managed::INGRESS_NGINX_TAG`].
+
+use crate::proxy::{RequestState, route::validate::RequestTarget};
+use std::{borrow::Cow, mem};
+use troop_compiled::{compile::Route, config::CompiledConfig};
+use troop_http::client_request::ClientRequest;
+use troop_router::{Match, normalize_path};
+
+/// nginx decodes these before it looks for a location, and Kong does not. `%`, `?` and `#` cannot be in a path as they are.
+const RESERVED: &[u8] = b"!*'();:@&=+$,/[]";
+
+impl RequestState<'_> {
+    /// Replaces the path with the one that nginx would see, if that decides the route or has a segment `..`. The backend
+    /// then gets the path that was checked, whether it decodes or not. Other escapes reach it, as in `/projects/a%2Fb`.
+    #[inline]
+    pub fn use_decoded_path(
+        &self,
+        config: &CompiledConfig,
+        request: &ClientRequest,
+        target: &mut RequestTarget<'_>,
+    ) {
+        if matches!(target.path, Cow::Owned(_)) {
+            self.compare_spellings(config, request, target);
+        }
+    }
+
+    #[inline(never)]
+    fn compare_spellings(
+        &self,
+        config: &CompiledConfig,
+        request: &ClientRequest,
+        target: &mut RequestTarget<'_>,
+    ) {
+        let Some(decoded) = decoded(target.raw_path) else {
+            return;
+        };
+        let as_sent = self.find_route(config, request, target, self.client.route_tls());
+        let sent = mem::replace(&mut target.path, Cow::Owned(decoded));
+        let as_decoded = self.find_route(config, request, target, self.client.route_tls());
+        let is_nginx = |found: &Match<'_, Route>| found.payload.settings.is_ingress_nginx;
+        let is_replaced = match (&as_sent, &as_decoded) {
+            (Some(old), Some(new)) if old.route == new.route => {
+                is_nginx(old) && sent.replace("%2F", "/").split('/').any(|segment| segment == "..")
+            }
+            // A catch-all does not take requests from a route of another kind.
+            (Some(old), Some(new)) => {
+                is_nginx(old) || (is_nginx(new) && new.path.length() > old.path.length())
+            }
+            (Some(only), None) | (None, Some(only)) => is_nginx(only),
+            (None, None) => false,
+        };
+        if !is_replaced {
+            target.path = sent;
+        }
+    }
+}
+
+/// Normalized. `None` if the path has no escape of a reserved character.
+fn decoded(raw: &str) -> Option<String> {
+    let mut pieces = raw.split('%');
+    let mut path = pieces.next()?.to_owned();
+    for piece in pieces {
+        let (digits, rest) = piece.split_at_checked(2)?;
+        let byte = u8::from_str_radix(digits, 16).ok()?;
+        if RESERVED.contains(&byte) {
+            path.push(byte.into());
+            path.push_str(rest);
+        } else {
+            path.extend(["%", piece]);
+        }
+    }
+    if path.len() == raw.len() {
+        return None;
+    }
+    normalize_path(&path).ok().map(Cow::into_owned)
+}
