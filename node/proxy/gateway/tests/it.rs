@@ -6,6 +6,8 @@
 mod active_health_checks;
 #[path = "it/address_filter.rs"]
 mod address_filter;
+#[path = "it/attempts.rs"]
+mod attempts;
 #[path = "it/backend_protection.rs"]
 mod backend_protection;
 #[path = "it/balancing.rs"]
