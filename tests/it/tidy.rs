@@ -15,10 +15,9 @@ const FUNCTION_MAX_LINES: usize = 100;
 const TABLE_MAX_STATEMENTS: usize = 10;
 
 /// Functions that are older than the limit. The list only gets shorter.
-const LONG_FUNCTIONS: [&str; 4] = [
+const LONG_FUNCTIONS: [&str; 3] = [
     "node/control/admin/tests/it/access_rules.rs: with_entities",
     "node/control/cli/src/command/config.rs: run",
-    "node/proxy/gateway/src/proxy/forward.rs: forward",
     "tests/it/stream_proxying.rs: stream_sessions_are_reported_by_plugins_metrics_and_access_log",
 ];
 

@@ -375,6 +375,12 @@ impl Backends {
         (down.count() + more) * 100 > weighted().count() * usize::from(percent)
     }
 
+    /// The backends with this address, also those that do not serve.
+    pub fn at(&self, address: SocketAddr) -> impl Iterator<Item = BackendId> {
+        let ids = (0..self.entries.len()).map(BackendId);
+        ids.filter(move |id| self.entries[id.0].backend.address == address)
+    }
+
     /// The first backend that is meant, serves and was not tried, even with weight 0.
     pub fn find(&self, tried: &[BackendId], is_meant: impl Fn(&Backend) -> bool) -> Option<BackendId> {
         let mut ids = (0..self.entries.len()).map(BackendId);

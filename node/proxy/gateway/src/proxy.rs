@@ -6,7 +6,7 @@
 //! route          finds the route, checks its protocol                route.rs
 //! admit          refuses a service that has its share of the worker  access/admit.rs
 //! access         plugins of route, service and consumer              access/plugins.rs
-//! policy         filters, mirrors, timeouts and retries of a route   access/policy.rs
+//! policy         filters, mirrors and timeouts of a route            access/policy.rs
 //! forward        picks a backend, sends the request, retries         forward.rs
 //! fail_over      plugins that know another upstream                  forward/failover.rs
 //! response       plugins that need the whole response                respond/response_phase.rs
@@ -44,7 +44,7 @@ use crate::{
         },
         worker::ConfigHandle,
     },
-    upstream::retry::{AttemptLog, UpstreamResponse},
+    upstream::{attempt::UpstreamResponse, attempt_log::AttemptLog},
 };
 use http::Version;
 use std::{pin::pin, rc::Rc, time::Instant};
@@ -260,9 +260,6 @@ impl<'c> RequestState<'c> {
             pin!(self.access(&routed, &mut body)).await?;
         }
         let service = found.payload.service.as_deref().ok_or(ProxyError::NoService)?;
-        if self.edits.upstream.is_some() {
-            return boxed(|| self.forward_edited(&routed, service, body)).await;
-        }
         pin!(self.forward(&routed, service, body)).await
     }
 

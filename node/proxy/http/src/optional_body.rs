@@ -20,16 +20,6 @@ impl OptionalBody {
         OptionalBody { body, client }
     }
 
-    /// No body, for another request of the same client.
-    pub fn empty_like(&self) -> Self {
-        self.replaced_by(None)
-    }
-
-    /// Another body of the same client.
-    pub fn replaced_by(&self, body: Option<Box<RequestBody>>) -> Self {
-        OptionalBody::new(body, Rc::clone(&self.client))
-    }
-
     /// `None` if it is not known before the whole body has arrived.
     pub fn length(&self) -> Option<u64> {
         self.body.as_ref().map_or(Some(0), |body| body.length())
@@ -93,14 +83,20 @@ impl OptionalBody {
         }
     }
 
-    pub fn into_inner(self) -> Option<Box<RequestBody>> {
-        self.body
+    /// Leaves no body.
+    #[inline]
+    pub fn take(&mut self) -> Option<Box<RequestBody>> {
+        self.body.take()
     }
 
-    /// An empty body if there is none.
-    pub fn into_body(self) -> Box<RequestBody> {
-        let OptionalBody { body, client } = self;
-        body.unwrap_or_else(|| RequestBody::empty(client))
+    pub fn set(&mut self, body: Option<Box<RequestBody>>) {
+        self.body = body;
+    }
+
+    /// Like [`take`](Self::take), but returns an empty body if there is none.
+    pub fn take_or_empty(&mut self) -> Box<RequestBody> {
+        self.take()
+            .unwrap_or_else(|| RequestBody::empty(Rc::clone(&self.client)))
     }
 }
 

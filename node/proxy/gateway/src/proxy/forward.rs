@@ -1,247 +1,224 @@
-//! The `forward` phase: builds the upstream request from the client's request and the plugins' edits, and
-//! sends it.
+//! The `forward` phase, which is one loop: it makes an attempt, and [`Allowance`] says what follows a failure.
+//!
+//! The service's `retries`, the route's `retry` and the failover of a plugin all come back to this loop. A request whose
+//! body has outgrown the replay buffer is not retried.
 
-mod attempts;
 mod edited_service;
 mod edited_tls;
 mod failover;
 pub(crate) mod mirror_load;
 mod mirrors;
+mod request;
+mod timeouts;
 
 use crate::{
-    proxy::{
-        ProxyOutcome, RequestState, access::admit::wait_for_turn, client::Client,
-        route::routed_request::RoutedRequest,
-    },
+    in_place::boxed,
+    proxy::{ProxyOutcome, RequestState, route::routed_request::RoutedRequest},
     upstream::{
-        context::UpstreamRequest,
-        http1::{
-            connection::UpstreamConnection,
-            early_refusal,
-            request_body::{Http1RequestBody, announces_empty_body},
-            request_head::ForwardedHeaders,
-            response_head::Expected,
-        },
-        http2::send::escaped,
-        pool::PoolGuard,
-        retry::{UpstreamBody, UpstreamResponse, send_http1, send_http2},
-        sent_requests::SentRequests,
+        attempt::{NoResponse, UpstreamResponse},
+        retry::{Allowance, Next, is_idempotent},
     },
 };
-use http::{Method, Uri, Version};
-use std::borrow::Cow;
-use troop_backends::affinity::HashInputs;
+use failover::Outcome;
+use std::{ops::ControlFlow, time::Instant};
+use timeouts::until;
+use tokio::time::sleep;
 use troop_compiled::compile::Service;
 use troop_http::{
-    early_hints::EarlyHints, error::ProxyError, header_overlay::HeaderOverlay, header_scan::HeaderScan,
-    known_header::KnownHeader, optional_body::OptionalBody, request_id::RequestId,
+    error::ProxyError, optional_body::OptionalBody, request_body::readers::RepeatedBody,
+    timer::ConnectionState,
 };
-use troop_plugin_api::UpstreamEdits;
-use troop_telemetry::masked_target;
+use troop_plugin_api::Phases;
 
-impl<'c> RequestState<'c> {
+/// Plugins have lower limits of their own. This one ends a plugin that has none.
+const FAILOVERS_MAX: u8 = 100;
+
+type Forwarded = Result<UpstreamResponse, ProxyOutcome>;
+
+/// The state of the loop. Only a request that has failed, has a policy or was edited by a plugin needs it.
+#[derive(Default)]
+struct Progress<'a> {
+    allowance: Allowance<'a>,
+    /// The service as plugins have changed it for this request.
+    edited: Option<Service>,
+    /// The body of a route with `retry`. An attempt that got a response or timed out cannot give its body back, so each
+    /// attempt reads from this one.
+    repeated: Option<RepeatedBody>,
+    /// When the route's `timeouts.attempt` is over.
+    deadline: Option<Instant>,
+    /// The length of the body before it was buffered.
+    length: Option<u64>,
+}
+
+impl RequestState<'_> {
     /// Returns when the head of the response has arrived.
     pub async fn forward(
         &mut self,
         routed: &RoutedRequest<'_>,
         service: &Service,
         mut body: OptionalBody,
-    ) -> Result<UpstreamResponse, ProxyOutcome> {
-        if let Some(exchange_trace) = &self.exchange_trace {
-            exchange_trace.inject(
-                self.client.worker.options.tracing.as_ref(),
-                &mut self.edits.headers,
-            );
-        }
-        if self.chain.exports_spans || self.exchange_trace.as_ref().is_some_and(|own| own.trace.sampled) {
-            let recorder = routed.config.instances.recorder.as_ref();
-            self.attempt_log
-                .sent
-                .get_or_insert_with(|| Box::new(SentRequests::new(recorder)));
-        }
-        let edits = &self.edits;
-        let headers = HeaderOverlay::new(&routed.request.headers, &edits.headers);
-        let rescanned = headers
-            .changes_gateway_headers()
-            .then(|| HeaderScan::scan(headers));
-        let scan = rescanned.as_ref().unwrap_or(&routed.target.scan);
-        let target = routed.upstream_target(service, edits.path.as_deref(), edits.query.as_deref());
-        let is_logged = self.chain.logs_details;
-        self.upstream_target = is_logged.then(|| masked_target(&target, self.shared.hidden()));
-        let address_text = self.address_text();
-        let upstream_edits = edits.upstream.as_deref();
-        let forwarded = forwarded_headers(self.client, &self.id, routed, &address_text, upstream_edits);
-        let method = edits.method.as_ref().unwrap_or(&routed.request.method);
-        let announces_empty =
-            announces_empty_body(method, routed.request.version, scan.has_length, body.length());
-        let wait = routed.found.payload.settings.request_buffering;
-        if !service.http2 && body.needs_buffering(wait)? {
-            Box::pin(body.buffer_first(wait, &self.client.cache.uploads_fast)).await?;
-        } else if routed.config.instances.is_empty() {
-            // Nothing has waited since.
-            self.attempt_log.begins_at = Some(self.started);
-        }
-        if let Some(limit) = &service.limit {
-            self.attempt_log.begins_at = None;
-            Box::pin(wait_for_turn(self.client, limit, service.timeouts.connect)).await?;
-        }
-        let preserve_host = routed.found.payload.settings.preserve_host;
-        let client_host = Some(routed.target.host.as_str()).filter(|host| preserve_host && !host.is_empty());
-        let edited_host = edits.host.as_ref().and_then(|host| host.to_str().ok());
-        let request = UpstreamRequest {
-            method,
-            target: &target,
-            headers,
-            scan,
-            forwarded: &forwarded,
-            host: edited_host.or(client_host),
-            expected: Expected {
-                head_only: *method == Method::HEAD,
-                websocket: routed.request.version != Version::HTTP_10 && scan.wants_websocket(),
-                trailers: scan.wants_trailers,
-                hints: EarlyHints::are_supported(routed.request),
-            },
-            own_pool: &self.client.cache.own_pool,
-            hash_inputs: HashInputs {
-                of_scripts: self.shared.hash_value(),
-                identity: self.identity.as_ref(),
-                address: self.address,
-                headers,
-                path: &routed.target.path,
-                query: edits
-                    .query
-                    .as_deref()
-                    .unwrap_or(routed.target.query.trim_start_matches('?')),
-                captures: &|| routed.captures(),
-            },
-        };
-        let context = self
-            .client
-            .worker
-            .upstream_context(&self.client.timer, Some(&self.client.hints));
-        if service.http2 {
-            if !is_valid_in_http2(request.host, &target) {
-                return Err(ProxyError::BadRequest.into());
+    ) -> Forwarded {
+        let (route, length) = (routed.found.payload, body.length());
+        let is_watched = route
+            .policy
+            .as_ref()
+            .is_some_and(|policy| policy.watches_attempts());
+        let mut first = None;
+        // Most requests get a response to their first attempt, and should pay for nothing else.
+        if !is_watched && self.edits.upstream.is_none() {
+            if !service.http2 && body.needs_buffering(route.settings.request_buffering)? {
+                boxed(|| self.buffer_body(routed, &mut body)).await?;
+            } else if routed.config.instances.is_empty() {
+                // Nothing has waited since.
+                self.attempt_log.begins_at = Some(self.started);
             }
-            // On the heap: requests over HTTP/1.1 should not carry the memory for HTTP/2.
-            let body = body.into_body();
-            let sending = send_http2(
-                routed.config,
-                service,
-                &request,
-                body,
-                &context,
-                &mut self.attempt_log,
-            );
-            let (response, received) = Box::pin(sending).await;
-            self.received = received;
-            return response.map_err(ProxyOutcome::from);
+            match self.attempt(routed, service, &mut body, length).await {
+                Ok(response) => return Ok(response),
+                Err(failed) => first = Some(failed),
+            }
         }
-        self.buffers_response = routed.found.payload.settings.response_buffering;
-        let mut upstream_body = Http1RequestBody::new_announced(body.into_inner(), announces_empty);
-        let result = send_http1(
-            routed.config,
-            service,
-            &request,
-            &mut upstream_body,
-            &context,
-            &mut self.attempt_log,
-        )
-        .await;
-        self.received = upstream_body.received();
-        if !upstream_body.is_done() && self.client.is_stream && *method != Method::HEAD {
-            return Ok(Box::pin(early_response(result?, upstream_body)).await);
-        }
-        let mut response = result?;
-        if *method == Method::HEAD && routed.request.method != Method::HEAD {
-            // A plugin made it a `HEAD` request: this is the length of a body that the client will not get.
-            response.head.headers.remove_known(KnownHeader::ContentLength);
-        }
-        Ok(with_rest_of_request(response, upstream_body))
+        boxed(|| self.run_attempts(routed, service, &mut body, length, first)).await
     }
 
-    /// Kong: the log record of a request that a plugin ended says where it would have been sent.
-    #[cold]
-    pub fn keep_unused_target(&mut self, routed: &RoutedRequest<'_>) {
-        let (path, query) = (self.edits.path.as_deref(), self.edits.query.as_deref());
-        let service = routed.found.payload.service.as_deref();
-        let target = service.map(|service| routed.upstream_target(service, path, query));
-        self.upstream_target = target.map(|target| masked_target(&target, self.shared.hidden()));
-    }
-
-    fn address_text(&self) -> Cow<'c, str> {
-        if self.address == self.client.remote {
-            Cow::Borrowed(&self.client.address_text)
-        } else {
-            Cow::Owned(self.address.to_string())
+    /// `first` is the failure of an attempt that was made already.
+    async fn run_attempts(
+        &mut self,
+        routed: &RoutedRequest<'_>,
+        original: &Service,
+        body: &mut OptionalBody,
+        length: Option<u64>,
+        mut first: Option<Box<NoResponse>>,
+    ) -> Forwarded {
+        let mut progress = Progress {
+            length,
+            ..Progress::default()
+        };
+        if self.edits.upstream.is_some() && self.chain.has(Phases::FAIL_OVER) {
+            progress.allowance.failovers = FAILOVERS_MAX;
+        }
+        self.prepare_attempts(routed, original, &mut progress, body, first.is_some())
+            .await?;
+        loop {
+            let service = progress.edited.as_ref().unwrap_or(original);
+            let result = match first.take() {
+                Some(failed) => Err(failed),
+                None => {
+                    if let Some(repeated) = &progress.repeated {
+                        body.set(Some(repeated.read()));
+                    }
+                    let attempt = boxed(|| self.attempt(routed, service, body, progress.length));
+                    let result = until(progress.deadline, attempt).await;
+                    result.unwrap_or_else(|| Err(self.timed_out(service, "attempt")))
+                }
+            };
+            let outcome = self.outcome_of(routed, service, result).await;
+            if let ControlFlow::Break(outcome) = self
+                .prepare_next(routed, original, &mut progress, body, outcome)
+                .await?
+            {
+                return self.for_client(routed, outcome).await;
+            }
         }
     }
+
+    /// Prepares the attempts for the client's request, or for the one that a plugin has made of it after a failure.
+    async fn prepare_attempts<'a>(
+        &mut self,
+        routed: &RoutedRequest<'a>,
+        original: &Service,
+        progress: &mut Progress<'a>,
+        body: &mut OptionalBody,
+        is_buffered: bool,
+    ) -> Result<(), ProxyError> {
+        let route = routed.found.payload;
+        progress.edited = self.edited_service(routed, original).await;
+        // Before the deadline is set, because the client's time is not the service's.
+        if !is_buffered && !original.http2 && body.needs_buffering(route.settings.request_buffering)? {
+            self.buffer_body(routed, body).await?;
+        }
+        let (allowance, retry) = (
+            &mut progress.allowance,
+            route.policy.as_ref().and_then(|own| own.retry.as_deref()),
+        );
+        allowance.route = retry.map(|retry| (retry, 0));
+        allowance.is_idempotent = is_idempotent(self.edits.method.as_ref().unwrap_or(&routed.request.method));
+        progress.repeated = retry.and_then(|_| body.take()).map(RepeatedBody::new);
+        progress.begin_round(routed, original);
+        Ok(())
+    }
+
+    async fn buffer_body(
+        &mut self,
+        routed: &RoutedRequest<'_>,
+        body: &mut OptionalBody,
+    ) -> Result<(), ProxyError> {
+        if self.chain.logs_details {
+            // The request may end before its first attempt.
+            self.keep_unused_target(routed);
+        }
+        let wait = routed.found.payload.settings.request_buffering;
+        body.buffer_first(wait, &self.client.cache.uploads_fast).await
+    }
+
+    /// Prepares the next attempt, or else returns the outcome for the client.
+    async fn prepare_next<'a>(
+        &mut self,
+        routed: &RoutedRequest<'a>,
+        original: &'a Service,
+        progress: &mut Progress<'a>,
+        body: &mut OptionalBody,
+        outcome: Outcome,
+    ) -> Result<ControlFlow<Outcome>, ProxyError> {
+        let Some(failure) = outcome.failure() else {
+            return Ok(ControlFlow::Break(outcome));
+        };
+        let (client, allowance) = (self.client, &mut progress.allowance);
+        allowance.is_repeatable =
+            outcome.is_repeatable() && progress.repeated.as_ref().is_none_or(RepeatedBody::can_replay);
+        let context = client.worker.upstream_context(&client.timer, None);
+        let next = loop {
+            let taking =
+                allowance.take_next(failure, &original.retry_budget, &context, &mut self.attempt_log);
+            match until(progress.deadline, taking).await {
+                Some(next) => break next,
+                // The route's `timeouts.attempt` also ends the service's retries.
+                None => (allowance.service_retries, progress.deadline) = (0, None),
+            }
+        };
+        if let (Outcome::Failed(failed), Next::Respond | Next::FailOver) = (&outcome, next) {
+            failed.log(original, self.id.as_str(), self.attempt_log.is_over_budget);
+        }
+        if next == Next::FailOver {
+            (progress.repeated, _) = (None, body.take());
+        }
+        if next == Next::Respond
+            || (next == Next::FailOver && !self.fail_over(routed, failure, &outcome, body).await)
+        {
+            return Ok(ControlFlow::Break(outcome));
+        }
+        client.worker.metrics.retries.increment();
+        self.attempt_log.is_over_budget = false;
+        self.discard_response(outcome, failure);
+        if let Next::RouteRetry(pause) = next {
+            client.timer.wait_without_timeout(ConnectionState::Exchange);
+            if !pause.is_zero() {
+                sleep(pause).await;
+            }
+            progress.begin_round(routed, original);
+        } else if next == Next::FailOver {
+            progress.length = body.length();
+            self.prepare_attempts(routed, original, progress, body, false)
+                .await?;
+        }
+        Ok(ControlFlow::Continue(()))
+    }
 }
 
-type Http1Response = UpstreamResponse<(Box<UpstreamConnection>, PoolGuard)>;
-
-/// For a client over HTTP/2 whose service has responded before the end of the request.
-async fn early_response(mut response: Http1Response, request_body: Http1RequestBody) -> UpstreamResponse {
-    early_refusal::await_body(&response.head, &mut response.body.0).await;
-    with_rest_of_request(response, request_body)
-}
-
-#[inline(always)]
-fn with_rest_of_request(response: Http1Response, request_body: Http1RequestBody) -> UpstreamResponse {
-    response.with_body(|(connection, pool_guard)| UpstreamBody::Http1 {
-        request_body: request_body.rest(&connection),
-        connection,
-        pool_guard,
-    })
-}
-
-/// Clients send hosts that no URI may have, such as one with an escape. That is no failure of the service. `host` is
-/// `None` if that of the backend is sent.
-fn is_valid_in_http2(host: Option<&str>, target: &str) -> bool {
-    Uri::try_from(format!("http://{}{}", host.unwrap_or("backend"), escaped(target))).is_ok()
-}
-
-#[inline(always)]
-pub(super) fn forwarded_headers<'a>(
-    client: &'a Client,
-    id: &'a RequestId,
-    routed: &'a RoutedRequest<'_>,
-    address: &'a str,
-    edits: Option<&'a UpstreamEdits>,
-) -> ForwardedHeaders<'a> {
-    let worker = &client.worker;
-    let version = routed.request.version;
-    // A connection can have requests of HTTP/1.0 and 1.1, which `Via` tells apart.
-    let lines = (version != Version::HTTP_10).then_some(&client.cache.forwarded_lines);
-    let (host, port, connection_lines) = if routed.found.payload.settings.preserve_port {
-        let port = routed.public_port(client);
-        // The lines of the connection have the port of the listener.
-        (
-            routed.target.host.as_str(),
-            port,
-            lines.filter(|_| port == &*client.port_text),
-        )
-    } else {
-        (routed.host, &*client.port_text, lines)
-    };
-    ForwardedHeaders {
-        client: address,
-        connection: &client.address_text,
-        trusted: client.trusted.get(),
-        scheme: client.scheme().as_str(),
-        host,
-        port,
-        path: routed.target.raw_path,
-        prefix: routed.stripped_prefix(),
-        via: match version {
-            Version::HTTP_10 => &worker.via_10,
-            Version::HTTP_2 => &worker.via_2,
-            Version::HTTP_3 => &worker.via_3,
-            _ => &worker.via_11,
-        },
-        request_id: id.as_bytes(),
-        sends_request_id: worker.options.sends_request_id,
-        connection_lines,
-        edits,
+impl Progress<'_> {
+    /// Each retry of the route gets its own `timeouts.attempt`, and all retries that a plugin has given the service.
+    fn begin_round(&mut self, routed: &RoutedRequest<'_>, original: &Service) {
+        let policy = routed.found.payload.policy.as_ref();
+        self.deadline = policy.and_then(|policy| Some(Instant::now() + policy.attempt_timeout?));
+        self.allowance.service_retries = self.edited.as_ref().unwrap_or(original).retries;
     }
 }

@@ -29,11 +29,11 @@ use crate::{
         },
     },
     upstream::{
+        attempt::{UpstreamBody, UpstreamResponse},
         http1::{
             response_body::{BodyTimeouts, Http1ResponseBody},
             response_head::Framing,
         },
-        retry::{UpstreamBody, UpstreamResponse},
     },
 };
 use http::{Method, StatusCode, Version};

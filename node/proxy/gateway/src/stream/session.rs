@@ -5,9 +5,10 @@ use crate::{
     protections::admission::{Holder, connections::ConnectionSlot, shares::Share},
     proxy::{access::plugins::PluginChain, client::tls::TlsInfo, worker::Worker},
     upstream::{
+        attempt_log::AttemptLog,
         http1::send::UpstreamError,
         picker::{PickedBackend, Picker},
-        retry::AttemptLog,
+        retry::{Allowance, Next},
     },
 };
 use std::{io, net::SocketAddr, rc::Rc, sync::Arc, time::Instant};
@@ -246,7 +247,11 @@ impl StreamSession {
         };
         let context = self.worker.upstream_context(&self.timer, None);
         let mut picker = Picker::new(config, service, &hash_inputs);
-        let (mut retries_left, mut retry_permit) = (service.retries, None);
+        let mut allowance = Allowance {
+            service_retries: service.retries,
+            is_repeatable: true,
+            ..Allowance::default()
+        };
         loop {
             let mut picked = picker.next(&context).await.map_err(StreamError::NoBackend)?;
             picked
@@ -264,18 +269,16 @@ impl StreamSession {
                     picker.failed(&mut picked, &error);
                     attempt_log.record_failure(picked.address, &error, &self.worker.clock);
                     tracing::debug!(peer = %picked.address, %error, "connecting to a backend failed");
-                    attempt_log.failure = Some(match error {
+                    let failure = match error {
                         UpstreamError::TimedOut => UpstreamFailure::Timeout { was_sent: false },
                         _ => UpstreamFailure::Error { was_sent: false },
-                    });
-                    if retries_left == 0
-                        || !attempt_log
-                            .admit_retry(service, &context, retries_left, &mut retry_permit)
-                            .await
-                    {
+                    };
+                    let next = allowance.take_next(failure, &service.retry_budget, &context, attempt_log);
+                    if next.await == Next::Respond {
                         return Err(StreamError::ConnectFailed(error));
                     }
-                    retries_left -= 1;
+                    context.metrics.retries.increment();
+                    picker.avoid(std::iter::once(picked.address));
                 }
             }
         }

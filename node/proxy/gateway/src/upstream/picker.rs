@@ -104,7 +104,7 @@ impl<'p> Picker<'p> {
         }
     }
 
-    /// Backends that failed for this request before it had this picker.
+    /// Makes later picks prefer other backends than these.
     #[cold]
     pub fn avoid(&mut self, failed: impl Iterator<Item = SocketAddr>) {
         match &mut self.source {
@@ -113,8 +113,7 @@ impl<'p> Picker<'p> {
             BackendSource::Upstream { upstream, tried, .. } => {
                 let backends = upstream.backends();
                 for address in failed {
-                    let found = backends.find(tried, |backend| backend.address == address);
-                    tried.extend(found);
+                    tried.extend(backends.at(address));
                 }
             }
         }
@@ -199,10 +198,7 @@ impl<'p> Picker<'p> {
         }
     }
 
-    pub fn failed(&mut self, picked: &mut PickedBackend<'_>, error: &UpstreamError) {
-        if let BackendSource::Name { tried, .. } = &mut self.source {
-            tried.push(picked.address);
-        }
+    pub fn failed(&self, picked: &mut PickedBackend<'_>, error: &UpstreamError) {
         let report = match error {
             // An error of the client says nothing about the backend, nor does the end of an idle connection.
             UpstreamError::Client(_) | UpstreamError::Stale => return picked.discard(),

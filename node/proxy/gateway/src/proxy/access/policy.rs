@@ -12,7 +12,7 @@ use crate::{
         route::routed_request::{RoutedRequest, client_scheme},
         worker::ConfigHandle,
     },
-    upstream::retry::UpstreamResponse,
+    upstream::attempt::UpstreamResponse,
 };
 use http::StatusCode;
 use std::{mem, rc::Rc};

@@ -116,7 +116,7 @@ impl RequestState<'_> {
             && self.shared.get::<ScriptValue>(Shared::PROXY_CACHE_HIT).is_none()
         {
             // It is not needed any more, and may hold the room.
-            *request_body = request_body.empty_like();
+            request_body.set(None);
             let mut charge = self.client.charge();
             if !charge.grow_or_report(bytes.len(), Need::Required) {
                 return ProxyError::Refused(Refusal::MemoryShort).into();

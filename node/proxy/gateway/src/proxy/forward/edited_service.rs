@@ -2,79 +2,48 @@
 
 use crate::{
     in_place::boxed,
-    proxy::{ProxyOutcome, RequestState, forward::edited_tls, route::routed_request::RoutedRequest},
-    upstream::{pinning, retry::UpstreamResponse},
+    proxy::{RequestState, forward::edited_tls, route::routed_request::RoutedRequest},
+    upstream::pinning,
 };
-use std::{net::IpAddr, sync::Arc};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
 use troop_backends::verification::DefaultTls;
 use troop_compiled::compile::{Service, ServiceHost, with_port};
 use troop_endpoints::visible_host;
-use troop_http::{grpc::is_grpc, limits::Timeouts, optional_body::OptionalBody};
-use troop_plugin_api::{Destination, Phases, Scheme, Shared, UpstreamEdits};
+use troop_http::limits::Timeouts;
+use troop_plugin_api::{Destination, Scheme, Shared, UpstreamEdits};
 
 impl RequestState<'_> {
-    /// As [`forward`](Self::forward), with the changes in [`UpstreamEdits`].
-    pub async fn forward_edited(
+    /// The service with the changes in [`UpstreamEdits`], if there are any. It also pins the request to the backend that a
+    /// plugin wants.
+    pub(super) async fn edited_service(
         &mut self,
         routed: &RoutedRequest<'_>,
         service: &Service,
-        body: OptionalBody,
-    ) -> Result<UpstreamResponse, ProxyOutcome> {
-        if self.chain.has(Phases::FAIL_OVER) {
-            return boxed(|| self.forward_failing_over(routed, service, body)).await;
+    ) -> Option<Service> {
+        let worker = &self.client.worker;
+        let service = edited(service, self.edits.upstream.as_ref()?, &worker.default_tls);
+        if let Some(pin @ 1..) = self.shared.get::<u32>(Shared::WANTED_BACKEND).copied() {
+            self.attempt_log.pin = pin;
+            boxed(|| pinning::resolve(routed.config, &service, &worker.resolver)).await;
         }
-        let response = self.send_edited(routed, service, body).await?;
-        self.read_edited(routed, response).await
+        Some(service)
     }
 
-    /// Returns when the head of the response has arrived.
-    pub async fn send_edited(
+    /// Tells a plugin that pins requests which backend has responded.
+    pub(super) fn share_backend(
         &mut self,
         routed: &RoutedRequest<'_>,
         service: &Service,
-        body: OptionalBody,
-    ) -> Result<UpstreamResponse, ProxyOutcome> {
-        let upstream_edits = self.edits.upstream.take().unwrap_or_default();
-        let service = edited(service, &upstream_edits, &self.client.worker.default_tls);
-        // Its headers are read when the request is written.
-        self.edits.upstream = Some(upstream_edits);
-        let wanted = self.shared.get::<u32>(Shared::WANTED_BACKEND).copied();
-        if let Some(pin @ 1..) = wanted {
-            self.attempt_log.pin = pin;
-            let resolver = &self.client.worker.resolver;
-            boxed(|| pinning::resolve(routed.config, &service, resolver)).await;
-        }
-        let result = match routed.found.payload.policy.as_deref() {
-            Some(policy) if policy.watches_attempts() => {
-                boxed(|| self.forward_attempts(routed, &service, policy, body)).await
-            }
-            _ => self.forward(routed, &service, body).await,
-        };
-        let resolver = &self.client.worker.resolver;
-        if let (Some(_), Ok(response)) = (wanted, &result)
-            && let Some(pin) = pinning::pin_of(routed.config, &service, resolver, response.backend)
+        backend: SocketAddr,
+    ) {
+        if self.shared.get::<u32>(Shared::WANTED_BACKEND).is_some()
+            && let Some(pin) = pinning::pin_of(routed.config, service, &self.client.worker.resolver, backend)
         {
             self.shared.put(Shared::USED_BACKEND, pin);
         }
-        result
-    }
-
-    /// Reads as much of the body as plugins have asked for.
-    pub async fn read_edited(
-        &mut self,
-        routed: &RoutedRequest<'_>,
-        response: UpstreamResponse,
-    ) -> Result<UpstreamResponse, ProxyOutcome> {
-        let edits = self.edits.upstream.as_deref();
-        let (buffer_response, await_body) =
-            edits.map_or((false, false), |edits| (edits.buffer_response, edits.await_body));
-        // The messages of a gRPC call can depend on each other, so they are never held back.
-        if !(buffer_response || await_body) || is_grpc(&routed.request.headers) {
-            return Ok(response);
-        }
-        Err(self
-            .prepare_response(routed.request, response, buffer_response)
-            .await)
     }
 }
 

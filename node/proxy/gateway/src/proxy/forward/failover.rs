@@ -1,15 +1,17 @@
-//! The `fail_over` phase: after a failure of the upstream, a plugin may turn the request into another one, which is
-//! sent instead. The client has got nothing by then. Only requests with such a plugin come here.
+//! The outcome of an attempt, and the `fail_over` phase: after a failure, a plugin may turn the request into another one,
+//! which is sent instead. The client has got nothing by then, and no plugin has seen the response that is dropped.
 
 use crate::{
     proxy::{
-        ProxyOutcome, RequestState, client::Client, respond::response_body::ResponseSource,
+        ProxyOutcome, RequestState,
+        client::Client,
+        respond::{response_body::ResponseSource, response_parts::ResponseParts},
         route::routed_request::RoutedRequest,
     },
-    upstream::retry::UpstreamResponse,
+    upstream::attempt::{NoResponse, UpstreamResponse},
 };
 use http::{HeaderMap, HeaderName, HeaderValue};
-use std::{mem, rc::Rc, time::Instant};
+use std::{mem, net::SocketAddr, rc::Rc, time::Instant};
 use troop_compiled::compile::Service;
 use troop_http::{
     body_memory::BodyMemory, error::ProxyError, grpc::is_grpc, optional_body::OptionalBody,
@@ -18,115 +20,154 @@ use troop_http::{
 use troop_plugin_api::{BodyCheck, Exchange, Head, Phases, Request, RequestInfo, UpstreamFailure};
 use troop_traffic::{Cause, ErrorKind};
 
-/// Plugins have lower limits of their own. This one ends a plugin that has none.
-const FAILOVERS_MAX: usize = 100;
+pub(super) enum Outcome {
+    /// A response of which only the head has arrived.
+    Head(UpstreamResponse),
+    /// A response whose body was read as far as plugins need it.
+    Read {
+        parts: Box<ResponseParts>,
+        memory: BodyMemory,
+        backend: SocketAddr,
+        /// The error status that a [`BodyCheck`] has found in the body.
+        status: Option<u16>,
+    },
+    Failed(Box<NoResponse>),
+}
+
+impl Outcome {
+    /// `None` after a success, and if it is not the upstream that has failed.
+    pub fn failure(&self) -> Option<UpstreamFailure> {
+        let status = match self {
+            Outcome::Head(response) => response.head.status.as_u16(),
+            Outcome::Read { status, .. } => (*status)?,
+            Outcome::Failed(failed) => return failed.failure,
+        };
+        (status >= 400).then_some(UpstreamFailure::Status(status))
+    }
+
+    /// Only a plugin can act on a failure that shows in the body of a response.
+    pub fn is_repeatable(&self) -> bool {
+        match self {
+            Outcome::Head(_) => true,
+            Outcome::Read { .. } => false,
+            Outcome::Failed(failed) => failed.is_repeatable,
+        }
+    }
+}
 
 impl RequestState<'_> {
-    /// As [`forward_edited`](Self::forward_edited), as often as plugins ask for.
-    pub async fn forward_failing_over(
+    /// Reads as much of a successful response as plugins need, because its body may still fail.
+    pub(super) async fn outcome_of(
         &mut self,
         routed: &RoutedRequest<'_>,
         service: &Service,
-        mut body: OptionalBody,
-    ) -> Result<UpstreamResponse, ProxyOutcome> {
-        for _ in 0..FAILOVERS_MAX {
-            let mut next_body = body.empty_like();
-            self.attempt_log.failure = None;
-            let (result, has_responded) = match self.send_edited(routed, service, body).await {
-                Ok(response) => {
-                    let (backend, status) = (response.backend, response.head.status);
-                    let failure = UpstreamFailure::Status(status.as_u16());
-                    if status.as_u16() >= 400 {
-                        let headers = header_map(&response.head.headers);
-                        self.shared.put(UpstreamFailure::HEADERS, headers);
-                    }
-                    if status.as_u16() >= 400 && self.fail_over(routed, failure, &mut next_body).await {
-                        let clock = &self.client.worker.clock;
-                        self.attempt_log
-                            .record_success(backend, Some(status), Instant::now(), clock);
-                        let kind = ErrorKind::new(status.as_u16(), Cause::UpstreamStatus);
-                        self.attempt_log.failures.push((backend, kind));
-                        body = next_body;
-                        continue;
-                    }
-                    let Some(result) = self.read_checked(routed, response, &mut next_body).await else {
-                        body = next_body;
-                        continue;
-                    };
-                    if status.as_u16() >= 400 {
-                        return result;
-                    }
-                    (result, true)
-                }
-                Err(outcome) => (Err(outcome), false),
-            };
-            let failure = match &result {
-                Err(ProxyOutcome::Error(error)) => self.failure_of(error, has_responded),
-                _ => None,
-            };
-            match failure {
-                Some(failure) if self.fail_over(routed, failure, &mut next_body).await => body = next_body,
-                _ => return result,
-            }
+        result: Result<UpstreamResponse, Box<NoResponse>>,
+    ) -> Outcome {
+        let response = match result {
+            Ok(response) => response,
+            Err(failed) => return Outcome::Failed(failed),
+        };
+        self.share_backend(routed, service, response.backend);
+        if response.head.status.as_u16() >= 400 {
+            return Outcome::Head(response);
         }
-        let response = self.send_edited(routed, service, body).await?;
-        self.read_edited(routed, response).await
+        self.read_for_plugins(routed, response).await
     }
 
-    /// As [`read_edited`](Self::read_edited). `None` if the body is an error, and a plugin has made another request.
-    async fn read_checked(
+    async fn read_for_plugins(&mut self, routed: &RoutedRequest<'_>, response: UpstreamResponse) -> Outcome {
+        let check = self.shared.get::<BodyCheck>(BodyCheck::NAME).copied();
+        let check = check.filter(|_| response.head.status == 200);
+        let is_wanted = self
+            .edits
+            .upstream
+            .as_ref()
+            .is_some_and(|edits| edits.buffer_response || edits.await_body || check.is_some());
+        // The messages of a gRPC call can depend on each other, so they are never held back.
+        if !is_wanted || is_grpc(&routed.request.headers) {
+            return Outcome::Head(response);
+        }
+        let (backend, mut memory) = (
+            response.backend,
+            BodyMemory::new(Rc::<Client>::clone(self.client)),
+        );
+        let parts = match self.read_parts(routed.request, response, &mut memory).await {
+            Ok(parts) => parts,
+            Err(error) => {
+                let failure = match error {
+                    ProxyError::UpstreamFailed => Some(UpstreamFailure::Error { was_sent: true }),
+                    ProxyError::UpstreamTimeout => Some(UpstreamFailure::Timeout { was_sent: true }),
+                    _ => None,
+                };
+                return Outcome::Failed(NoResponse::new(error, failure, false));
+            }
+        };
+        let status = match (check, &parts.bytes) {
+            (Some(BodyCheck(status_of)), ResponseSource::ReadAhead(body)) => status_of(
+                &parts.headers,
+                &body.front[..body.front.len().min(BodyCheck::MAX_BYTES)],
+            ),
+            _ => None,
+        };
+        Outcome::Read {
+            parts,
+            memory,
+            backend,
+            status,
+        }
+    }
+
+    /// Turns the outcome of the last attempt into what the client gets.
+    pub(super) async fn for_client(
         &mut self,
         routed: &RoutedRequest<'_>,
-        response: UpstreamResponse,
-        next_body: &mut OptionalBody,
-    ) -> Option<Result<UpstreamResponse, ProxyOutcome>> {
-        let (request, backend) = (routed.request, response.backend);
-        let is_checked = response.head.status == 200 && !is_grpc(&request.headers);
-        let check = self.shared.get::<BodyCheck>(BodyCheck::NAME).copied();
-        let Some(BodyCheck(status_of)) = check.filter(|_| is_checked) else {
-            return Some(self.read_edited(routed, response).await);
+        outcome: Outcome,
+    ) -> Result<UpstreamResponse, ProxyOutcome> {
+        let outcome = match outcome {
+            Outcome::Head(response) => self.read_for_plugins(routed, response).await,
+            other => other,
         };
-        let edits = self.edits.upstream.as_deref();
-        let reads_whole = edits.is_some_and(|edits| edits.buffer_response);
-        let mut memory = BodyMemory::new(Rc::<Client>::clone(self.client));
-        let parts = match self.read_parts(request, response, reads_whole, &mut memory).await {
-            Ok(parts) => parts,
-            Err(error) => return Some(Err(error.into())),
-        };
-        if let ResponseSource::ReadAhead(body) = &parts.bytes {
-            let start = &body.front[..body.front.len().min(BodyCheck::MAX_BYTES)];
-            let status = status_of(&parts.headers, start).unwrap_or(200);
-            let failure = UpstreamFailure::Status(status);
-            if status >= 400 && self.fail_over(routed, failure, next_body).await {
-                let kind = ErrorKind::new(status, Cause::UpstreamStatus);
-                self.attempt_log.failures.push((backend, kind));
-                return None;
-            }
+        match outcome {
+            Outcome::Head(response) => Ok(response),
+            Outcome::Read {
+                parts, mut memory, ..
+            } => Err(self.prepare_parts(routed.request, parts, &mut memory).await),
+            Outcome::Failed(failed) => Err(failed.error.into()),
         }
-        let outcome = self.prepare_parts(request, parts, reads_whole, &mut memory).await;
-        Some(Err(outcome))
     }
 
-    /// `None` if it is not the upstream that failed.
-    fn failure_of(&self, error: &ProxyError, has_responded: bool) -> Option<UpstreamFailure> {
-        match error {
-            ProxyError::UpstreamFailed if has_responded => Some(UpstreamFailure::Error { was_sent: true }),
-            ProxyError::UpstreamTimeout if has_responded => Some(UpstreamFailure::Timeout { was_sent: true }),
-            ProxyError::UpstreamFailed | ProxyError::UpstreamTimeout => self.attempt_log.failure,
-            ProxyError::NameResolution | ProxyError::NameServer { .. } | ProxyError::NoBackend => {
-                Some(UpstreamFailure::Error { was_sent: false })
-            }
-            _ => None,
+    /// Drops a response that another attempt replaces, and records it as a failure of its backend.
+    pub(super) fn discard_response(&mut self, outcome: Outcome, failure: UpstreamFailure) {
+        let (log, clock) = (&mut self.attempt_log, &self.client.worker.clock);
+        if let Outcome::Head(response) = &outcome {
+            log.record_success(
+                response.backend,
+                Some(response.head.status),
+                Instant::now(),
+                clock,
+            );
+        }
+        if let (
+            Outcome::Head(UpstreamResponse { backend, .. }) | Outcome::Read { backend, .. },
+            UpstreamFailure::Status(status),
+        ) = (outcome, failure)
+        {
+            log.failures
+                .push((backend, ErrorKind::new(status, Cause::UpstreamStatus)));
         }
     }
 
     /// Returns whether a plugin has made another request, with this body.
-    async fn fail_over(
+    pub(super) async fn fail_over(
         &mut self,
         routed: &RoutedRequest<'_>,
         failure: UpstreamFailure,
+        outcome: &Outcome,
         body: &mut OptionalBody,
     ) -> bool {
+        if let Outcome::Head(response) = outcome {
+            self.shared
+                .put(UpstreamFailure::HEADERS, header_map(&response.head.headers));
+        }
         // Plugins have limits of their own.
         self.client.timer.wait_without_timeout(ConnectionState::Exchange);
         let (id, chain, client) = (self.id, Rc::clone(&self.chain), self.client);
@@ -149,7 +190,6 @@ impl RequestState<'_> {
             let call = plugin.handler.fail_over(&mut exchange, failure);
             is_changed = chain.watched(plugin, call).await;
             if is_changed {
-                client.worker.metrics.retries.increment();
                 break;
             }
         }

@@ -7,12 +7,14 @@ use crate::{
     protections::admission::{Holder, shares::Share},
     proxy::{
         RequestState,
-        forward::{forwarded_headers, mirror_load::MirrorLoad},
+        forward::{mirror_load::MirrorLoad, request::forwarded_headers},
         respond::response_body::ResponseSource,
         route::routed_request::RoutedRequest,
         worker::{ConfigHandle, Worker},
     },
     upstream::{
+        attempt::{Attempt, NoResponse},
+        attempt_log::AttemptLog,
         context::UpstreamRequest,
         http1::{
             request_body::{Http1RequestBody, announces_empty_body},
@@ -20,8 +22,8 @@ use crate::{
             response_body::{BodyTimeouts, Http1ResponseBody},
             response_head::Expected,
         },
+        http2::request_body::{BodyOwner, SharedRequestBody},
         pool::ClientPool,
-        retry::{AttemptLog, UpstreamBody, send_http1, send_http2},
     },
 };
 use http::{HeaderValue, Method};
@@ -79,7 +81,7 @@ struct RequestCopy {
     worker: Rc<Worker>,
     timer: Rc<ConnectionTimer>,
     config: Rc<ConfigHandle>,
-    service: Service,
+    service: Arc<Service>,
     target: String,
     load: Rc<MirrorLoad>,
 }
@@ -91,7 +93,7 @@ impl RequestState<'_> {
         config: &Rc<ConfigHandle>,
         routed: &RoutedRequest<'_>,
         policy: &Policy,
-        body: OptionalBody,
+        mut body: OptionalBody,
     ) -> OptionalBody {
         let mirrors = policy
             .filters
@@ -108,8 +110,7 @@ impl RequestState<'_> {
             return body;
         }
         let head = Rc::new(self.copied_head(routed, body.length()));
-        let no_body = body.empty_like();
-        let (own, bodies) = match body.into_inner() {
+        let (own, bodies) = match body.take() {
             Some(body) => {
                 let (own, bodies) =
                     RepeatedBody::new(body).read_with_copies(copies.iter().map(owner).collect());
@@ -121,14 +122,15 @@ impl RequestState<'_> {
         for copy in copies {
             spawn_local(copy.run(Rc::clone(&head), bodies.next()));
         }
-        no_body.replaced_by(own)
+        body.set(own);
+        body
     }
 
     fn copy_for(
         &self,
         config: &Rc<ConfigHandle>,
         routed: &RoutedRequest<'_>,
-        service: &Service,
+        service: &Arc<Service>,
     ) -> Option<Rc<RequestCopy>> {
         let worker = &self.client.worker;
         let (path, query) = (self.edits.path.as_deref(), self.edits.query.as_deref());
@@ -139,10 +141,7 @@ impl RequestState<'_> {
             timer: worker.timers.register(),
             config: Rc::clone(config),
             target: routed.upstream_target(service, path, query).into_owned(),
-            service: Service {
-                retries: 0,
-                ..service.clone()
-            },
+            service: Arc::clone(service),
         }))
     }
 
@@ -274,19 +273,28 @@ impl RequestCopy {
             },
         };
         let (context, mut log) = (worker.upstream_context(&self.timer, None), AttemptLog::default());
+        let mut attempt = Attempt::new(config, service, &request, &context, &mut log);
+        let error = |failed: Box<NoResponse>| {
+            failed.log(service, head.id.as_str(), false);
+            failed.error
+        };
         if service.http2 {
-            let (response, _) =
-                send_http2(config, service, &request, body.into_body(), &context, &mut log).await;
-            return match response?.body {
-                UpstreamBody::Http2(body) => Ok(ResponseSource::Http2(body)),
-                UpstreamBody::Http1 { .. } => Err(ProxyError::UpstreamFailed),
-            };
+            let body = SharedRequestBody::new(
+                body.take_or_empty(),
+                Rc::clone(&self.timer),
+                service.timeouts.read,
+            );
+            let owner = BodyOwner::new(&body);
+            let response = attempt.send_http2(&body).await.map_err(error)?;
+            return Ok(ResponseSource::Http2(Box::new(
+                response.body.with_request_body(owner),
+            )));
         }
         if body.length().is_none() && head.buffers_body {
             body.buffer(true).await?;
         }
-        let mut body = Http1RequestBody::new_announced(body.into_inner(), head.announces_empty_body);
-        let response = send_http1(config, service, &request, &mut body, &context, &mut log).await?;
+        let mut body = Http1RequestBody::new_announced(body.take(), head.announces_empty_body);
+        let response = attempt.send_http1(&mut body).await.map_err(error)?;
         let (connection, pool_guard) = response.body;
         let rest = body.rest(&connection);
         let timeouts = BodyTimeouts {

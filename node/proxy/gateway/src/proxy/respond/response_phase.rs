@@ -2,16 +2,14 @@
 
 use crate::{
     proxy::{
-        ProxyOutcome, RequestState,
-        client::Client,
-        plugin_failed,
+        ProxyOutcome, RequestState, plugin_failed,
         respond::{
             late_info::Late,
             response_body::{ReadAhead, ResponseSource},
             response_parts::ResponseParts,
         },
     },
-    upstream::{http1::response_body::ResponseBodyError, retry::UpstreamResponse},
+    upstream::{attempt::UpstreamResponse, http1::response_body::ResponseBodyError},
 };
 use bytes::{Bytes, BytesMut};
 use std::{future::poll_fn, rc::Rc, time::Instant};
@@ -24,27 +22,12 @@ use troop_http::{
 use troop_plugin_api::{BodyCheck, Phases, Response, ScriptValue, Shared};
 
 impl RequestState<'_> {
-    /// Reads the response and runs the phase, or else reads only its first chunk. An upgraded connection has no response
-    /// to read.
-    pub async fn prepare_response(
-        &mut self,
-        request: &ClientRequest,
-        response: UpstreamResponse,
-        reads_whole: bool,
-    ) -> ProxyOutcome {
-        let mut memory = BodyMemory::new(Rc::<Client>::clone(self.client));
-        match self.read_parts(request, response, reads_whole, &mut memory).await {
-            Ok(parts) => self.prepare_parts(request, parts, reads_whole, &mut memory).await,
-            Err(error) => error.into(),
-        }
-    }
-
-    /// The first half of [`prepare_response`](Self::prepare_response): no plugin sees the response yet.
+    /// Reads the whole response if a plugin needs it, or else only its first chunk. No plugin sees it yet. An upgraded
+    /// connection has no response to read.
     pub async fn read_parts(
         &mut self,
         request: &ClientRequest,
         response: UpstreamResponse,
-        reads_whole: bool,
         memory: &mut BodyMemory,
     ) -> Result<Box<ResponseParts>, ProxyError> {
         let head_at = Instant::now();
@@ -57,24 +40,29 @@ impl RequestState<'_> {
                 .bytes
                 .length()
                 .is_none_or(|length| length <= max_bytes as u64);
-            let limit = if reads_whole && may_fit { max_bytes } else { 0 };
+            let limit = if self.reads_whole() && may_fit {
+                max_bytes
+            } else {
+                0
+            };
             self.read_ahead(&mut parts, limit, memory).await?;
         }
         Ok(Box::new(parts))
     }
 
-    /// The second half.
+    /// Runs the phase for a response from [`read_parts`](Self::read_parts).
     pub async fn prepare_parts(
         &mut self,
         request: &ClientRequest,
         mut parts: Box<ResponseParts>,
-        reads_whole: bool,
         memory: &mut BodyMemory,
     ) -> ProxyOutcome {
         // A stored response has the changes of this phase already.
         let is_stored = self.shared.get::<ScriptValue>(Shared::PROXY_CACHE_HIT).is_some();
         if parts.tunnel.is_none() && !is_stored {
-            if reads_whole && let Err(outcome) = self.run_response_phase(request, &mut parts).await {
+            if self.reads_whole()
+                && let Err(outcome) = self.run_response_phase(request, &mut parts).await
+            {
                 return outcome;
             }
             if let ResponseSource::Memory(replaced) = &mut parts.bytes {
@@ -82,6 +70,13 @@ impl RequestState<'_> {
             }
         }
         ProxyOutcome::Prepared(parts)
+    }
+
+    fn reads_whole(&self) -> bool {
+        self.edits
+            .upstream
+            .as_ref()
+            .is_some_and(|edits| edits.buffer_response)
     }
 
     /// Reads the body until it ends or has more than `limit` bytes, and as many as a [`BodyCheck`] asks for.

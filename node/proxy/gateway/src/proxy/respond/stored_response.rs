@@ -9,7 +9,7 @@ use crate::{
             response_parts::ResponseParts,
         },
     },
-    upstream::retry::UpstreamResponse,
+    upstream::attempt::UpstreamResponse,
 };
 use bytes::Bytes;
 use http::{Method, StatusCode};

@@ -105,6 +105,11 @@ impl Http1RequestBody {
         self.done = self.body.as_ref().is_none_or(|body| body.is_empty());
     }
 
+    /// Gives the body back for another attempt.
+    pub fn into_inner(self) -> Option<Box<RequestBody>> {
+        self.body
+    }
+
     /// Bytes received from the client.
     pub fn received(&self) -> u64 {
         self.body.as_ref().map_or(0, |body| body.received())

@@ -20,6 +20,7 @@ use troop_http::{
     request_body::RequestBodyError,
     timer::{ConnectionState, ConnectionTimer},
 };
+use troop_plugin_api::UpstreamFailure;
 use troop_traffic::{Cause, ErrorKind};
 
 #[derive(Debug, Error)]
@@ -240,6 +241,19 @@ impl FailedAttempt {
             UpstreamError::TimedOut => ProxyError::UpstreamTimeout,
             UpstreamError::Client(error) => (*error).into(),
             _ => ProxyError::UpstreamFailed,
+        }
+    }
+
+    /// As retries and plugins see it. `None` if the client is the cause.
+    pub fn failure(&self) -> Option<UpstreamFailure> {
+        let was_sent = self.sent;
+        match self.error {
+            UpstreamError::Client(_) => None,
+            UpstreamError::Head(_) | UpstreamError::TooManyInterimResponses => {
+                Some(UpstreamFailure::InvalidHead)
+            }
+            UpstreamError::TimedOut => Some(UpstreamFailure::Timeout { was_sent }),
+            _ => Some(UpstreamFailure::Error { was_sent }),
         }
     }
 

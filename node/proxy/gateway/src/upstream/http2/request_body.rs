@@ -19,7 +19,7 @@ use troop_http::{
     timer::{ConnectionState, ConnectionTimer},
 };
 
-/// Shared by all attempts of a request.
+/// Shared by the gateway and the codec, and by the connections on which one attempt is sent.
 pub(crate) struct SharedRequestBody {
     /// `None` when the exchange is over.
     body: RefCell<Option<Box<RequestBody>>>,
@@ -81,14 +81,14 @@ impl SharedRequestBody {
         body.as_ref().map_or(self.received.get(), |body| body.received())
     }
 
-    /// No attempt follows, and the rest is not needed.
-    fn close(&self) {
+    /// Takes the body away from the codec, which gets an error if it reads on.
+    pub fn close(&self) -> Option<Box<RequestBody>> {
         self.attempt.set(self.attempt.get() + 1);
         self.received.set(self.received());
-        drop(self.body.take());
         if let Some(waiting) = self.waiting.take() {
             waiting.wake();
         }
+        self.body.take()
     }
 
     /// `waits`: the client has not ended its side and sends nothing now.
