@@ -1,10 +1,10 @@
 //! The typed form of the entities: the fields that relate them to each other, and to requests.
 
-use crate::precedence::{Protocols, Scope, Traffic};
+use crate::protocols::{Protocols, Traffic};
 use serde::Deserialize;
 use serde_json::Value;
 use std::sync::Arc;
-use troop_schema::{Descriptor, Effect, values_at};
+use troop_schema::{Descriptor, Effect, Scope, values_at};
 use uuid::Uuid;
 
 /// The most pairs of a host and a path that are indexed for one route. A route with more has no `prefixes`.

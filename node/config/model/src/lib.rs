@@ -7,13 +7,14 @@
 mod affected;
 mod entities;
 mod model;
-mod precedence;
+mod protocols;
 mod references;
 mod snapshot;
 
 pub use affected::Affected;
 pub use entities::{Backend, Listener, PREFIXES_MAX, Plugin, Route, Service, Target};
 pub use model::{ENTITIES, Model};
-pub use precedence::{Protocols, Scope, Traffic};
+pub use protocols::{Protocols, Traffic};
 pub use references::{Reference, Subject};
 pub use snapshot::Snapshot;
+pub use troop_schema::Scope;

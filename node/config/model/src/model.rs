@@ -5,13 +5,13 @@
 
 use crate::{
     entities::{Listener, Plugin, Route, Service, Target, Typed},
-    precedence::{Scope, Traffic},
+    protocols::Traffic,
     references::{Link, Reference, Subject, references},
 };
 use imbl::{OrdMap, OrdSet};
 use serde_json::Value;
 use std::{collections::BTreeMap, sync::Arc};
-use troop_schema::Descriptors;
+use troop_schema::{Descriptors, Scope};
 use uuid::Uuid;
 
 /// The collections that are in a model.

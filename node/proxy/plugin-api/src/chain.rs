@@ -31,23 +31,14 @@ impl Scope {
     /// Kong: route+service+consumer, route+consumer, service+consumer, route+service, consumer, route,
     /// service, global.
     pub fn preferred(self) -> impl Iterator<Item = Scope> {
-        const ORDER: [(bool, bool, bool); 8] = [
-            (true, true, true),
-            (true, false, true),
-            (false, true, true),
-            (true, true, false),
-            (false, false, true),
-            (true, false, false),
-            (false, true, false),
-            (false, false, false),
-        ];
-        let pick = |wanted, value: Option<Uuid>| if wanted { value.map(Some) } else { Some(None) };
-        ORDER.into_iter().filter_map(move |(route, service, consumer)| {
-            Some(Scope {
-                route: pick(route, self.route)?,
-                service: pick(service, self.service)?,
-                consumer: pick(consumer, self.consumer)?,
-            })
+        let request = troop_schema::Scope {
+            consumer: self.consumer,
+            ..troop_schema::Scope::of(self.route, self.service)
+        };
+        request.preferred(&[]).into_iter().map(|scope| Scope {
+            route: scope.route,
+            service: scope.service,
+            consumer: scope.consumer,
         })
     }
 }

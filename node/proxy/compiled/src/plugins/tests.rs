@@ -63,18 +63,6 @@ fn the_most_specific_instance_of_each_plugin_runs() {
 }
 
 #[test]
-fn without_groups_the_order_is_that_of_the_plugin_api() {
-    let whole = Scope {
-        service: Some(Uuid::from_u128(8)),
-        ..scope(Some(9), Some(7))
-    };
-    for request in [whole, scope(Some(9), Some(7)), Scope::GLOBAL] {
-        let expected: Vec<_> = request.preferred().map(|scope| with_group(scope, None)).collect();
-        assert_eq!(with_group(request, None).preferred(&[]), expected);
-    }
-}
-
-#[test]
 fn a_moved_or_removed_instance_leaves_its_scope() {
     let mut instances = PluginInstances::default();
     instances.put(instance(1, 5, scope(Some(9), None)));
