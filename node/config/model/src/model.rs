@@ -87,6 +87,13 @@ impl Model {
     /// Applies a record that was written in the revision `modified`, or with `None` deleted. Other collections than
     /// [`ENTITIES`] are ignored, and a record that is not JSON counts as deleted.
     pub fn apply(&mut self, entity: &str, id: Uuid, written: Option<&[u8]>, modified: u64) {
+        let written = written.filter(|_| ENTITIES.contains(&entity));
+        let record = written.and_then(|json| serde_json::from_slice(json).ok());
+        self.apply_parsed(entity, id, written.zip(record.as_ref()), modified);
+    }
+
+    /// Like [`Model::apply`], for a caller that needs the parsed record too.
+    pub fn apply_parsed(&mut self, entity: &str, id: Uuid, written: Option<(&[u8], &Value)>, modified: u64) {
         let Some(table) = ENTITIES.iter().position(|own| *own == entity) else {
             return;
         };
@@ -94,16 +101,14 @@ impl Model {
         if let Some(old) = tables.entries[table].remove(&id) {
             tables.index((entity, id), &old, false);
         }
-        let Some((json, record)) =
-            written.and_then(|json| Some((json, serde_json::from_slice::<Value>(json).ok()?)))
-        else {
+        let Some((json, record)) = written else {
             return;
         };
         let name = record[if entity == "vaults" { "prefix" } else { "name" }].as_str();
         let plugin = tables.descriptors.get(name.unwrap_or_default());
-        let references = references(entity, &record, plugin).into_iter();
+        let references = references(entity, record, plugin).into_iter();
         let entry = Entry {
-            typed: Typed::read(entity, id, &record, plugin),
+            typed: Typed::read(entity, id, record, plugin),
             name: name.filter(|_| entity != "plugins").map(Arc::from),
             links: references
                 .map(|reference| Link::to(reference.entity, &reference.name))

@@ -19,6 +19,7 @@ use crate::{
     unusable::listed,
     vaults::{Vaults, is_reference},
 };
+use serde_json::Value;
 use std::{collections::BTreeSet, sync::Arc};
 use troop_backends::{
     records::{TargetRecord, UpstreamRecord},
@@ -82,9 +83,13 @@ impl ConfigBuilder {
         };
         // A service may lose the name by which routes refer to it, and a target may move to another upstream.
         let mut dependents = self.dependents((schema, id));
-        self.config.model.apply(schema, id, written, revision.get());
+        let record = written.map(serde_json::from_slice::<Value>).transpose();
+        let parsed = record.as_ref().ok().and_then(Option::as_ref);
+        self.config
+            .model
+            .apply_parsed(schema, id, written.zip(parsed), revision.get());
         dependents.extend(self.dependents((schema, id)));
-        let compiled = self.compile(schema, id, written);
+        let compiled = self.compile(schema, id, record);
         self.rebuild(dependents);
         compiled
     }
@@ -113,9 +118,9 @@ impl ConfigBuilder {
                 }
                 "upstreams" => _ = self.upstreams.insert(id),
                 "services" | "plugins" => {
-                    if let Some(json) = self.config.model.json(subject).map(<[u8]>::to_vec) {
+                    if let record @ Value::Object(_) = self.config.model.record(subject) {
                         // A problem is noted and logged there.
-                        let _ = self.put_or_note(entity, id, &json);
+                        let _ = self.put_or_note(entity, id, &record);
                     }
                     entities.extend(self.dependents(subject));
                 }
@@ -130,30 +135,33 @@ impl ConfigBuilder {
         &mut self,
         schema: &'static str,
         id: Uuid,
-        written: Option<&[u8]>,
+        record: serde_json::Result<Option<Value>>,
     ) -> Result<(), CompileError> {
         self.config.unusable.set(schema, id, None);
-        let Some(bytes) = written else {
+        let record = record.map_err(CompileError::from);
+        let Some(record) =
+            record.inspect_err(|error| self.put_unreadable(schema, id, &Value::Null, error))?
+        else {
             self.remove(schema, id);
             return Ok(());
         };
-        self.put_or_note(schema, id, bytes)
+        self.put_or_note(schema, id, &record)
     }
 
-    fn put_or_note(&mut self, schema: &'static str, id: Uuid, bytes: &[u8]) -> Result<(), CompileError> {
-        self.put(schema, bytes).inspect_err(|error| {
+    fn put_or_note(&mut self, schema: &'static str, id: Uuid, record: &Value) -> Result<(), CompileError> {
+        self.put(schema, record).inspect_err(|error| {
             if !matches!(error, CompileError::Unusable) {
-                self.put_unreadable(schema, id, bytes, error);
+                self.put_unreadable(schema, id, record, error);
             }
         })
     }
 
     /// A plugin and a certificate stay, and fail what depends on them. Any other entity is left out.
-    fn put_unreadable(&mut self, schema: &'static str, id: Uuid, bytes: &[u8], error: &CompileError) {
+    fn put_unreadable(&mut self, schema: &'static str, id: Uuid, record: &Value, error: &CompileError) {
         self.remove(schema, id);
         if schema == "plugins" {
             // The reason of the error may quote a secret.
-            let record = PluginRecord::unreadable(id, bytes);
+            let record = PluginRecord::unreadable(id, record);
             return self.set_plugin_instance(id, self.plugin_registry.compile(&record, &self.config.vaults));
         }
         let problem = if schema == "certificates" {
@@ -167,24 +175,24 @@ impl ConfigBuilder {
         self.config.unusable.set(schema, id, Some(&problem));
     }
 
-    fn put(&mut self, schema: &str, bytes: &[u8]) -> Result<(), CompileError> {
+    fn put(&mut self, schema: &str, record: &Value) -> Result<(), CompileError> {
         match schema {
-            "certificates" => self.put_certificate(&Arc::new(read(schema, bytes)?))?,
-            "snis" => self.config.certificates.put_sni(read(schema, bytes)?),
-            "ca_certificates" => self.put_authority(read(schema, bytes)?)?,
-            "keys" => self.put_key(&Arc::new(read(schema, bytes)?)),
-            "listeners" => self.config.listeners.put(read(schema, bytes)?),
-            "services" => self.put_service(&read(schema, bytes)?)?,
-            "routes" => self.put_route(bytes)?,
-            "plugins" => self.put_plugin(&read(schema, bytes)?)?,
-            "upstreams" => self.put_upstream(bytes)?,
+            "certificates" => self.put_certificate(&Arc::new(read(schema, record)?))?,
+            "snis" => self.config.certificates.put_sni(read(schema, record)?),
+            "ca_certificates" => self.put_authority(read(schema, record)?)?,
+            "keys" => self.put_key(&Arc::new(read(schema, record)?)),
+            "listeners" => self.config.listeners.put(read(schema, record)?),
+            "services" => self.put_service(&read(schema, record)?)?,
+            "routes" => self.put_route(record)?,
+            "plugins" => self.put_plugin(&read(schema, record)?)?,
+            "upstreams" => self.put_upstream(record)?,
             "targets" => {
-                let record: TargetRecord = read(schema, bytes)?;
+                let record: TargetRecord = read(schema, record)?;
                 let entry = TargetEntry::compile(&record)?;
                 self.config.targets.insert(record.id, Arc::new(entry));
             }
             "vaults" => {
-                self.config.vaults.put(read(schema, bytes)?);
+                self.config.vaults.put(read(schema, record)?);
                 self.vaults_changed = true;
             }
             _ => {}
@@ -366,8 +374,8 @@ impl ConfigBuilder {
         }
     }
 
-    fn put_route(&mut self, bytes: &[u8]) -> Result<(), CompileError> {
-        let record: RouteRecord = read("routes", bytes)?;
+    fn put_route(&mut self, record: &Value) -> Result<(), CompileError> {
+        let record: RouteRecord = read("routes", record)?;
         let id = record.id;
         let stream = StreamEntry::compile(&record, self.plugin_registry.flavor())?;
         let compiled = RouteEntry::compile(record, self.plugin_registry.flavor())?;
@@ -465,8 +473,8 @@ impl ConfigBuilder {
         self.rebuild(plugins.filter(|own| model.json(*own).is_some_and(may_hold_vault_reference)));
     }
 
-    fn put_upstream(&mut self, bytes: &[u8]) -> Result<(), CompileError> {
-        let record: UpstreamRecord = read("upstreams", bytes)?;
+    fn put_upstream(&mut self, record: &Value) -> Result<(), CompileError> {
+        let record: UpstreamRecord = read("upstreams", record)?;
         if let Some(old) = self.config.upstream_records.get(&record.id)
             && old.name != record.name
         {

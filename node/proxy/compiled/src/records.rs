@@ -5,7 +5,7 @@
 
 use crate::policy::{Backend, Filters, Retry, RouteTimeouts};
 use serde::{Deserialize, Deserializer, de::DeserializeOwned};
-use serde_json::Number;
+use serde_json::{Number, Value};
 use std::{collections::BTreeMap, sync::Arc};
 use thiserror::Error;
 use troop_backends::{certified_keys::CertifiedKeyError, records::Reference};
@@ -15,12 +15,13 @@ use troop_router::{MatchFields, RouteError};
 use troop_schema::Record;
 use uuid::Uuid;
 
-pub(crate) fn read<T: DeserializeOwned>(entity: &str, bytes: &[u8]) -> Result<T, CompileError> {
-    // Few records need a default, and the others are read without a tree of values.
-    Ok(serde_json::from_slice(bytes).or_else(|_| {
-        let mut record = serde_json::from_slice(bytes)?;
+/// Takes the typed form from the record that was parsed for the model.
+pub(crate) fn read<T: DeserializeOwned>(entity: &str, record: &Value) -> Result<T, CompileError> {
+    // Few records need a default, and the others are not copied.
+    Ok(T::deserialize(record).or_else(|_| {
+        let mut record = record.clone();
         troop_schema::fill_nulls(entity, &mut record);
-        serde_json::from_value(record)
+        T::deserialize(record)
     })?)
 }
 
@@ -150,8 +151,7 @@ pub struct PluginRecord {
 
 impl PluginRecord {
     /// Says where an instance applies whose record cannot be read as a whole. A limit that cannot be read is none.
-    pub fn unreadable(id: Uuid, bytes: &[u8]) -> Self {
-        let record: serde_json::Value = serde_json::from_slice(bytes).unwrap_or_default();
+    pub fn unreadable(id: Uuid, record: &Value) -> Self {
         let reference = |field: &str| Reference::deserialize(&record[field]).ok();
         let all_protocols = || vec!["http".to_owned(), "tcp".to_owned()];
         PluginRecord {
