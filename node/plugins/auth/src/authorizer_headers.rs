@@ -3,7 +3,7 @@
 
 use http::{HeaderName, HeaderValue, header};
 use serde_json::json;
-use troop_plugin_api::{Exchange, Groups, Misconfigured, Shared, Subject};
+use troop_plugin_api::{Exchange, Groups, Misconfigured, Subject, keys};
 use troop_plugins_shared::{
     config::{is_header_name, wrong},
     response_headers::is_about_content,
@@ -107,7 +107,7 @@ fn set_groups(exchange: &mut Exchange<'_>, given: &[(HeaderName, HeaderValue)]) 
         .collect();
     let caller = exchange.caller();
     if !names.is_empty() && caller.groups().is_none() && caller.consumer().is_none() {
-        exchange.shared.put(Shared::AUTHORIZER_GROUPS, Groups::new(names));
+        exchange.shared.set(keys::AUTHORIZER_GROUPS, Groups::new(names));
     }
 }
 

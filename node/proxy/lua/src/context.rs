@@ -15,32 +15,32 @@ use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering},
 };
-use troop_plugin_api::{Groups, ScriptValue, Shared};
+use troop_plugin_api::{Shared, keys};
 
 /// `kong.ctx.shared`.
 pub(crate) fn shared_table(lua: &Lua, stage: &dyn Stage) -> Result<Table> {
     let (state, shared) = (state(stage)?, stage.shared());
     let (table, shown) = (state.shared(lua)?, &state.shown);
-    if let Some(token) = shared.get::<String>(Shared::AUTHENTICATED_JWT)
+    if let Some(token) = shared.value(keys::AUTHENTICATED_JWT)
         && !shown.has_token.replace(true)
     {
-        table.raw_set(Shared::AUTHENTICATED_JWT, token.as_str())?;
+        table.raw_set(keys::AUTHENTICATED_JWT.name(), token.as_str())?;
     }
-    if let Some(session) = shared.get::<ScriptValue>(Shared::AUTHENTICATED_SESSION)
+    if let Some(session) = shared.value(keys::AUTHENTICATED_SESSION)
         && !shown.has_session.replace(true)
     {
         table.raw_set(
-            Shared::AUTHENTICATED_SESSION,
+            keys::AUTHENTICATED_SESSION.name(),
             Session(session.to_json()).into_lua(lua)?,
         )?;
     }
-    if let Some(hit) = shared.get::<ScriptValue>(Shared::PROXY_CACHE_HIT)
-        && (stage.phase() == Phase::LOG || shared.get::<()>(Shared::CONCEALED_HIT).is_none())
+    if let Some(hit) = shared.value(keys::PROXY_CACHE_HIT)
+        && (stage.phase() == Phase::LOG || !shared.has(keys::CONCEALED_HIT))
         && !shown.has_cache_hit.replace(true)
     {
-        table.raw_set(Shared::PROXY_CACHE_HIT, from_json(lua, &hit.to_json())?)?;
+        table.raw_set(keys::PROXY_CACHE_HIT.name(), from_json(lua, &hit.to_json())?)?;
     }
-    if let Some(is_asked) = shared.get::<Arc<AtomicBool>>(Shared::ASKED_FOR_HIT)
+    if let Some(is_asked) = shared.value(keys::ASKED_FOR_HIT)
         && table.metatable().is_none()
     {
         notice_questions_for_hit(lua, &table, Arc::clone(is_asked))?;
@@ -54,7 +54,7 @@ pub(crate) fn shared_table(lua: &Lua, stage: &dyn Stage) -> Result<Table> {
 /// The table has no hit, so a script that looks for one gets to `__index`.
 fn notice_questions_for_hit(lua: &Lua, table: &Table, is_asked: Arc<AtomicBool>) -> Result<()> {
     let index = lua.create_function(move |_, (_, name): (Value, Value)| {
-        if matches!(&name, Value::String(name) if *name == Shared::PROXY_CACHE_HIT) {
+        if matches!(&name, Value::String(name) if *name == keys::PROXY_CACHE_HIT.name()) {
             is_asked.store(true, Ordering::Relaxed);
         }
         Ok(Value::Nil)
@@ -67,7 +67,7 @@ pub(crate) fn context_table(lua: &Lua, stage: &dyn Stage) -> Result<Option<Table
     let state = state(stage)?;
     let table = state.context_table(lua)?;
     if let Some(table) = &table {
-        let groups = stage.shared().get(Shared::LOGIN_GROUPS);
+        let groups = stage.shared().value(keys::LOGIN_GROUPS);
         state.shown.context_groups.show(lua, table, groups)?;
     }
     Ok(table)
@@ -86,13 +86,13 @@ pub(crate) fn collect(lua: &Lua, shared: &mut Shared) -> Result<()> {
         .shared_groups
         .changed(lua, state.shared_if_used(lua)?)?
     {
-        Some(Some(groups)) => shared.put(Shared::REQUEST_GROUPS, groups),
+        Some(Some(groups)) => shared.set(keys::REQUEST_GROUPS, groups),
         // The script removed those that it saw.
         Some(None) => {
             shared
-                .take::<Groups>(Shared::REQUEST_GROUPS)
-                .or_else(|| shared.take(Shared::LOGIN_GROUPS))
-                .or_else(|| shared.take(Shared::AUTHORIZER_GROUPS));
+                .unset(keys::REQUEST_GROUPS)
+                .or_else(|| shared.unset(keys::LOGIN_GROUPS))
+                .or_else(|| shared.unset(keys::AUTHORIZER_GROUPS));
         }
         None => {}
     }
@@ -101,8 +101,8 @@ pub(crate) fn collect(lua: &Lua, shared: &mut Shared) -> Result<()> {
         .context_groups
         .changed(lua, state.context_table(lua)?)?
     {
-        Some(Some(groups)) => shared.put(Shared::LOGIN_GROUPS, groups),
-        Some(None) => _ = shared.take::<Groups>(Shared::LOGIN_GROUPS),
+        Some(Some(groups)) => shared.set(keys::LOGIN_GROUPS, groups),
+        Some(None) => _ = shared.unset(keys::LOGIN_GROUPS),
         None => {}
     }
     Ok(())

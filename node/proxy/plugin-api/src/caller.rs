@@ -4,6 +4,7 @@
 
 use crate::{
     identity::{Consumer, Credential, Groups, Identity},
+    keys,
     shared::Shared,
     subject::Subject,
 };
@@ -33,7 +34,7 @@ impl<'a> Caller<'a> {
     /// The identity, and then those that it has replaced. A route can demand several credentials, and the service may
     /// have been told of each.
     pub fn identities(self) -> impl Iterator<Item = &'a Identity> {
-        let earlier = self.shared.get::<Vec<Identity>>(Shared::EARLIER_IDENTITIES);
+        let earlier = self.shared.value(keys::EARLIER_IDENTITIES);
         self.identity.into_iter().chain(earlier.into_iter().flatten())
     }
 

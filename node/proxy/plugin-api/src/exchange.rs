@@ -5,6 +5,7 @@ use crate::{
     consumer_groups::ConsumerGroups,
     edit::Edits,
     identity::{Groups, Identity},
+    keys,
     lookup::{Lookup, LookupFuture},
     request::Request,
     shared::Shared,
@@ -228,9 +229,9 @@ impl<'a> Exchange<'a> {
     /// Keeps an identity for [`Caller::identities`].
     #[cold]
     fn remember(&mut self, earlier: Identity) {
-        let mut all: Vec<Identity> = self.shared.take(Shared::EARLIER_IDENTITIES).unwrap_or_default();
+        let mut all: Vec<Identity> = self.shared.unset(keys::EARLIER_IDENTITIES).unwrap_or_default();
         all.push(earlier);
-        self.shared.put(Shared::EARLIER_IDENTITIES, all);
+        self.shared.set(keys::EARLIER_IDENTITIES, all);
     }
 
     /// The identity set by an authentication plugin, if any.
@@ -259,8 +260,8 @@ impl<'a> Exchange<'a> {
 
     /// Sets the [groups](Caller::groups) of the caller. Kong: they replace those that an earlier script set.
     pub fn set_authenticated_groups(&mut self, groups: impl Into<Arc<Groups>>) {
-        self.shared.take::<Groups>(Shared::REQUEST_GROUPS);
-        self.shared.put_arc::<Groups>(Shared::LOGIN_GROUPS, groups.into());
+        self.shared.unset(keys::REQUEST_GROUPS);
+        self.shared.set_arc(keys::LOGIN_GROUPS, groups.into());
     }
 
     /// The consumer groups that a handler has set, or else those of the authenticated consumer. `None` stands for none.
@@ -277,7 +278,7 @@ impl<'a> Exchange<'a> {
     /// Replaces the consumer groups for this request, whoever its consumer is. Plugins that run later use the
     /// configuration for these groups.
     pub fn set_consumer_groups(&mut self, groups: Arc<ConsumerGroups>) {
-        self.shared.put(Shared::CONSUMER_GROUPS, groups);
+        self.shared.set(keys::CONSUMER_GROUPS, groups);
     }
 
     /// The parts that are needed once the request goes to the upstream.

@@ -108,7 +108,7 @@ pub trait Handler: Send + Sync {
         AccessResult::CONTINUE
     }
 
-    /// Runs before the first `access`, to tell earlier handlers what kind of request this is: see [`Shared::ENVELOPE`].
+    /// Runs before the first `access`, to tell earlier handlers what kind of request this is: see [`ENVELOPE`](crate::keys::ENVELOPE).
     fn before_access(&self, _exchange: &mut Exchange<'_>) {}
 
     /// Runs after routing, before a backend is selected.

@@ -5,6 +5,7 @@ use crate::{
     exchange::{ClientTls, Matched, Scheme},
     head::Head,
     identity::Identity,
+    keys,
     shared::Shared,
 };
 use std::{borrow::Cow, net::SocketAddr};
@@ -105,7 +106,7 @@ impl LogRecord<'_> {
     /// The request of each of the [attempts](Self::attempts), in the same order. The list is empty unless a handler
     /// [exports spans](crate::Handler::exports_spans) or the node itself does.
     pub fn sent_requests(&self) -> &[SentRequest] {
-        let sent = self.shared.get::<Vec<SentRequest>>(Shared::SENT_REQUESTS);
+        let sent = self.shared.value(keys::SENT_REQUESTS);
         sent.map_or(&[], Vec::as_slice)
     }
 

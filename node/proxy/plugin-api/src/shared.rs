@@ -6,6 +6,7 @@ use crate::{
     consumer_groups::ConsumerGroups,
     hash_value::HashValue,
     identity::{Groups, Identity},
+    keys::{self, Key},
     request::RequestEdits,
     subject::Subject,
 };
@@ -16,6 +17,8 @@ use std::{
     rc::Rc,
     sync::Arc,
 };
+
+pub use crate::script_value::ScriptValue;
 
 type Value = Arc<dyn Any + Send + Sync>;
 
@@ -41,102 +44,31 @@ struct ScriptState {
     late_identity: RefCell<Option<Option<Identity>>>,
 }
 
-/// A value for `kong.ctx.shared`. It is made only if a script reads that table.
-pub struct ScriptValue(Box<dyn Fn() -> serde_json::Value + Send + Sync>);
-
-impl ScriptValue {
-    /// The value that `make` returns.
-    pub fn new(make: impl Fn() -> serde_json::Value + Send + Sync + 'static) -> Self {
-        ScriptValue(Box::new(make))
-    }
-
-    /// Makes the value.
-    pub fn to_json(&self) -> serde_json::Value {
-        (self.0)()
-    }
-}
-
 impl Shared {
-    /// Name of the token that `jwt` accepted, a `String`. Kong: scripts find it under the same name.
-    pub const AUTHENTICATED_JWT: &'static str = "authenticated_jwt_token";
+    /// Stores a value. It replaces an earlier value of that key.
+    pub fn set<T: Any + Send + Sync>(&mut self, key: Key<T>, value: T) {
+        self.put(key.name(), value);
+    }
 
-    /// Name of the session that `session` opened, a [`ScriptValue`]. Kong: as above.
-    pub const AUTHENTICATED_SESSION: &'static str = "authenticated_session";
+    /// The same for a value that several requests have.
+    pub fn set_arc<T: Any + Send + Sync>(&mut self, key: Key<T>, value: Arc<T>) {
+        self.put_arc(key.name(), value);
+    }
 
-    /// Name of the response that `proxy-cache` found, a [`ScriptValue`]. Kong: as above.
-    pub const PROXY_CACHE_HIT: &'static str = "proxy_cache_hit";
+    /// The value of a key.
+    pub fn value<T: Any + Send + Sync>(&self, key: Key<T>) -> Option<&T> {
+        self.get(key.name())
+    }
 
-    /// Name of a `()` that a handler stores when it responds with what the upstream sent earlier, before any filter had
-    /// changed it. Filters then get that as a response of the upstream.
-    pub const REPLAYED: &'static str = "replayed response";
+    /// Whether a key has a value.
+    pub fn has<T: Any + Send + Sync>(&self, key: Key<T>) -> bool {
+        self.value(key).is_some()
+    }
 
-    /// Name of a `()` that a handler of [`Phases::UNFILTERED`](crate::Phases::UNFILTERED) stores when it sends a stored
-    /// response. After the header filters, the gateway then applies the client's conditions and `Range` to it.
-    pub const CONDITIONAL: &'static str = "conditional request";
-
-    /// Name of a `()` that the gateway stores for a handler of `after_access`, such as a cache, if a later one
-    /// [reroutes](crate::Handler::reroutes).
-    pub const REROUTED_LATER: &'static str = "rerouted later";
-
-    /// Name of an `Arc<AtomicBool>` that a cache stores while the filters change a response that it may keep. It is set
-    /// when a script asks for [`Shared::PROXY_CACHE_HIT`]: such a script may skip hits, and its changes must not be lost.
-    pub const ASKED_FOR_HIT: &'static str = "asked for a hit";
-
-    /// Name of a `()` that a cache stores with a hit that filters must treat like a new response. Scripts then find
-    /// [`Shared::PROXY_CACHE_HIT`] only in `log`.
-    pub const CONCEALED_HIT: &'static str = "concealed hit";
-
-    /// Name of the identities that later handlers have replaced or withdrawn, a `Vec<Identity>`.
-    pub(crate) const EARLIER_IDENTITIES: &'static str = "earlier identities";
-
-    /// Name of the [`Groups`] that came with the client's credential, and that a session keeps. Kong: for scripts they
-    /// are `ngx.ctx.authenticated_groups`.
-    pub const LOGIN_GROUPS: &'static str = "login groups";
-
-    /// Name of the [`Groups`] that count instead of those, for this request only. Kong: for scripts they are
-    /// `kong.ctx.shared.authenticated_groups`.
-    pub const REQUEST_GROUPS: &'static str = "request groups";
-
-    /// Name of the [`Groups`] that an external authorizer gave. They count only while there are no others.
-    pub const AUTHORIZER_GROUPS: &'static str = "authorizer groups";
-
-    /// Name of the consumer groups that a handler has set, an `Arc<ConsumerGroups>`.
-    pub(crate) const CONSUMER_GROUPS: &'static str = "consumer groups";
-
-    /// Name of a `()` that a handler stores when the client sent no certificate. If the handshake did not ask for one,
-    /// because the connection is older than the instance, a refused client is made to open another connection.
-    pub const LACKS_CERTIFICATE: &'static str = "lacks a certificate";
-
-    /// Name of a `()` that a handler stores in `before_access` if it will respond itself, and send the content as a
-    /// subrequest through the same route. Limits, validators and response transformers then run only for that.
-    pub const ENVELOPE: &'static str = "envelope";
-
-    /// Name of a `()` that a handler stores in `before_access` if its clients find their identity provider by RFC 9728.
-    pub const PROTECTED_RESOURCE: &'static str = "protected resource";
-
-    /// Name of a `()` that `cors` stores for a [protected resource](Shared::PROTECTED_RESOURCE) if it allows the request's
-    /// origin, and not every other one too.
-    pub const LISTED_ORIGIN: &'static str = "listed origin";
-
-    /// Name of a `u32` that a handler stores to reach the [`Shared::USED_BACKEND`] of an earlier request; 0 for any. It has
-    /// an effect only for a request with [`UpstreamEdits`](crate::UpstreamEdits).
-    pub const WANTED_BACKEND: &'static str = "wanted backend";
-
-    /// Name of a `u32` that the gateway then stores for the backend that responded, if the next request could get another.
-    pub const USED_BACKEND: &'static str = "used backend";
-
-    /// Name of a `Vec<SentRequest>` that the gateway stores for [`LogRecord::sent_requests`](crate::LogRecord::sent_requests).
-    pub const SENT_REQUESTS: &'static str = "sent requests";
-
-    /// Name of what [`hide`](Self::hide) stores, a `Vec<String>`.
-    const HIDDEN: &'static str = "hidden";
-
-    /// Name of what [`explain_failure`](Self::explain_failure) stores, a `String`.
-    const FAILURE: &'static str = "failure";
-
-    /// Names of what handlers changed of the request line: a `Method` and a `String`.
-    const METHOD: &'static str = "edited method";
-    const QUERY: &'static str = "edited query";
+    /// Removes and returns the value of a key.
+    pub fn unset<T: Any + Send + Sync + Clone>(&mut self, key: Key<T>) -> Option<T> {
+        self.take(key.name())
+    }
 
     /// Stores a value under a name. It replaces an earlier value of that name.
     pub fn put<T: Any + Send + Sync>(&mut self, name: &'static str, value: T) {
@@ -180,14 +112,14 @@ impl Shared {
         if self.hidden().iter().any(|own| own == name) {
             return;
         }
-        let mut names: Vec<String> = self.take(Self::HIDDEN).unwrap_or_default();
+        let mut names: Vec<String> = self.unset(keys::HIDDEN).unwrap_or_default();
         names.push(name.to_owned());
-        self.put(Self::HIDDEN, names);
+        self.set(keys::HIDDEN, names);
     }
 
     /// Names of headers and query arguments whose values log records do not show.
     pub fn hidden(&self) -> &[String] {
-        let names = self.get::<Vec<String>>(Self::HIDDEN);
+        let names = self.value(keys::HIDDEN);
         names.map(Vec::as_slice).unwrap_or_default()
     }
 
@@ -195,32 +127,32 @@ impl Shared {
     /// Operators see the reason in traces, traffic reports and the verdict; the client does not. It must have no secret.
     /// A handler that returns a [`PluginError`](crate::PluginError) need not call this.
     pub fn explain_failure(&mut self, reason: impl Into<String>) {
-        self.put::<String>(Self::FAILURE, reason.into());
+        self.set(keys::FAILURE, reason.into());
     }
 
-    /// What a handler gave to [`explain_failure`](Self::explain_failure).
+    /// What a handler gave to [`explain_failure`](Shared::explain_failure).
     pub fn explained_failure(&self) -> Option<&str> {
-        self.get(Self::FAILURE).map(String::as_str)
+        self.value(keys::FAILURE).map(String::as_str)
     }
 
     #[cold]
     pub(crate) fn keep_request_line(&mut self, edits: &RequestEdits) {
         if let Some(method) = &edits.method {
-            self.put(Self::METHOD, method.clone());
+            self.set(keys::METHOD, method.clone());
         }
         if let Some(query) = &edits.query {
-            self.put(Self::QUERY, query.clone());
+            self.set(keys::QUERY, query.clone());
         }
     }
 
     /// For the phases after `access`: the method of the request, if a handler changed it.
     pub fn edited_method(&self) -> Option<&str> {
-        self.get(Self::METHOD).map(Method::as_str)
+        self.value(keys::METHOD).map(Method::as_str)
     }
 
-    /// The same for the query, without the question mark. It may have [hidden](Self::hide) values.
+    /// The same for the query, without the question mark. It may have [hidden](Shared::hide) values.
     pub fn edited_query(&self) -> Option<&str> {
-        self.get(Self::QUERY).map(String::as_str)
+        self.value(keys::QUERY).map(String::as_str)
     }
 
     /// What the script runtime keeps for this request. It is made at its first use, in any phase. `None` if it
@@ -237,7 +169,7 @@ impl Shared {
     }
 
     /// Replaces the identity in a phase after `access`, for the handlers that follow. It has an effect only if there is
-    /// a [script state](Self::script_state).
+    /// a [script state](Shared::script_state).
     pub fn set_late_identity(&self, identity: Option<Identity>) {
         if let Some(state) = self.script_state.get() {
             state.late_identity.replace(Some(identity));
@@ -252,31 +184,31 @@ impl Shared {
 
     /// The groups that a plugin or script found for the client, as opposed to those of its consumer.
     pub fn authenticated_groups(&self) -> Option<&Groups> {
-        self.get(Self::REQUEST_GROUPS)
-            .or_else(|| self.get(Self::LOGIN_GROUPS))
-            .or_else(|| self.get(Self::AUTHORIZER_GROUPS))
+        self.value(keys::REQUEST_GROUPS)
+            .or_else(|| self.value(keys::LOGIN_GROUPS))
+            .or_else(|| self.value(keys::AUTHORIZER_GROUPS))
     }
 
     /// The consumer groups that a handler has [set](crate::Exchange::set_consumer_groups) instead of the consumer's own.
     pub fn consumer_groups(&self) -> Option<&Arc<ConsumerGroups>> {
-        self.get(Self::CONSUMER_GROUPS)
+        self.value(keys::CONSUMER_GROUPS)
     }
 
     /// Whether `kong.ctx.shared` may have any value.
     pub fn has_script_values(&self) -> bool {
         let for_scripts = [
-            Self::AUTHENTICATED_JWT,
-            Self::AUTHENTICATED_SESSION,
-            Self::PROXY_CACHE_HIT,
-            Self::LOGIN_GROUPS,
-            Self::REQUEST_GROUPS,
-            Self::AUTHORIZER_GROUPS,
+            keys::AUTHENTICATED_JWT.name(),
+            keys::AUTHENTICATED_SESSION.name(),
+            keys::PROXY_CACHE_HIT.name(),
+            keys::LOGIN_GROUPS.name(),
+            keys::REQUEST_GROUPS.name(),
+            keys::AUTHORIZER_GROUPS.name(),
         ];
         let mut values = self.first.iter().chain(&self.others);
         self.has_script_state() || values.any(|(name, _)| for_scripts.contains(name))
     }
 
-    /// The key for consistent hashing; `None` without a [script state](Self::script_state).
+    /// The key for consistent hashing; `None` without a [script state](Shared::script_state).
     #[inline]
     pub fn hash_value(&self) -> Option<&HashValue> {
         self.script_state.get().map(|state| &state.hash_value)
@@ -322,7 +254,7 @@ mod tests {
     #[test]
     fn later_groups_replace_those_of_an_authorizer() {
         let mut shared = Shared::default();
-        for name in [Shared::AUTHORIZER_GROUPS, Shared::LOGIN_GROUPS] {
+        for name in [keys::AUTHORIZER_GROUPS.name(), keys::LOGIN_GROUPS.name()] {
             shared.put(name, Groups::new(vec![name.to_owned()]));
             assert_eq!(shared.authenticated_groups().unwrap().names(), [name]);
         }

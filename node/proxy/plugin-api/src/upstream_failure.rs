@@ -22,21 +22,12 @@ pub enum UpstreamFailure {
     InvalidHead,
 }
 
-impl UpstreamFailure {
-    /// The name under which `fail_over` finds the headers of a response with an error status in
-    /// [`Shared`](crate::Shared), as an [`http::HeaderMap`].
-    pub const HEADERS: &'static str = "failed response headers";
-}
-
 /// Tells from the headers and the start of a body which status a response with 200 stands for; `None` asks for more of
 /// the body. From 400 on, `fail_over` runs with that status. If no handler takes over, the response stays as it is.
 #[derive(Clone, Copy, Debug)]
 pub struct BodyCheck(pub fn(&dyn Head, &[u8]) -> Option<u16>);
 
 impl BodyCheck {
-    /// The name under which a handler of `fail_over` leaves it in [`Shared`](crate::Shared).
-    pub const NAME: &'static str = "body check";
-
     /// It gets no more of a body than this. Errors have some hundred bytes.
     pub const MAX_BYTES: usize = 4_096;
 }

@@ -3,10 +3,10 @@
 use super::message::{INVALID_REQUEST, RpcError};
 use http::Uri;
 use std::net::IpAddr;
-use troop_plugin_api::{Exchange, Shared};
+use troop_plugin_api::{Exchange, keys};
 
 pub(super) fn check(allowed: &[String], exchange: &Exchange<'_>) -> Result<(), RpcError> {
-    if allowed.is_empty() && exchange.shared.get::<()>(Shared::LISTED_ORIGIN).is_some() {
+    if allowed.is_empty() && exchange.shared.has(keys::LISTED_ORIGIN) {
         return Ok(());
     }
     let request = &exchange.request;

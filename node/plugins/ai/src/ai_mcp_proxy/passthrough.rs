@@ -16,7 +16,7 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 use troop_plugin_api::{
-    AccessResult, Action, Chunk, Exchange, Handler, Phases, PluginError, ReplyBody, Response, Shared,
+    AccessResult, Action, Chunk, Exchange, Handler, Phases, PluginError, ReplyBody, Response, Shared, keys,
 };
 use troop_plugins_shared::{
     body::reserve_parsed,
@@ -166,7 +166,7 @@ impl Handler for Passthrough {
     }
 
     fn before_access(&self, exchange: &mut Exchange<'_>) {
-        exchange.shared.put(Shared::PROTECTED_RESOURCE, ());
+        exchange.shared.set(keys::PROTECTED_RESOURCE, ());
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {

@@ -18,8 +18,9 @@ use serde_json::{Value, json};
 use std::{collections::HashSet, sync::Arc, time::Duration};
 use troop_plugin_api::{
     AccessResult, Action, BodyError, Exchange, Handler, Phases, PluginError, Reply, ReplyBody, Request,
-    Setup, Shared,
+    Setup,
     gateway::{self, Gateway, Offer, Subrequest, SubrequestError},
+    keys,
 };
 use troop_plugins_shared::{
     body::reserve_parsed,
@@ -86,13 +87,13 @@ impl Handler for Server {
     }
 
     fn before_access(&self, exchange: &mut Exchange<'_>) {
-        exchange.shared.put(Shared::PROTECTED_RESOURCE, ());
+        exchange.shared.set(keys::PROTECTED_RESOURCE, ());
         if self.mode == Mode::ConversionListener
             && announces_mcp(&exchange.request)
             && self.calls_own_route(exchange)
             && gateway::current().is_some_and(|gateway| gateway.sender_of(&exchange.info.client).is_none())
         {
-            exchange.shared.put(Shared::ENVELOPE, ());
+            exchange.shared.set(keys::ENVELOPE, ());
         }
     }
 
@@ -189,7 +190,7 @@ impl Server {
     async fn is_mcp(&self, exchange: &mut Exchange<'_>) -> Result<bool, Stop> {
         let request = &mut exchange.request;
         // An envelope has skipped plugins, so it never goes to the API, whatever became of its headers.
-        if exchange.shared.get::<()>(Shared::ENVELOPE).is_some() || announces_mcp(request) {
+        if exchange.shared.has(keys::ENVELOPE) || announces_mcp(request) {
             return Ok(true);
         }
         let may_be_message = request.method() == "POST"

@@ -2,7 +2,7 @@
 //! it, so every node finds that replica without any state. The server sees only its own id.
 
 use http::{HeaderName, HeaderValue};
-use troop_plugin_api::{Exchange, Response, Shared};
+use troop_plugin_api::{Exchange, Response, Shared, keys};
 
 const SESSION_ID: &str = "mcp-session-id";
 const PREFIX: &str = "troop~";
@@ -15,7 +15,7 @@ pub(super) fn pin_request(exchange: &mut Exchange<'_>) {
             .set_header(HeaderName::from_static(SESSION_ID), id);
         wanted = pin;
     }
-    exchange.shared.put(Shared::WANTED_BACKEND, wanted);
+    exchange.shared.set(keys::WANTED_BACKEND, wanted);
     exchange.request.edits_mut().upstream_mut();
 }
 
@@ -28,7 +28,7 @@ pub(super) fn pin_response(shared: &Shared, response: &mut Response<'_>, pins_ne
     let pin = match sent.and_then(split) {
         Some((pin, own)) if own.as_bytes() == id => Some(pin),
         _ if sent == Some(id) || !pins_new => None,
-        _ => shared.get::<u32>(Shared::USED_BACKEND).copied(),
+        _ => shared.value(keys::USED_BACKEND).copied(),
     };
     let pinned = pin.map(|pin| [format!("{PREFIX}{pin:08x}~").as_bytes(), id].concat());
     if let Some(value) = pinned.and_then(|bytes| HeaderValue::from_bytes(&bytes).ok()) {

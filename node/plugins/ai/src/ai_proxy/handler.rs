@@ -31,6 +31,7 @@ use std::{
 };
 use troop_plugin_api::{
     AccessResult, Action, Chunk, Exchange, Handler, LogRecord, Phases, PluginError, Response, Shared, Source,
+    keys,
 };
 use troop_plugins_shared::{
     log_fields,
@@ -360,7 +361,7 @@ impl Handler for ModelProxy {
             return Ok(());
         };
         let progress = &mut *call.progress();
-        if shared.get::<()>(Shared::REPLAYED).is_some() {
+        if shared.has(keys::REPLAYED) {
             progress.permits.release();
         }
         if progress.ended.is_none() && response.source() == Source::Upstream {

@@ -13,13 +13,13 @@ use super::{
 use crate::{ai_proxy::handler::ModelProxy, model_list, request::refusal};
 use bytes::Bytes;
 use futures_util::future::{LocalBoxFuture, ready};
-use http::{HeaderMap, Method};
+use http::Method;
 use serde::Deserialize;
 use std::{sync::Arc, time::SystemTime};
 use troop_client::retry_after;
 use troop_plugin_api::{
     AccessResult, Action, BodyCheck, Chunk, Edits, Exchange, Handler, LogRecord, Misconfigured, Phases,
-    PluginError, Response, Setup, Shared, UpstreamFailure,
+    PluginError, Response, Setup, Shared, UpstreamFailure, keys,
 };
 use troop_plugins_shared::{
     body::{self, Unreadable},
@@ -210,7 +210,7 @@ impl BalancingProxy {
             // Without a body, the response may be a file with any content.
             exchange
                 .shared
-                .put(BodyCheck::NAME, BodyCheck(first_event::status));
+                .set(keys::BODY_CHECK, BodyCheck(first_event::status));
         }
         let allows =
             |provider: &str, model: &str| self.access_rules.allow(&original.access_rules, provider, model);
@@ -252,7 +252,7 @@ impl BalancingProxy {
         at: usize,
         failure: UpstreamFailure,
     ) -> bool {
-        let headers = exchange.shared.take::<HeaderMap>(UpstreamFailure::HEADERS);
+        let headers = exchange.shared.unset(keys::FAILED_HEADERS);
         let status = match failure {
             UpstreamFailure::Status(status) => Some(status),
             _ => None,

@@ -8,7 +8,7 @@ use std::{
     cell::RefCell,
     sync::{Arc, Weak},
 };
-use troop_plugin_api::{Credential, Exchange, Shared, Subject};
+use troop_plugin_api::{Credential, Exchange, Subject, keys};
 
 /// For each worker: two thousand usual tokens.
 const CACHE_MAX_BYTES: u64 = 4 << 20;
@@ -36,7 +36,7 @@ impl VerifiedToken {
     /// Tells later plugins about the token and its user.
     pub fn publish(&self, exchange: &mut Exchange<'_>) {
         let text = Arc::clone(&self.text);
-        exchange.shared.put_arc(Shared::AUTHENTICATED_JWT, text);
+        exchange.shared.set_arc(keys::AUTHENTICATED_JWT, text);
         if let Some(user) = &self.user {
             exchange.vouch_for(Arc::clone(user));
         }

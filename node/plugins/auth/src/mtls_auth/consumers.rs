@@ -10,7 +10,7 @@ use http::{HeaderName, HeaderValue};
 use serde::Deserialize;
 use std::sync::Arc;
 use troop_plugin_api::{
-    Consumer, Credential, Exchange, Groups, LookupError, Misconfigured, PluginError, Shared,
+    Consumer, Credential, Exchange, Groups, LookupError, Misconfigured, PluginError, keys,
 };
 use troop_plugins_shared::config::wrong;
 use troop_schema::{Record, pki::attribute_id};
@@ -110,7 +110,7 @@ impl Consumers {
         if let Some(group) = group {
             exchange
                 .shared
-                .put(Shared::LOGIN_GROUPS, Groups::new(vec![group.clone()]));
+                .set(keys::LOGIN_GROUPS, Groups::new(vec![group.clone()]));
         }
     }
 }

@@ -18,7 +18,7 @@ use serde::Deserialize;
 use std::sync::Arc;
 use troop_plugin_api::{
     AccessResult, CertificateRequest, Exchange, Handler, Misconfigured, Phases, Plugin, PluginError, Reply,
-    Setup, Shared, Subject as User,
+    Setup, Subject as User, keys,
 };
 use troop_plugins_shared::{config::wrong, secret_cache::SecretCache};
 use troop_schema::{Record, pki::Certificate};
@@ -133,7 +133,7 @@ impl CertificateCheck {
                 return self.check_subject("");
             }
             if self.config.anonymous.is_none() {
-                exchange.shared.put(Shared::LACKS_CERTIFICATE, ());
+                exchange.shared.set(keys::LACKS_CERTIFICATE, ());
             }
             return Err(self.refusal("No required TLS certificate was sent"));
         };

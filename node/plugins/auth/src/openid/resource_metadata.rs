@@ -9,7 +9,7 @@ use super::{
 };
 use http::{HeaderValue, header::WWW_AUTHENTICATE};
 use serde_json::json;
-use troop_plugin_api::{Exchange, Reply, Shared};
+use troop_plugin_api::{Exchange, Reply, keys};
 
 const WELL_KNOWN: &str = "/.well-known/oauth-protected-resource";
 const QUERY: &str = "well-known=oauth-protected-resource";
@@ -66,8 +66,7 @@ impl Engine {
     }
 
     fn is_discovered(&self, exchange: &Exchange<'_>) -> bool {
-        self.options.methods.accepted().tokens
-            && exchange.shared.get::<()>(Shared::PROTECTED_RESOURCE).is_some()
+        self.options.methods.accepted().tokens && exchange.shared.has(keys::PROTECTED_RESOURCE)
     }
 
     /// The first of the alternatives.

@@ -16,7 +16,7 @@ use http::{HeaderName, HeaderValue, header::AUTHORIZATION};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
-use troop_plugin_api::{Consumer, Credential, Exchange, Groups, LookupError, Shared, Subject as User};
+use troop_plugin_api::{Consumer, Credential, Exchange, Groups, LookupError, Subject as User, keys};
 use uuid::Uuid;
 
 /// Each name takes a lookup in every request. Entra ID puts at most 200 groups into a token. A token with more is
@@ -149,7 +149,7 @@ impl Subject {
     pub async fn admit(&self, rules: &SubjectRules, exchange: &mut Exchange<'_>) -> Result<(), Refusal> {
         if let Some(refusal) = &self.refusal {
             // MCP clients get another token only after a 401.
-            if self.has_other_audience && exchange.shared.get::<()>(Shared::PROTECTED_RESOURCE).is_some() {
+            if self.has_other_audience && exchange.shared.has(keys::PROTECTED_RESOURCE) {
                 return Err(Refusal::Invalid("the token is for another audience".to_owned()));
             }
             return Err(refusal.clone());

@@ -25,7 +25,7 @@ use tokio::{
 };
 use troop_plugin_api::{
     AccessResult, Action, BackgroundTasks, Credential, Exchange, Groups, Handler, Identity, Misconfigured,
-    Phases, Plugin, PluginError, Reply, Response, ScriptValue, Setup, Shared, Subject,
+    Phases, Plugin, PluginError, Reply, Response, ScriptValue, Setup, Shared, Subject, keys,
 };
 use troop_plugins_shared::{
     body::Unreadable,
@@ -251,7 +251,7 @@ impl SessionHandler {
             if let Some(listed) = groups.listed() {
                 exchange.request.set_header(GROUPS_HEADER, listed);
             }
-            exchange.shared.put(Shared::LOGIN_GROUPS, groups);
+            exchange.shared.set(keys::LOGIN_GROUPS, groups);
         }
         let renewed_s = ticket.renewed_s;
         let is_changed = self.timeouts.refresh(&mut ticket, now_s) || is_new;
@@ -278,7 +278,7 @@ impl SessionHandler {
             }
         }
         let for_scripts = self.for_scripts(exchange, &ticket, &login);
-        exchange.shared.put(Shared::AUTHENTICATED_SESSION, for_scripts);
+        exchange.shared.set(keys::AUTHENTICATED_SESSION, for_scripts);
         let opened = Opened {
             ticket,
             login,
@@ -469,7 +469,7 @@ impl SessionStore {
 impl Login {
     /// `None` for clients that are anonymous or cannot be told from others.
     fn of(identity: &Identity, shared: &Shared) -> Option<Self> {
-        let groups = shared.get::<Groups>(Shared::LOGIN_GROUPS);
+        let groups = shared.value(keys::LOGIN_GROUPS);
         Some(Login {
             consumer: identity.consumer.id,
             credential: Some(identity.credential.as_ref()?.id).filter(|id| !id.is_nil())?,

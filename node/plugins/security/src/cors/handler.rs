@@ -7,7 +7,7 @@ use http::{HeaderName, HeaderValue, header};
 use serde::Deserialize;
 use troop_plugin_api::{
     AccessResult, Action, Edits, Exchange, Handler, Head, Misconfigured, Phases, PluginError, Reply,
-    Response, Shared,
+    Response, Shared, keys,
 };
 use troop_plugins_shared::config::wrong;
 
@@ -169,9 +169,9 @@ impl Handler for CorsHandler {
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
         let request = exchange.request.edited();
         if !is_preflight(&request) {
-            let is_asked = exchange.shared.get::<()>(Shared::PROTECTED_RESOURCE).is_some();
+            let is_asked = exchange.shared.has(keys::PROTECTED_RESOURCE);
             if is_asked && self.lists_origin(&request) {
-                exchange.shared.put(Shared::LISTED_ORIGIN, ());
+                exchange.shared.set(keys::LISTED_ORIGIN, ());
             }
             return AccessResult::CONTINUE;
         }

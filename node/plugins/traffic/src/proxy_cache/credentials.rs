@@ -3,7 +3,7 @@
 //! hide and rename them, and as the service gets them, because plugins add them.
 
 use super::{forwarded::lists, key_parts::KeyParts};
-use troop_plugin_api::{Caller, Exchange, Request, Shared, is_same_field};
+use troop_plugin_api::{Caller, Exchange, Request, is_same_field, keys};
 use troop_schema::names_a_secret;
 use troop_web::query;
 
@@ -53,7 +53,7 @@ fn add_checked(parts: &mut KeyParts, exchange: &Exchange<'_>) {
     }
     parts.end_list();
     // It may have come in a cookie, of which nothing else counts.
-    if let Some(token) = exchange.shared.get::<String>(Shared::AUTHENTICATED_JWT) {
+    if let Some(token) = exchange.shared.value(keys::AUTHENTICATED_JWT) {
         parts.add(token);
     }
     parts.end_list();

@@ -30,7 +30,7 @@ use std::sync::{
 };
 use troop_plugin_api::{
     AccessResult, Action, Chunk, Edits, Exchange, Handler, Head, Phases, PluginError, Reply, ReplyBody,
-    Response, ScriptValue, Shared,
+    Response, ScriptValue, Shared, keys,
 };
 use troop_stdx::clock::now_ms;
 
@@ -435,9 +435,9 @@ fn needs_the_service(exchange: &Exchange<'_>) -> bool {
             && request.arrived().first("content-type").is_some_and(is_grpc))
 }
 
-/// Whether a script has asked for [`Shared::PROXY_CACHE_HIT`] since the last call.
+/// Whether a script has asked for [`PROXY_CACHE_HIT`](troop_plugin_api::keys::PROXY_CACHE_HIT) since the last call.
 fn take_question_for_hit(shared: &Shared) -> bool {
-    let is_asked = shared.get::<Arc<AtomicBool>>(Shared::ASKED_FOR_HIT);
+    let is_asked = shared.value(keys::ASKED_FOR_HIT);
     is_asked.is_some_and(|is_asked| is_asked.swap(false, Relaxed))
 }
 
@@ -449,9 +449,9 @@ fn remember_vary(shared: &mut Shared, head: &dyn Head) {
 }
 
 fn hit(found: &Arc<StoredResponse>, presentation: Presentation, shared: &mut Shared, now_ms: u64) -> Reply {
-    shared.put(Shared::PROXY_CACHE_HIT, for_scripts(Arc::clone(found)));
+    shared.set(keys::PROXY_CACHE_HIT, for_scripts(Arc::clone(found)));
     if found.conceals_hit {
-        shared.put(Shared::CONCEALED_HIT, ());
+        shared.set(keys::CONCEALED_HIT, ());
     }
     let mut reply = replay(found, presentation, shared);
     let headers = &mut reply.headers;
@@ -469,10 +469,10 @@ fn hit(found: &Arc<StoredResponse>, presentation: Presentation, shared: &mut Sha
 
 fn replay(found: &StoredResponse, presentation: Presentation, shared: &mut Shared) -> Reply {
     if !found.is_filtered {
-        shared.put(Shared::REPLAYED, ());
+        shared.set(keys::REPLAYED, ());
     }
     if presentation.is_conditional {
-        shared.put(Shared::CONDITIONAL, ());
+        shared.set(keys::CONDITIONAL, ());
     }
     if found.trailers.is_some() {
         shared.trailers.clone_from(&found.trailers);
@@ -584,7 +584,7 @@ impl Handler for CacheHandler {
 
     fn read_unfiltered_head(&self, shared: &mut Shared, status: u16, head: &dyn Head) {
         if matches!(shared.get::<Lookup>(LOOKUP), Some(Lookup::Forwarded(_))) {
-            shared.put(Shared::ASKED_FOR_HIT, Arc::new(AtomicBool::new(false)));
+            shared.set(keys::ASKED_FOR_HIT, Arc::new(AtomicBool::new(false)));
             shared.put(UNFILTERED, StoredHead::of(status, head));
             remember_vary(shared, head);
         }

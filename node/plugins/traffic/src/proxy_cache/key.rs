@@ -16,7 +16,7 @@ use std::{
     hash::{BuildHasher as _, RandomState},
     sync::LazyLock,
 };
-use troop_plugin_api::{Destination, Exchange, Shared, UpstreamEdits, is_same_field};
+use troop_plugin_api::{Destination, Exchange, UpstreamEdits, is_same_field, keys};
 use troop_web::query;
 
 /// Services get these as a trusted proxy sends them, and make links and redirects of them. Many proxies pass on what
@@ -259,7 +259,7 @@ impl KeyRules {
 }
 
 pub(super) fn is_rerouted_later(exchange: &Exchange<'_>) -> bool {
-    exchange.shared.get::<()>(Shared::REROUTED_LATER).is_some()
+    exchange.shared.has(keys::REROUTED_LATER)
 }
 
 /// Without the question mark. `None` if the client sent none.

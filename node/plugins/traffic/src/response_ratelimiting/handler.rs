@@ -8,7 +8,7 @@ use serde::Deserialize;
 use std::collections::BTreeMap;
 use troop_plugin_api::{
     AccessResult, Action, Exchange, Handler, LogRecord, Misconfigured, Phases, PluginError, Reply, Response,
-    Setup, Shared,
+    Setup, Shared, keys,
 };
 use troop_plugins_shared::{
     config::{named_header, wrong},
@@ -253,7 +253,7 @@ impl Handler for Limiter {
             return Ok(());
         };
         let mut costs = self.costs(response);
-        if shared.get::<()>(Shared::REPLAYED).is_some() {
+        if shared.has(keys::REPLAYED) {
             // Kong: a response from the cache costs nothing.
             costs.fill(0);
         }

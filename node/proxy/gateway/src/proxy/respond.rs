@@ -55,7 +55,7 @@ use troop_http::{
     known_header::KnownHeader,
     trailers,
 };
-use troop_plugin_api::{Phases, Reply, Response, ResponseEdits, ScriptValue, Shared, Source};
+use troop_plugin_api::{Phases, Reply, Response, ResponseEdits, Shared, Source, keys};
 
 impl RequestState<'_> {
     /// Builds the response, runs the header filters and prepares the end of the exchange. The request is taken if
@@ -390,11 +390,11 @@ impl RequestState<'_> {
         let tls = self.client.tls.as_ref();
         !status.is_success()
             && tls.is_some_and(|tls| !tls.asked_for_certificate)
-            && self.shared.get::<()>(Shared::LACKS_CERTIFICATE).is_some()
+            && self.shared.has(keys::LACKS_CERTIFICATE)
     }
 
     fn is_replayed(&self, shared: &Shared) -> bool {
-        self.chain.has(Phases::UNFILTERED) && shared.get::<()>(Shared::REPLAYED).is_some()
+        self.chain.has(Phases::UNFILTERED) && shared.has(keys::REPLAYED)
     }
 
     /// A response made by the gateway or by a plugin.
@@ -467,11 +467,9 @@ impl RequestState<'_> {
                 upstream_ms: millis_since(picked),
                 is_http2: false,
             },
-            None if self.shared.get::<ScriptValue>(Shared::PROXY_CACHE_HIT).is_some() => {
-                ResponseOrigin::Cache {
-                    gateway_ms: millis_since(self.started),
-                }
-            }
+            None if self.shared.has(keys::PROXY_CACHE_HIT) => ResponseOrigin::Cache {
+                gateway_ms: millis_since(self.started),
+            },
             None => ResponseOrigin::Gateway {
                 gateway_ms: millis_since(self.started),
             },
@@ -632,7 +630,7 @@ impl RequestState<'_> {
             .map_or((None, None), |(route, service)| (Some(route), service));
         let sent_requests = self.attempt_log.sent.take().map(|sent| Arc::new(sent.for_spans));
         if let Some(sent) = &sent_requests {
-            self.shared.put_arc(Shared::SENT_REQUESTS, Arc::clone(sent));
+            self.shared.set_arc(keys::SENT_REQUESTS, Arc::clone(sent));
         }
         Some(Box::new(ExchangeLog {
             id: self.id,

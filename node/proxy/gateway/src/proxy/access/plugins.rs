@@ -20,7 +20,7 @@ use troop_compiled::{
     sites::{NO_ROUTE, route_tag, site_id},
 };
 use troop_http::header_table::HeaderTable;
-use troop_plugin_api::{AccessResult, Action, Exchange, Phases, PluginError, Reply, Scope, Shared};
+use troop_plugin_api::{AccessResult, Action, Exchange, Phases, PluginError, Reply, Scope, keys};
 use uuid::Uuid;
 
 /// Stands for the name of a plugin when the groups of a consumer cannot be read.
@@ -48,7 +48,7 @@ pub(crate) struct PluginChain {
     pub identity_headers: IdentityHeaders,
     /// Whether members of some consumer group get another chain on this route. Only then groups are looked up.
     depends_on_groups: bool,
-    /// See [`Shared::REROUTED_LATER`].
+    /// See [`REROUTED_LATER`](troop_plugin_api::keys::REROUTED_LATER).
     reroutes_late: bool,
     compresses: bool,
     /// Whether plugins or compression need response bodies. One flag, so that requests pay for neither if it is off.
@@ -206,7 +206,7 @@ impl PluginChain {
     #[inline]
     fn take_over(&self, received: &HeaderTable, exchange: &mut Exchange<'_>) -> bool {
         if self.reroutes_late {
-            exchange.shared.put(Shared::REROUTED_LATER, ());
+            exchange.shared.set(keys::REROUTED_LATER, ());
         }
         let may_be_forged = self.identity_headers.may_be_in(received);
         if may_be_forged {
@@ -215,13 +215,13 @@ impl PluginChain {
         may_be_forged
     }
 
-    /// Returns whether the request is an [envelope](Shared::ENVELOPE).
+    /// Returns whether the request is an [envelope](troop_plugin_api::keys::ENVELOPE).
     #[cold]
     fn before_access(&self, exchange: &mut Exchange<'_>) -> bool {
         for entry in self.of(Phases::BEFORE_ACCESS) {
             entry.handler.before_access(exchange);
         }
-        exchange.shared.get::<()>(Shared::ENVELOPE).is_some()
+        exchange.shared.has(keys::ENVELOPE)
     }
 
     /// The entries keep their places. It lacks `BEFORE_ACCESS`, which tells it from a consumer's chain that takes over.

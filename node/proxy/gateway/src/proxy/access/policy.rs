@@ -25,7 +25,7 @@ use troop_compiled::{
     recorder::snapshot::Snapshot,
 };
 use troop_http::{error::ProxyError, host::split_host, optional_body::OptionalBody};
-use troop_plugin_api::{Phases, Reply, Request, Scope, Shared};
+use troop_plugin_api::{Phases, Reply, Request, Scope, keys};
 
 impl RequestState<'_> {
     /// Returns when the head of the response is known.
@@ -119,7 +119,7 @@ impl RequestState<'_> {
                 return Err(ProxyOutcome::PluginResponse("cors", Box::new(Reply::empty(204))));
             }
             if cors.lists_origin(&request.headers) {
-                self.shared.put(Shared::LISTED_ORIGIN, ());
+                self.shared.set(keys::LISTED_ORIGIN, ());
             }
         }
         if let Some(redirect) = policy.redirect() {

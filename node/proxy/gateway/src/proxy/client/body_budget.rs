@@ -11,7 +11,7 @@ use troop_http::{
     limits::Limits,
     optional_body::OptionalBody,
 };
-use troop_plugin_api::{Reply, ReplyBody, ScriptValue, Shared};
+use troop_plugin_api::{Reply, ReplyBody, keys};
 use troop_stdx::budget::{Budget, Charge, Charged, Need, UNCHARGED_MAX_BYTES};
 use troop_telemetry::incident::{self, IncidentKind};
 use uuid::Uuid;
@@ -113,7 +113,7 @@ impl RequestState<'_> {
     ) -> ProxyOutcome {
         if let ReplyBody::Exact { bytes, .. } = &mut reply.body
             && bytes.len() > UNCHARGED_MAX_BYTES
-            && self.shared.get::<ScriptValue>(Shared::PROXY_CACHE_HIT).is_none()
+            && !self.shared.has(keys::PROXY_CACHE_HIT)
         {
             // It is not needed any more, and may hold the room.
             request_body.set(None);

@@ -13,7 +13,7 @@ use troop_backends::verification::DefaultTls;
 use troop_compiled::compile::{Service, ServiceHost, with_port};
 use troop_endpoints::visible_host;
 use troop_http::limits::Timeouts;
-use troop_plugin_api::{Destination, Scheme, Shared, UpstreamEdits};
+use troop_plugin_api::{Destination, Scheme, UpstreamEdits, keys};
 
 impl RequestState<'_> {
     /// The service with the changes in [`UpstreamEdits`], if there are any. It also pins the request to the backend that a
@@ -25,7 +25,7 @@ impl RequestState<'_> {
     ) -> Option<Service> {
         let worker = &self.client.worker;
         let service = edited(service, self.edits.upstream.as_ref()?, &worker.default_tls);
-        if let Some(pin @ 1..) = self.shared.get::<u32>(Shared::WANTED_BACKEND).copied() {
+        if let Some(pin @ 1..) = self.shared.value(keys::WANTED_BACKEND).copied() {
             self.attempt_log.pin = pin;
             boxed(|| pinning::resolve(routed.config, &service, &worker.resolver)).await;
         }
@@ -39,10 +39,10 @@ impl RequestState<'_> {
         service: &Service,
         backend: SocketAddr,
     ) {
-        if self.shared.get::<u32>(Shared::WANTED_BACKEND).is_some()
+        if self.shared.has(keys::WANTED_BACKEND)
             && let Some(pin) = pinning::pin_of(routed.config, service, &self.client.worker.resolver, backend)
         {
-            self.shared.put(Shared::USED_BACKEND, pin);
+            self.shared.set(keys::USED_BACKEND, pin);
         }
     }
 }

@@ -17,7 +17,7 @@ use troop_http::{
     body_memory::BodyMemory, error::ProxyError, grpc::is_grpc, optional_body::OptionalBody,
     timer::ConnectionState,
 };
-use troop_plugin_api::{BodyCheck, Exchange, Head, Phases, Request, RequestInfo, UpstreamFailure};
+use troop_plugin_api::{BodyCheck, Exchange, Head, Phases, Request, RequestInfo, UpstreamFailure, keys};
 use troop_traffic::{Cause, ErrorKind};
 
 pub(super) enum Outcome {
@@ -75,7 +75,7 @@ impl RequestState<'_> {
     }
 
     async fn read_for_plugins(&mut self, routed: &RoutedRequest<'_>, response: UpstreamResponse) -> Outcome {
-        let check = self.shared.get::<BodyCheck>(BodyCheck::NAME).copied();
+        let check = self.shared.value(keys::BODY_CHECK).copied();
         let check = check.filter(|_| response.head.status == 200);
         let is_wanted = self
             .edits
@@ -166,7 +166,7 @@ impl RequestState<'_> {
     ) -> bool {
         if let Outcome::Head(response) = outcome {
             self.shared
-                .put(UpstreamFailure::HEADERS, header_map(&response.head.headers));
+                .set(keys::FAILED_HEADERS, header_map(&response.head.headers));
         }
         // Plugins have limits of their own.
         self.client.timer.wait_without_timeout(ConnectionState::Exchange);
@@ -196,7 +196,7 @@ impl RequestState<'_> {
         self.response_headers = mem::take(&mut exchange.response_headers);
         let (request, shared, _) = exchange.into_parts();
         (self.edits, self.shared) = (request.into_edits(), shared);
-        self.shared.take::<HeaderMap>(UpstreamFailure::HEADERS);
+        self.shared.unset(keys::FAILED_HEADERS);
         is_changed
     }
 }

@@ -7,13 +7,12 @@ use crate::proxy::{
 use http::{StatusCode, header::CONTENT_TYPE};
 use std::rc::Rc;
 use troop_http::{client_request::ClientRequest, error::ProxyError, grpc};
-use troop_plugin_api::{Exit, Phases, Reply, ReplyBody, Response, ScriptValue, Shared};
+use troop_plugin_api::{Exit, Phases, Reply, ReplyBody, Response, keys};
 
 impl RequestState<'_> {
     /// `None` if no plugin asks, or if the response is one of the service from a cache.
     pub fn exit_of(&self, outcome: &ProxyOutcome) -> Option<Exit> {
-        if !self.chain.has(Phases::EXIT) || self.shared.get::<ScriptValue>(Shared::PROXY_CACHE_HIT).is_some()
-        {
+        if !self.chain.has(Phases::EXIT) || self.shared.has(keys::PROXY_CACHE_HIT) {
             return None;
         }
         match outcome {

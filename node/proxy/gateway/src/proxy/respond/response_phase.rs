@@ -19,7 +19,7 @@ use troop_http::{
     error::{ProxyError, Refusal},
     timer::ConnectionState,
 };
-use troop_plugin_api::{BodyCheck, Phases, Response, ScriptValue, Shared};
+use troop_plugin_api::{BodyCheck, Phases, Response, keys};
 
 impl RequestState<'_> {
     /// Reads the whole response if a plugin needs it, or else only its first chunk. No plugin sees it yet. An upgraded
@@ -58,7 +58,7 @@ impl RequestState<'_> {
         memory: &mut BodyMemory,
     ) -> ProxyOutcome {
         // A stored response has the changes of this phase already.
-        let is_stored = self.shared.get::<ScriptValue>(Shared::PROXY_CACHE_HIT).is_some();
+        let is_stored = self.shared.has(keys::PROXY_CACHE_HIT);
         if parts.tunnel.is_none() && !is_stored {
             if self.reads_whole()
                 && let Err(outcome) = self.run_response_phase(request, &mut parts).await
@@ -89,7 +89,7 @@ impl RequestState<'_> {
         let mut rest = std::mem::replace(&mut parts.bytes, ResponseSource::Memory(Bytes::new()));
         let mut front = BytesMut::new();
         let length = length_up_to(rest.length(), limit);
-        let check = self.shared.get::<BodyCheck>(BodyCheck::NAME).copied();
+        let check = self.shared.value(keys::BODY_CHECK).copied();
         let is_too_short = |front: &[u8]| {
             let check = check.filter(|_| front.len() < BodyCheck::MAX_BYTES);
             check.is_some_and(|BodyCheck(status)| status(&parts.headers, front).is_none())

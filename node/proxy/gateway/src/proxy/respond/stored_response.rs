@@ -14,7 +14,7 @@ use crate::{
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use troop_http::{client_request::ClientRequest, conditions, error::ProxyError, known_header::KnownHeader};
-use troop_plugin_api::{Head, Phases, Shared, Source};
+use troop_plugin_api::{Head, Phases, Source, keys};
 use troop_traffic::{Cause, ErrorKind};
 
 /// Whether it is the upstream's failure, or its response that no plugin has seen yet.
@@ -56,7 +56,7 @@ impl RequestState<'_> {
         let (origin, after) = (parts.origin, parts.after);
         *parts = self.gateway_parts(request, stored);
         (parts.origin, parts.after) = (origin, after);
-        if self.shared.get::<()>(Shared::REPLAYED).is_some() {
+        if self.shared.has(keys::REPLAYED) {
             self.present_as_upstream(parts);
         }
         true
@@ -81,7 +81,7 @@ impl RequestState<'_> {
     /// Cuts a stored response to the client's range, or returns `true` if it is to become a 304.
     #[inline(never)]
     pub fn apply_conditions(&self, request: &ClientRequest, parts: &mut ResponseParts) -> bool {
-        if parts.status != StatusCode::OK || self.shared.get::<()>(Shared::CONDITIONAL).is_none() {
+        if parts.status != StatusCode::OK || !self.shared.has(keys::CONDITIONAL) {
             return false;
         }
         if conditions::is_unmodified(&request.headers, &parts.headers) {
