@@ -640,8 +640,8 @@ settings! {
         /// measurements in a row at this level, the worker answers new requests with 503 and `Retry-After` until it
         /// has caught up. 0 disables this protection.
         overload_lag: Duration = "500ms", reloaded true;
-        /// Whether the node throttles retries to a service that has stopped responding. With `off`, retries are
-        /// never delayed, as in Kong. See [Retry budget](balancing.md#retry-budget).
+        /// Whether the node throttles retries to a service that fails most attempts. With `off`, retries are
+        /// never held back, as in Kong. See [Retry budget](balancing.md#retry-budget).
         retry_budget: bool = "on", reloaded true;
         /// Maximum number of concurrent requests on one HTTP/2 or HTTP/3 connection. At the limit, a client waits
         /// or opens another connection. Each request may hold 256 KiB of its body in memory. 0 is treated as 1.

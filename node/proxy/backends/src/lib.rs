@@ -8,6 +8,7 @@ pub mod concurrency;
 mod condition;
 pub mod endpoint_changes;
 mod endpoints;
+pub mod failure_streak;
 pub mod health_check;
 mod health_checks;
 pub mod latency;

@@ -1,9 +1,9 @@
-//! The retry budget of a service, shared by all workers. It keeps retries from multiplying the load of a service that
-//! answers nobody, and costs no request a response that its retries would have got.
+//! The retry budget of a service, shared by all workers. It keeps retries from multiplying the load of a failing service.
 //!
 //! While the service is silent, only a few requests are retried. The others wait for as long as their retries would have
-//! taken, and are retried as soon as any request gets a response.
+//! taken, and are retried as soon as any request gets a response. While most attempts fail, a request gets few retries.
 
+use crate::failure_streak::FailureStreak;
 use std::{
     sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed},
     time::Duration,
@@ -22,6 +22,7 @@ const RESERVE_BURST: u64 = 20;
 
 #[derive(Debug, Default)]
 pub struct RetryBudget {
+    pub streak: FailureStreak,
     /// The time of the first failure since the last response, or 0 if there was none.
     failing_since_ms: AtomicU64,
     reserved: AtomicU8,

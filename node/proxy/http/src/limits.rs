@@ -55,7 +55,7 @@ pub struct Limits {
     pub exchanges_per_worker_max: Option<u64>,
     /// How late a worker's timer tick may be before the worker counts as overloaded. `None`: never.
     pub overload_lag: Option<Duration>,
-    /// Whether retries are held back while a service answers nobody.
+    /// Whether retries are held back while a service answers nobody, or fails most attempts.
     pub has_retry_budget: bool,
     /// Whether a service that has its share of connections or files is refused. Otherwise it is only reported.
     pub protects_connections: bool,

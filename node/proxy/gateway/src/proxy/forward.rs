@@ -140,7 +140,7 @@ impl RequestState<'_> {
             &mut progress.allowance,
             route.policy.as_ref().and_then(|own| own.retry.as_deref()),
         );
-        allowance.route = retry.map(|retry| (retry, 0));
+        (allowance.route, allowance.sent) = (retry.map(|retry| (retry, 0)), 0);
         allowance.is_idempotent = is_idempotent(self.edits.method.as_ref().unwrap_or(&routed.request.method));
         progress.repeated = retry.and_then(|_| body.take()).map(RepeatedBody::new);
         progress.begin_round(routed, original);

@@ -139,7 +139,12 @@ impl<'p> Picker<'p> {
 
     #[inline(always)]
     pub fn responded(&self, picked: &mut PickedBackend<'_>, status: u16) {
-        self.service.retry_budget.responded();
+        let budget = &self.service.retry_budget;
+        budget.responded();
+        match status {
+            429 | 500.. => budget.streak.record_failure(now_ms()),
+            _ => budget.streak.record_success(),
+        }
         if picked.stats.is_some() {
             self.record_response(picked, status);
         }
@@ -177,6 +182,7 @@ impl<'p> Picker<'p> {
     /// The backend has accepted a TCP, TLS or UDP session.
     pub fn connected(&self, picked: &mut PickedBackend<'_>) {
         self.service.retry_budget.responded();
+        self.service.retry_budget.streak.record_success();
         if let Some(timed) = picked.timed.take() {
             timed.succeeded();
         }
@@ -208,6 +214,9 @@ impl<'p> Picker<'p> {
         };
         let (fault, now_ms) = (fault_of(error), now_ms());
         self.service.retry_budget.failed(now_ms);
+        if !matches!(fault, Fault::Refused | Fault::Unreachable) {
+            self.service.retry_budget.streak.record_failure(now_ms);
+        }
         let BackendSource::Upstream { upstream, tried, .. } = &self.source else {
             return;
         };

@@ -13,6 +13,11 @@ use troop_backends::{
 use troop_compiled::policy::{Retry, millis};
 use troop_http::timer::ConnectionState;
 use troop_plugin_api::UpstreamFailure;
+use troop_traffic::Cause;
+
+/// How often a request is sent to a service at which most attempts have failed for a while. That limits the load of an
+/// overloaded service, and still finds the one working target among three.
+const SENT_MAX_WHILE_FAILING: u32 = 3;
 
 /// What the policies still allow for a request.
 #[derive(Default)]
@@ -26,6 +31,8 @@ pub(crate) struct Allowance<'a> {
     pub is_idempotent: bool,
     /// Whether the request can be sent again as it is, and the retry budget has not refused that.
     pub is_repeatable: bool,
+    /// How many failed attempts have reached the service.
+    pub sent: u32,
     pub permit: Option<RetryPermit<'a>>,
 }
 
@@ -51,10 +58,11 @@ impl<'a> Allowance<'a> {
         context: &UpstreamContext<'_>,
         log: &mut AttemptLog,
     ) -> Next {
-        // A backend that has refused the connection has no work with the request.
+        // A request that was not sent has given the backend no work, so its retry need not wait.
         let is_limited =
             context.limits.has_retry_budget && failure != UpstreamFailure::Error { was_sent: false };
         log.is_over_budget = false;
+        self.limit_while_failing(failure, budget, context, log);
         if is_limited && self.next(failure) == Next::ServiceRetry {
             let attempt_time = log.picked_at.map_or(Duration::ZERO, |at| at.elapsed());
             let wait_max = attempt_time.saturating_mul(self.service_retries);
@@ -72,6 +80,30 @@ impl<'a> Allowance<'a> {
             _ => {}
         }
         next
+    }
+
+    fn limit_while_failing(
+        &mut self,
+        failure: UpstreamFailure,
+        budget: &RetryBudget,
+        context: &UpstreamContext<'_>,
+        log: &mut AttemptLog,
+    ) {
+        let mut last = log.failures.last().into_iter();
+        let was_not_reached = failure == UpstreamFailure::Error { was_sent: false }
+            && last.all(|(_, kind)| matches!(kind.cause, Cause::ConnectionRefused | Cause::Unreachable));
+        self.sent += u32::from(!was_not_reached);
+        let is_retried = matches!(self.next(failure), Next::ServiceRetry | Next::RouteRetry(_));
+        if was_not_reached || !is_retried || !context.limits.has_retry_budget || !budget.streak.is_lasting() {
+            return;
+        }
+        // An attempt that found an idle connection closed was sent twice. The last attempt must not be.
+        let sent = self.sent + u32::from(log.needs_new_connection);
+        log.needs_new_connection |= sent + 1 == SENT_MAX_WHILE_FAILING;
+        if sent >= SENT_MAX_WHILE_FAILING {
+            (self.is_repeatable, log.is_over_budget) = (false, true);
+            context.metrics.retries_refused.increment();
+        }
     }
 
     /// All rules for trying again.

@@ -14,6 +14,7 @@ use std::{
         Arc, Barrier,
         atomic::{AtomicUsize, Ordering::SeqCst},
     },
+    time::{Duration, Instant},
 };
 use troop_plugin_api::{
     AccessResult, Exchange, Handler, Misconfigured, Phases, Plugin, PluginError, Response, Setup, Shared,
@@ -79,6 +80,64 @@ async fn few_requests_are_retried_while_all_targets_hang() {
         .unwrap();
     join_all((0..10).map(|_| get(harness.address(), "/a/hang", ""))).await;
     assert_eq!(harness.gateway.status().counters().retries_total, retries + 50);
+    harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_that_mostly_fails_gets_at_most_three_times_its_requests() {
+    let harness = TestGateway::plain().await;
+    let listed = |status: u16| json!({"retry": {"attempts": 5, "statuses": [status], "backoff": 0}});
+    // Without a status, the service closes the connection.
+    let cases = [
+        ("/a", None, json!({})),
+        ("/b", None, listed(500)),
+        ("/c", Some(503), listed(503)),
+        ("/d", Some(429), listed(429)),
+    ];
+    let checks = cases.map(async |(path, failure, route)| {
+        let attempts = Arc::new(AtomicUsize::new(0));
+        let counted = Arc::clone(&attempts);
+        let backend = Listener::start(move |mut stream, _| {
+            let mut requests = Requests::new(stream);
+            loop {
+                requests.read()?;
+                let is_served = counted.fetch_add(1, SeqCst) % 10 == 9;
+                let Some(status) = is_served.then_some(200).or(failure) else {
+                    return Ok(());
+                };
+                stream.write_all(format!("HTTP/1.1 {status} X\r\nContent-Length: 0\r\n\r\n").as_bytes())?;
+            }
+        });
+        let service = json!({"host": "127.0.0.1", "port": backend.address().port()});
+        harness
+            .route(path, Some(harness.insert("services", service).await), route)
+            .await;
+        let attempts_of_request = async || {
+            let before = attempts.load(SeqCst);
+            let status = get(harness.address(), path, "").await.status;
+            (status, attempts.load(SeqCst) - before)
+        };
+        let began = Instant::now();
+        assert_eq!(
+            attempts_of_request().await.1,
+            6,
+            "{path}: a short outage gets all retries"
+        );
+        until("a request fails with fewer attempts", async || {
+            assert!(
+                began.elapsed() < Duration::from_secs(60),
+                "{path} keeps getting all retries"
+            );
+            let (status, count) = attempts_of_request().await;
+            status != 200 && count < 6
+        })
+        .await;
+        assert!(began.elapsed() >= Duration::from_secs(9), "{path}");
+        for _ in 0..40 {
+            assert!(attempts_of_request().await.1 <= 3, "{path}");
+        }
+    });
+    join_all(checks).await;
     harness.close().await;
 }
 

@@ -1,0 +1,78 @@
+//! Tells whether most attempts at a service have failed for ten seconds. Its retries are limited from then on.
+//!
+//! A streak begins with a failure. It ends when as many attempts have succeeded as have failed, or when no attempt has
+//! failed for a while. All workers share it without a lock, so its counts may be off by the few that race.
+
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
+
+/// A restart or a short outage is over sooner, and gets all of its retries.
+const LASTING_MS: u64 = 10_000;
+/// Failures that are further apart belong to different outages.
+const PAUSE_MAX_MS: u64 = 5_000;
+
+#[derive(Debug, Default)]
+pub struct FailureStreak {
+    /// By how many the failures outnumber the successes. It stops at 255, so that a recovery ends a long streak soon.
+    lead: AtomicU8,
+    began_at_ms: AtomicU64,
+    last_failure_ms: AtomicU64,
+}
+
+impl FailureStreak {
+    /// Writes nothing while the service works, so that workers do not contend for the memory.
+    #[inline]
+    pub fn record_success(&self) {
+        _ = self
+            .lead
+            .fetch_update(Relaxed, Relaxed, |lead| lead.checked_sub(1));
+    }
+
+    pub fn record_failure(&self, now_ms: u64) {
+        let has_paused = now_ms > self.last_failure_ms.swap(now_ms, Relaxed) + PAUSE_MAX_MS;
+        let raised = |lead: u8| Some(if has_paused { 1 } else { lead.saturating_add(1) });
+        if self.lead.fetch_update(Relaxed, Relaxed, raised) == Ok(0) || has_paused {
+            self.began_at_ms.store(now_ms, Relaxed);
+        }
+    }
+
+    pub fn is_lasting(&self) -> bool {
+        self.lead.load(Relaxed) > 0
+            && self.last_failure_ms.load(Relaxed) >= self.began_at_ms.load(Relaxed) + LASTING_MS
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each phase has its seconds, and how many of its ten attempts a second fail.
+    fn is_lasting_after(phases: &[(u64, u64)]) -> bool {
+        let (streak, mut now_ms) = (FailureStreak::default(), 0);
+        for (seconds, failures) in phases {
+            for attempt in 0..seconds * 10 {
+                now_ms += 100;
+                match attempt % 10 < *failures {
+                    true => streak.record_failure(now_ms),
+                    false => streak.record_success(),
+                }
+            }
+        }
+        streak.is_lasting()
+    }
+
+    #[test]
+    fn a_streak_lasts_only_if_most_attempts_have_failed_for_ten_seconds() {
+        assert!(is_lasting_after(&[(11, 9)]));
+        assert!(is_lasting_after(&[(60, 1), (12, 6)]));
+        assert!(!is_lasting_after(&[(9, 10)]));
+        assert!(!is_lasting_after(&[(600, 4)]));
+        assert!(
+            !is_lasting_after(&[(8, 10), (6, 0), (8, 10)]),
+            "two short outages"
+        );
+        assert!(
+            !is_lasting_after(&[(600, 10), (40, 1)]),
+            "a recovery with background errors"
+        );
+    }
+}
