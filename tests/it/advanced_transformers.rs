@@ -160,9 +160,11 @@ fn service() -> HttpServer {
 }
 
 #[test]
-fn a_compressed_request_body_reaches_the_service_intact_or_decompressed() {
+fn a_request_body_is_edited_whatever_its_content_encoding_or_else_refused() {
     let (service, node) = (service(), Node::single(&[]));
-    let multipart = "--b\r\nContent-Disposition: form-data; name=\"a\"\r\n\r\nkept\r\n--b--\r\n";
+    let part =
+        |name, value| format!("--b\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{value}\r\n");
+    let multipart = part("a", "kept") + &part("b", "2") + "--b--\r\n";
     let bodies = [
         ("application/x-www-form-urlencoded", "a=kept&b=2"),
         ("application/json", r#"{"a":"kept","b":2}"#),
@@ -186,23 +188,34 @@ fn a_compressed_request_body_reaches_the_service_intact_or_decompressed() {
                 json!({action: {"body": [entry]}}),
             );
             for (content_type, text) in bodies {
+                let received = |encoding: &str, body: &[u8]| {
+                    let request =
+                        post(&format!("/{name}"), content_type, "").header("Content-Encoding", encoding);
+                    let status = node.proxy(&request.body(body.to_vec())).status;
+                    (status == 200)
+                        .then(|| service.requests().pop().expect("a request").text())
+                        .ok_or(status)
+                };
+                // Kong: nothing can be appended to a multipart form.
+                let has_no_effect = action == "append" && content_type.starts_with("multipart");
+                let edited = received("identity", text.as_bytes());
+                assert!(
+                    edited
+                        .as_ref()
+                        .is_ok_and(|edited| (edited != text || has_no_effect) && edited.contains("kept")),
+                    "{name}: {edited:?}"
+                );
+                for label in ["UTF8", "utf-8", "ISO-8859-1", "none"] {
+                    assert_eq!(received(label, text.as_bytes()), edited, "{name}: {label}");
+                }
                 for level in [Compression::none(), Compression::best()] {
                     let mut packed = Vec::new();
                     GzEncoder::new(text.as_bytes(), level)
                         .read_to_end(&mut packed)
                         .expect("gzip");
-                    let request =
-                        post(&format!("/{name}"), content_type, "").header("Content-Encoding", "gzip");
-                    node.proxy(&request.body(packed.clone())).expecting(200);
-                    let seen = service.requests().pop().expect("a request");
-                    match seen.header("content-encoding") {
-                        Some(_) => assert!(seen.body == packed, "{name} damaged {content_type}"),
-                        None => assert!(
-                            String::from_utf8_lossy(&seen.body).contains("kept"),
-                            "{name}: {content_type}"
-                        ),
-                    }
+                    assert_eq!(received("gzip", &packed), edited, "{name}: {content_type}");
                 }
+                assert_eq!(received("br", b"packed"), Err(415), "{name}: {content_type}");
             }
         }
     }

@@ -117,8 +117,7 @@ impl Encoding {
         let mut found = None;
         for name in header.to_ascii_lowercase().split(',') {
             found = match (name.trim(), found) {
-                // Some clients name their charset here.
-                ("" | "identity" | "utf-8", _) => found,
+                (name, _) if is_uncompressed(name) => found,
                 ("gzip" | "x-gzip", None) => Some(Encoding::Gzip),
                 ("deflate", None) => Some(Encoding::Deflate),
                 _ => return Err(Unreadable::UnknownEncoding),
@@ -163,6 +162,19 @@ impl Encoding {
             None => body.into(),
         })
     }
+}
+
+/// Whether a name in `Content-Encoding` leaves the bytes as they are. Some clients put their charset there, or an encoding
+/// of MIME. Charsets in which ASCII looks different, such as UTF-16, could hide a field and are not among these.
+fn is_uncompressed(name: &str) -> bool {
+    const NAMES: [&str; 11] = [
+        "", "identity", "none", "text", "binary", "7bit", "8bit", "utf8", "ascii", "usascii", "latin1",
+    ];
+    let name = name.replace(['-', '_'], "");
+    NAMES.contains(&name.as_str())
+        || ["iso8859", "windows125", "cp125"]
+            .iter()
+            .any(|family| name.starts_with(family))
 }
 
 /// `None` outside of a gateway.
@@ -268,7 +280,7 @@ mod tests {
     fn only_one_known_encoding_is_read() {
         assert_eq!(Encoding::parse("").unwrap(), None);
         assert_eq!(Encoding::parse("identity, GZIP").unwrap(), Some(Encoding::Gzip));
-        for header in ["br", "gzip, gzip", "identity,zstd"] {
+        for header in ["br", "gzip, gzip", "identity,zstd", "utf-16", "utf-7"] {
             assert!(Encoding::parse(header).is_err(), "{header}");
         }
     }

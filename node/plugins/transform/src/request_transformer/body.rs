@@ -1,6 +1,6 @@
 //! Changes fields of the request body: web forms, JSON objects and multipart forms.
-//! A body that cannot be read is forwarded unchanged, unless the service might find a field in it that is to be
-//! removed or replaced, or is not allowed: then the request is refused.
+//! A body that cannot be parsed is forwarded with a warning in the log, unless the service might find a field in it that
+//! is to be removed or replaced, or is not allowed. Then the request is refused, as it is if it cannot be decompressed.
 
 use super::template::{RequestValues, Template};
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
 use bytes::Bytes;
 use troop_plugin_api::Reply;
 use troop_plugins_shared::{
-    body::{self, Encoding},
+    body,
     json_object::JsonNode,
     media_type::{essence, is_json},
     stop::Stop,
@@ -63,16 +63,12 @@ impl BodyEditor {
             return Ok(None);
         };
         let moves_form = moves_form && format == Format::Form;
-        let raw = match self.hides() || moves_form {
-            true => body::decoded(values.exchange).await?,
-            false => body::whole(values.exchange).await?,
+        let raw = match self.is_empty() && !moves_form {
+            true => body::whole(values.exchange).await?,
+            false => body::decoded(values.exchange).await?,
         };
-        let is_compressed =
-            !raw.is_empty() && !matches!(Encoding::of_request(&values.exchange.request), Ok(None));
         let changed = match format {
             _ if self.is_empty() => None,
-            // Compressed bytes can be parsed as a form, and editing them would damage the body.
-            Format::Form | Format::Multipart if is_compressed => None,
             Format::Form => Some(self.changed_form(&raw, values)?),
             Format::Multipart => self.changed_parts(content_type, &raw, values)?,
             // Kong: an empty body counts as an empty object.
@@ -163,7 +159,11 @@ impl BodyEditor {
             false => Multipart::read(content_type, raw),
         };
         let Some(mut parts) = parts else {
-            return unread(self.hides() && !raw.is_empty());
+            return if raw.is_empty() {
+                Ok(None)
+            } else {
+                unread(self.hides())
+            };
         };
         self.change_fields(&mut parts, values, |parts| {
             parts.retain(|name| self.allows(name.as_bytes()));
@@ -190,10 +190,13 @@ impl BodyEditor {
 
 /// What becomes of a body that cannot be parsed.
 fn unread(is_refused: bool) -> Result<Option<Bytes>, Stop> {
-    match is_refused {
-        true => Err(Reply::error(400, "The body does not match its content type").into()),
-        false => Ok(None),
+    if is_refused {
+        return Err(Reply::error(400, "The body does not match its content type").into());
     }
+    tracing::warn!(
+        "a request transformer forwards a body unchanged, because it does not match its content type"
+    );
+    Ok(None)
 }
 
 impl Target<Vec<u8>> for Arguments {
@@ -236,5 +239,10 @@ impl Target<Vec<u8>> for Multipart {
     }
 
     /// Kong: nothing can be appended to a multipart form.
-    fn append(&mut self, _name: &str, _value: Vec<u8>) {}
+    fn append(&mut self, name: &str, _value: Vec<u8>) {
+        tracing::warn!(
+            field = name,
+            "a request transformer cannot append to a multipart form"
+        );
+    }
 }

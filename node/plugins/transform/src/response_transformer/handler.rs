@@ -156,7 +156,16 @@ impl Transformer {
             let message = format!("members cannot be removed or replaced in the JSON body: {reason}");
             return Err(PluginError::new(message));
         }
+        self.warn_of_unedited(reason);
         Ok(())
+    }
+
+    fn warn_of_unedited(&self, reason: &str) {
+        tracing::warn!(
+            plugin = self.plugin,
+            reason,
+            "a JSON response is forwarded without its edits"
+        );
     }
 
     fn edited(&self, shared: &Shared, body: &Body, text: Bytes) -> Result<Bytes, PluginError> {
@@ -169,6 +178,8 @@ impl Transformer {
             let may_hide = self.json.may_hide_in(&text) || (self.calls_functions(status) && has_members());
             if !text.is_empty() && (status == 206 || may_hide) {
                 self.unedited(status, "it is not valid")?;
+            } else if !text.is_empty() {
+                self.warn_of_unedited("it is not valid");
             }
             return Ok(text);
         };

@@ -254,7 +254,7 @@ fn a_body_from_which_a_field_cannot_be_removed_is_refused() {
             assert_eq!(refused.map(|(status, _)| status), Some(status), "{body}");
         }
         let added = run(json!({"add": {"body": ["role:a"]}}), &exchange);
-        assert_eq!(added.refused().is_some(), body == TOO_LARGE, "{body}");
+        assert_eq!(added.refused().is_some(), status != 400, "{body}");
     }
 }
 
