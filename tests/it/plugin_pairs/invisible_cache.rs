@@ -1,10 +1,10 @@
 //! Two properties of `proxy-cache`, over generated routes, plugins, pages and requests.
 //!
-//! 1. With `cache_control` and a service that marks its responses correctly, every client gets the same status and body
-//!    as from the same route without the cache.
+//! 1. With `cache_control` and a service that marks its responses correctly, every client gets the same status, body
+//!    and headers of the route's filters as from the same route without the cache.
 //! 2. With any settings, two credentials never get the same response of the service unless it is `public`.
 //!
-//! Both hold over HTTP/1.1 and over HTTP/3.
+//! Both hold over HTTP/1.1, also for concurrent requests, and over HTTP/3.
 //!
 //! `CACHE_SEEDS=1000-2000 ./ci test -p troop-tests invisible_cache` tries other seeds.
 
@@ -19,7 +19,7 @@ use super::{
 use plugins::PluginChoices;
 use scenario::{Scenario, Step};
 use service::{Page, SERIAL, Service};
-use std::{cell::Cell, collections::HashMap, env, ops::RangeInclusive};
+use std::{cell::Cell, collections::HashMap, env, ops::RangeInclusive, thread};
 use tokio::runtime::Runtime;
 use troop_tests::{
     http3::{self, Http3Client},
@@ -28,6 +28,8 @@ use troop_tests::{
 };
 
 const SEEDS_IN_CI: RangeInclusive<u64> = 1..=60;
+/// The headers that the generated filters of routes change.
+const FILTERED: [&str; 3] = ["x-added", "x-mark", "access-control-allow-origin"];
 
 /// How often the cases occurred without which the properties would hold trivially.
 #[derive(Debug, Default)]
@@ -140,23 +142,56 @@ impl Rig {
         let visit = |(number, (page, steps)): (usize, &(Page, Vec<Step>))| {
             self.service.serve(page);
             let path = format!("/{}/{number}", scenario.name);
-            steps
-                .iter()
-                .map(|step| self.send(&path, step, clients.as_ref()))
+            let groups = steps.chunks(scenario.concurrency);
+            groups
+                .flat_map(|steps| self.send_together(&path, steps, clients.as_ref()))
                 .collect()
         };
         scenario.pages.iter().enumerate().map(visit).collect()
     }
 
-    fn send(&self, path: &str, step: &Step, clients: Option<&[Http3Client; 2]>) -> Response {
+    /// Only the requests over plain HTTP/1.1 are concurrent.
+    fn send_together(&self, path: &str, steps: &[Step], clients: Option<&[Http3Client; 2]>) -> Vec<Response> {
+        let requests: Vec<_> = steps.iter().map(|step| self.request(path, step)).collect();
+        if clients.is_some() || requests.iter().any(|(_, certificate)| certificate.is_some()) {
+            let both = steps.iter().zip(requests);
+            return both
+                .map(|(step, (request, certificate))| self.send(step, &request, certificate, clients))
+                .collect();
+        }
+        thread::scope(|scope| {
+            let spawn = |(step, (request, _)): (&Step, (wire::Request, _))| {
+                let address = self.logins.plain[step.listener];
+                scope.spawn(move || wire::send(address, &request).expect("a response"))
+            };
+            let clients: Vec<_> = steps.iter().zip(requests).map(spawn).collect();
+            clients
+                .into_iter()
+                .map(|client| client.join().expect("no panic"))
+                .collect()
+        })
+    }
+
+    /// The request with its credentials, and the user whose certificate it is sent with.
+    fn request(&self, path: &str, step: &Step) -> (wire::Request, Option<&'static str>) {
         let (mut request, mut certificate) = (step.request(path), None);
         for (plugin, user) in step.credentials.users() {
             request = self.logins.with_credential(plugin, user, request);
             certificate = certificate.or((plugin == "mtls-auth").then_some(user));
         }
+        (request, certificate)
+    }
+
+    fn send(
+        &self,
+        step: &Step,
+        request: &wire::Request,
+        certificate: Option<&str>,
+        clients: Option<&[Http3Client; 2]>,
+    ) -> Response {
         if let Some((runtime, clients)) = self.http3.as_ref().zip(clients).filter(|_| step.fits_http3()) {
             let response = runtime
-                .block_on(clients[step.listener].send(&request))
+                .block_on(clients[step.listener].send(request))
                 .expect("a response");
             // Like a browser, the client turns to TCP if the route asks for certificates.
             if response.status != 421 {
@@ -165,8 +200,8 @@ impl Rig {
             }
         }
         match certificate {
-            Some(user) => self.logins.send_with_certificate(user, &request),
-            None => wire::send(self.logins.plain[step.listener], &request).expect("a response"),
+            Some(user) => self.logins.send_with_certificate(user, request),
+            None => wire::send(self.logins.plain[step.listener], request).expect("a response"),
         }
     }
 }
@@ -207,8 +242,16 @@ impl Coverage {
     }
 }
 
-/// Status and body, without the request id that the gateway's errors have.
-fn answer(response: &Response) -> (u16, String) {
+/// The status, the body without the request id that the gateway's errors have, and the lines of the [`FILTERED`] headers.
+fn answer(response: &Response) -> (u16, String, Vec<(String, String)>) {
     let id = response.required_header("X-Kong-Request-Id");
-    (response.status, response.text().replace(id, ""))
+    let lines = response
+        .headers
+        .iter()
+        .map(|(name, value)| (name.to_ascii_lowercase(), value.clone()));
+    let mut lines: Vec<_> = lines
+        .filter(|(name, _)| FILTERED.contains(&name.as_str()))
+        .collect();
+    lines.sort();
+    (response.status, response.text().replace(id, ""), lines)
 }

@@ -3,6 +3,7 @@
 
 use crate::{
     consumer_groups::ConsumerGroups,
+    edit::Edits,
     identity::{Groups, Identity},
     script_value::ScriptValue,
     upstream_failure::BodyCheck,
@@ -41,6 +42,9 @@ pub const REPLAYED: Key<()> = Key::new("replayed response");
 /// A handler of [`Phases::UNFILTERED`](crate::Phases::UNFILTERED) sets this when it sends a stored response. After the
 /// header filters, the gateway then applies the client's conditions and `Range` to that response.
 pub const CONDITIONAL: Key<()> = Key::new("conditional request");
+/// What the route's filters change in the head of every response, also of a stored one. The gateway sets this for handlers
+/// of [`Phases::UNFILTERED`](crate::Phases::UNFILTERED), which see the head with these changes.
+pub const ROUTE_RESPONSE_EDITS: Key<Edits> = Key::new("route response edits");
 /// The gateway sets this for a handler of `after_access`, such as a cache, if a later handler
 /// [reroutes](crate::Handler::reroutes).
 pub const REROUTED_LATER: Key<()> = Key::new("rerouted later");

@@ -64,6 +64,8 @@ pub struct Scenario {
     pub route: Value,
     pub plugins: BTreeMap<String, Value>,
     pub cache: Value,
+    /// How many requests are sent at the same time.
+    pub concurrency: usize,
     pub pages: Vec<(Page, Vec<Step>)>,
 }
 
@@ -113,6 +115,7 @@ impl Scenario {
             pages: (0..PAGES).map(page).collect(),
             route: route(random, &name),
             cache: cache(random),
+            concurrency: pick(random, &[1, 1, 4]),
             plugins,
             name,
         }
@@ -245,8 +248,13 @@ fn route(random: &mut StdRng, name: &str) -> Value {
         json!({"request_headers": {"remove": ["Cookie"], "set": line("X-User", "$remote_addr")}}),
         json!({"response_headers": {"set": line("Vary", "Origin")}}),
         json!({"response_headers": {"remove": ["Vary"]}}),
+        json!({"response_headers": {"add": line("X-Added", "route")}}),
+        json!({"response_headers": {"add": line("X-Mark", "route")}}),
+        json!({"response_headers": {"add": line("X-Mark", "service"), "set": line("X-Added", "$request_uri")}}),
+        json!({"response_headers": {"remove": ["X-Mark"], "add": line("Access-Control-Allow-Origin", "*")}}),
+        json!({"cors": {"origins": ["http://a.test"]}, "response_headers": {"add": line("X-Added", "route")}}),
     ];
-    let filters = random.random_bool(0.4).then(|| pick(random, &filters));
+    let filters = random.random_bool(0.6).then(|| pick(random, &filters));
     // On such a route, filters can have variables, and the gateway adds the headers of ingress-nginx.
     let tags = random.random_bool(0.3).then_some(["k8s-dialect:ingress-nginx"]);
     json!({

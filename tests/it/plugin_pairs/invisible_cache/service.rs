@@ -131,6 +131,7 @@ impl Page {
         let mut headers = vec![
             ("Content-Type", "application/json".to_owned()),
             ("ETag", tag.clone()),
+            ("X-Mark", "service".to_owned()),
         ];
         let lines = self.cache_control.iter();
         headers.extend(lines.map(|line| ("Cache-Control", (*line).to_owned())));

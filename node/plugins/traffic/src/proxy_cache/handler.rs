@@ -585,7 +585,12 @@ impl Handler for CacheHandler {
     fn read_unfiltered_head(&self, shared: &mut Shared, status: u16, head: &dyn Head) {
         if matches!(shared.get::<Lookup>(LOOKUP), Some(Lookup::Forwarded(_))) {
             shared.set(keys::ASKED_FOR_HIT, Arc::new(AtomicBool::new(false)));
-            shared.put(UNFILTERED, StoredHead::of(status, head));
+            let mut sent = StoredHead::of(status, head);
+            if let Some(edits) = shared.value(keys::ROUTE_RESPONSE_EDITS) {
+                // The route's filters write their lines again for each hit.
+                remove_written(&mut sent.headers, edits);
+            }
+            shared.put(UNFILTERED, sent);
             remember_vary(shared, head);
         }
     }

@@ -24,7 +24,7 @@ const NOT_STORED: [&str; 13] = [
 pub(super) struct StoredHead {
     pub status: u16,
     pub content_type: Option<HeaderValue>,
-    headers: Vec<(HeaderName, HeaderValue)>,
+    pub headers: Vec<(HeaderName, HeaderValue)>,
 }
 
 impl StoredHead {

@@ -25,7 +25,7 @@ use troop_compiled::{
     recorder::snapshot::Snapshot,
 };
 use troop_http::{error::ProxyError, host::split_host, optional_body::OptionalBody};
-use troop_plugin_api::{Phases, Reply, Request, Scope, keys};
+use troop_plugin_api::{Edits, Phases, Reply, Request, Scope, keys};
 
 impl RequestState<'_> {
     /// Returns when the head of the response is known.
@@ -52,18 +52,8 @@ impl RequestState<'_> {
             is_trusted: self.client.trusted.get(),
             scheme: self.client.scheme(),
         };
-        for filter in policy
-            .filters
-            .iter()
-            .filter_map(|own| own.response_headers.as_ref())
-        {
-            self.run_filters(routed, |state| {
-                filter.apply(&mut state.response_headers);
-                for (name, value) in variables.variable_headers(filter) {
-                    state.response_headers.set(name, value);
-                }
-                Ok(())
-            })?;
+        if policy.filters.iter().any(|own| own.response_headers.is_some()) {
+            self.filter_response_headers(policy, &variables)?;
         }
         admitted?;
         let Some(service) = routed.found.payload.service.as_deref() else {
@@ -83,6 +73,34 @@ impl RequestState<'_> {
         }
         let body = self.start_mirrors(config, routed, policy, body);
         self.forward_in_time(routed, service, policy, body).await
+    }
+
+    fn filter_response_headers(
+        &mut self,
+        policy: &Policy,
+        variables: &Variables<'_>,
+    ) -> Result<(), ProxyOutcome> {
+        let apply = |edits: &mut Edits| {
+            for filter in policy
+                .filters
+                .iter()
+                .filter_map(|own| own.response_headers.as_ref())
+            {
+                filter.apply(edits);
+                for (name, value) in variables.variable_headers(filter) {
+                    edits.set(name, value);
+                }
+            }
+        };
+        if self.chain.has(Phases::UNFILTERED) {
+            let mut edits = Edits::new();
+            apply(&mut edits);
+            self.shared.set(keys::ROUTE_RESPONSE_EDITS, edits);
+        }
+        self.run_filters(variables.routed, |state| {
+            apply(&mut state.response_headers);
+            Ok(())
+        })
     }
 
     /// Calls `filters`. For a test request, it also records what they have changed.
