@@ -8,7 +8,7 @@ use http::{HeaderName, HeaderValue};
 use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
 use troop_balancer::hash_key;
-use troop_http::header_overlay::HeaderOverlay;
+use troop_http::HeaderOverlay;
 use troop_plugin_api::{Identity, UriCapture, hash_value::HashValue};
 use troop_stdx::ClientAddr;
 use troop_web::{

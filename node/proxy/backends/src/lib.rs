@@ -1,23 +1,36 @@
 //! The backends of services: which addresses an upstream has, which of them are healthy, and how TLS towards them is
 //! verified. Nothing here knows a client's connection or the compiled configuration.
 
-pub mod affinity;
+mod affinity;
 pub mod certified_keys;
 pub mod clock;
-pub mod concurrency;
+mod concurrency;
 mod condition;
 pub mod endpoint_changes;
 mod endpoints;
-pub mod failure_streak;
-pub mod health_check;
+mod failure_streak;
+mod health_check;
 mod health_checks;
-pub mod latency;
-pub mod options;
-pub mod problems;
-pub mod records;
-pub mod resolver;
-pub mod retry_budget;
+mod latency;
+mod options;
+mod problems;
+mod records;
+mod resolver;
+mod retry_budget;
 pub mod shortage;
-pub(crate) mod sticky;
+mod sticky;
 pub mod upstream;
 pub mod verification;
+
+pub use affinity::{HashInputs, HashKey};
+pub use certified_keys::{CertifiedKeyError, CertifiedKeys, CurrentKeys, ServedCertificate};
+pub use concurrency::{ConcurrencyLimit, Turn};
+pub use health_check::{HealthChecker, TargetState};
+pub use latency::TimedAttempt;
+pub use options::{DnsOptions, UpstreamVerification, VerificationDefaults};
+pub use problems::UpstreamProblems;
+pub use records::{Reference, TargetRecord, UpstreamRecord};
+pub use resolver::{NameError, PluginNames, Resolution, Resolver};
+pub use retry_budget::{RetryBudget, RetryPermit};
+pub use upstream::{AddressStatus, TargetEntry, TargetStatus, Upstream, UpstreamStatus};
+pub use verification::{Authorities, DefaultTls, UpstreamTls, Verification};

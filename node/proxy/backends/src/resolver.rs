@@ -31,7 +31,7 @@ use std::{
 use thiserror::Error;
 use tokio::{runtime::Handle, sync::Semaphore, time};
 use troop_endpoints::{EndpointName, EndpointTable};
-use troop_http::limits::Limits;
+use troop_http::Limits;
 use troop_plugin_api::HostNames;
 
 /// Kong: how long an expired answer may be used while there is no new one.

@@ -8,7 +8,7 @@ use http::HeaderValue;
 use siphasher::sip::SipHasher13;
 use std::net::IpAddr;
 use troop_balancer::{Backend, BackendId, Backends, Cursor, PickInput};
-use troop_http::header_overlay::HeaderOverlay;
+use troop_http::HeaderOverlay;
 use troop_web::cookie;
 
 /// Stands for a client without the cookie. No backend has it.

@@ -21,11 +21,7 @@ use crate::{
 };
 use serde_json::Value;
 use std::{collections::BTreeSet, sync::Arc};
-use troop_backends::{
-    records::{TargetRecord, UpstreamRecord},
-    resolver::Resolver,
-    upstream::{TargetEntry, Upstream},
-};
+use troop_backends::{Resolver, TargetEntry, TargetRecord, Upstream, UpstreamRecord};
 use troop_model::{Protocols, Subject, Traffic};
 use troop_plugin_api::Scope;
 use troop_router::Router;

@@ -10,7 +10,7 @@ use crate::{
 use imbl::HashMap;
 use rustls::crypto::CryptoProvider;
 use std::{ops::Range, sync::Arc};
-use troop_backends::certified_keys::{CertifiedKeys, certified_key};
+use troop_backends::{CertifiedKeys, certified_keys::certified_key};
 use uuid::Uuid;
 
 /// The SNI of the default certificate.
@@ -155,7 +155,7 @@ fn compile_keys(
 mod tests {
     use super::*;
     use rustls::crypto::aws_lc_rs::default_provider;
-    use troop_backends::records::Reference;
+    use troop_backends::Reference;
 
     /// Certificate 1 is for these names, certificate 2 for `*`.
     fn certificates_for(names: &[&str]) -> Certificates {

@@ -10,12 +10,12 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use troop_backends::{concurrency::ConcurrencyLimit, retry_budget::RetryBudget, verification::UpstreamTls};
+use troop_backends::{ConcurrencyLimit, RetryBudget, UpstreamTls};
 use troop_endpoints::visible_host;
 use troop_expression::{Expression, Flavor, Subsystem};
 use troop_http::{
+    Timeouts,
     host::{in_brackets, split_host},
-    limits::Timeouts,
 };
 use troop_plugin_api::{Matched, Scheme};
 use troop_router::{Channel, Endpoint, PathHandling, RouteFields, RouteSpec};

@@ -20,10 +20,7 @@ use crate::{
 };
 use imbl::HashMap;
 use std::sync::Arc;
-use troop_backends::{
-    records::UpstreamRecord,
-    upstream::{TargetEntry, Upstream},
-};
+use troop_backends::{TargetEntry, Upstream, UpstreamRecord};
 use troop_model::Model;
 use troop_router::Router;
 use troop_store::Revision;

@@ -5,34 +5,65 @@
 
 mod blame;
 mod builder;
-pub mod causes;
+mod causes;
 mod certificate_requests;
-pub mod certificate_sources;
+mod certificate_sources;
 mod certificates;
-pub mod changes;
-pub mod client_certificates;
+mod changes;
+mod client_certificates;
 pub mod compile;
-pub mod config;
+mod config;
 mod first_reads;
-pub mod listener_tls;
-pub mod listeners;
-pub mod load_guard;
+mod listener_tls;
+mod listeners;
+mod load_guard;
 pub mod lookup;
-pub mod metrics;
+mod metrics;
 mod ordering;
 mod overlay;
-pub mod plugin_set;
-pub mod plugins;
+mod plugin_set;
+mod plugins;
 pub mod policy;
 mod preview;
 pub mod recorder;
-pub(crate) mod records;
-pub mod rollout;
+mod records;
+mod rollout;
 mod route_backends;
 pub mod sites;
 pub mod size;
-pub mod stream_routes;
+mod stream_routes;
 mod tls_clients;
 mod unusable;
 mod vaults;
-pub mod watcher;
+mod watcher;
+
+pub use causes::Causes;
+pub use certificate_sources::CertificateSources;
+pub use changes::Touched;
+pub use client_certificates::AnyCertificate;
+pub use compile::{Route, RouteEntry, RouteProtocols, Service, ServiceHost};
+pub use config::CompiledConfig;
+pub use listener_tls::ListenerTls;
+pub use listeners::{
+    listener::{Listener, Protocol, PublicScheme},
+    ports::{PortKind, PortNumber, PortSettings, Ports},
+};
+pub use load_guard::LoadGuard;
+pub use lookup::{
+    ConsumerLookup, HasUpstream, background_tasks::TaskSpawner, cache::LookupCache, pending::PendingRecords,
+    record_writer::RecordWriter,
+};
+pub use metrics::ConfigMetrics;
+pub use plugin_set::{PluginList, Plugins};
+pub use plugins::{PluginEntry, PluginInstances, PluginRegistry, Position};
+pub use policy::{
+    Policy, Retry,
+    headers::HeaderFilter,
+    path::{NewPath, NewTarget, OldTarget},
+    redirect::{Origin, Redirect},
+};
+pub use recorder::{Recorder, Records, secrets::TraceSecrets, snapshot::Snapshot};
+pub use rollout::{RolloutContext, RolloutOptions, RolloutSource, RolloutStage, RolloutStatus};
+pub use sites::Site;
+pub use stream_routes::StreamRoute;
+pub use watcher::{Broadcast, ConfigWatcher};

@@ -14,7 +14,7 @@ use rustls::{
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use serde::Deserialize;
 use std::{fmt, sync::Arc};
-use troop_backends::certified_keys::CertifiedKeys;
+use troop_backends::CertifiedKeys;
 
 /// Of all names of authorities in one request for a certificate. TLS has room for 64 KiB, and Java's clients for
 /// messages of 32 KiB. Beyond it none is named, so clients may offer any certificate.

@@ -18,7 +18,7 @@ use crate::{
 use imbl::HashMap;
 use rustls::crypto::CryptoProvider;
 use std::{collections::BTreeSet, sync::Arc};
-use troop_backends::certified_keys::CertifiedKeys;
+use troop_backends::CertifiedKeys;
 use troop_router::{RouteSpec, Router};
 use uuid::Uuid;
 

@@ -210,7 +210,7 @@ mod tests {
     #[tokio::test]
     async fn after_two_loads_that_did_not_end_the_next_one_is_delayed() {
         let (directory, store) = (tempfile::tempdir().unwrap(), MemoryStore::new());
-        let memory_bytes = troop_http::limits::Limits::default().memory_max_bytes;
+        let memory_bytes = troop_http::Limits::default().memory_max_bytes;
         let start = || LoadGuard::new(Some(directory.path().join("note")), memory_bytes, &store);
         let begins = |guard: &LoadGuard| read(&store, |view| guard.begin_load(view)).unwrap();
         assert!(begins(&start()));

@@ -13,7 +13,7 @@ use crate::{
 };
 use bytes::Bytes;
 use std::{collections::HashSet, sync::Arc};
-use troop_backends::{clock::now_ms, resolver::Resolver, upstream::Upstream};
+use troop_backends::{Resolver, Upstream, clock::now_ms};
 use troop_catalog::PLUGIN_CODE;
 use troop_store::{Event, EventBody, EventPage, Operation, Revision};
 use uuid::Uuid;

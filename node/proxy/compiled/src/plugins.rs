@@ -20,7 +20,7 @@ use std::{
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
-use troop_backends::{certified_keys::CurrentKeys, options::UpstreamVerification};
+use troop_backends::{CurrentKeys, UpstreamVerification};
 use troop_client::Egress;
 use troop_expression::Flavor;
 use troop_model::{Model, Protocols, Scope as InstanceScope, Traffic};

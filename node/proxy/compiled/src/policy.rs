@@ -13,7 +13,7 @@ use self::{cors::Cors, headers::HeaderFilter, path::NewPath, redirect::Redirect}
 use http::HeaderValue;
 use serde::{Deserialize, Deserializer, de::Error as _};
 use std::{sync::Arc, time::Duration};
-use troop_http::{host::in_brackets, limits::Timeouts};
+use troop_http::{Timeouts, host::in_brackets};
 
 /// For the requests of a route, or for those of one of its backends.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, de::DeserializeOwned};
 use serde_json::{Number, Value};
 use std::{collections::BTreeMap, sync::Arc};
 use thiserror::Error;
-use troop_backends::{certified_keys::CertifiedKeyError, records::Reference};
+use troop_backends::{CertifiedKeyError, Reference};
 use troop_balancer::TargetError;
 use troop_expression::ExpressionError;
 use troop_router::{MatchFields, RouteError};

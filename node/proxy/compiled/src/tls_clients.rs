@@ -15,9 +15,8 @@ use std::{
     sync::{Arc, Weak},
 };
 use troop_backends::{
-    certified_keys::{CertifiedKeyError, CurrentKeys},
-    options::{UpstreamVerification, VerificationDefaults},
-    verification::{Authorities, UpstreamTls, Verification},
+    Authorities, CertifiedKeyError, CurrentKeys, UpstreamTls, UpstreamVerification, Verification,
+    VerificationDefaults,
 };
 use troop_client::OtherNames;
 use troop_schema::pki::Certificate;

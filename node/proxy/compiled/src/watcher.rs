@@ -38,10 +38,8 @@ use tokio::{
     sync::{broadcast, watch},
 };
 use troop_backends::{
-    endpoint_changes::follow_endpoints,
-    health_check::{HealthChecker, TargetState},
-    resolver::Resolver,
-    upstream::{Upstream, keep_resolved},
+    HealthChecker, Resolver, TargetState, Upstream, endpoint_changes::follow_endpoints,
+    upstream::keep_resolved,
 };
 use troop_balancer::HealthOverride;
 use troop_impact::{Change, Routing};

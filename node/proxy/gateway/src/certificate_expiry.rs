@@ -4,7 +4,7 @@
 use crate::{downstream::tls::default_certificate::OwnCertificates, gateway::GatewayStatus};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::sleep;
-use troop_backends::certified_keys::ServedCertificate;
+use troop_backends::ServedCertificate;
 use troop_stdx::clock::now_ms;
 use troop_telemetry::{Exposition, metric};
 

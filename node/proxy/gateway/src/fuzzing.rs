@@ -24,12 +24,7 @@ use crate::{
 use bytes::{Bytes, BytesMut};
 use http::{Method, StatusCode};
 use httparse::Status;
-use troop_http::{
-    chunked::{ChunkedDecoder, Decoded},
-    error::ProxyError,
-    header_overlay::HeaderOverlay,
-    host::HostCache,
-};
+use troop_http::{ChunkedDecoder, Decoded, HeaderOverlay, HostCache, ProxyError};
 use troop_router::normalize_path;
 
 /// Smaller than in production, so that the limit is reached.

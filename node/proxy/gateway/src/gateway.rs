@@ -47,28 +47,14 @@ use tokio::{
     sync::{broadcast, oneshot, watch},
 };
 use troop_api_types::routing::TriedRequest;
-use troop_backends::{
-    certified_keys::CurrentKeys,
-    health_check::HealthChecker,
-    resolver::{PluginNames, Resolver},
-    upstream::UpstreamStatus,
-    verification::DefaultTls,
-};
+use troop_backends::{CurrentKeys, DefaultTls, HealthChecker, PluginNames, Resolver, UpstreamStatus};
 use troop_catalog::Catalog;
 use troop_compiled::{
-    certificate_sources::CertificateSources,
-    load_guard::LoadGuard,
-    lookup::{
-        ConsumerLookup, HasUpstream, LOOKUP_TIMEOUT, background_tasks::TaskSpawner, cache::LookupCache,
-        record_writer::RecordWriter,
-    },
-    metrics::ConfigMetrics,
-    plugin_set::Plugins,
-    plugins::PluginRegistry,
-    rollout::{RolloutContext, RolloutOptions, RolloutStatus},
-    watcher::{Broadcast, ConfigWatcher},
+    Broadcast, CertificateSources, ConfigMetrics, ConfigWatcher, ConsumerLookup, HasUpstream, LoadGuard,
+    LookupCache, PluginRegistry, Plugins, RecordWriter, RolloutContext, RolloutOptions, RolloutStatus,
+    TaskSpawner, lookup::LOOKUP_TIMEOUT,
 };
-use troop_http::body_files::BodyFiles;
+use troop_http::BodyFiles;
 use troop_impact::{Change, RecentRequests, Routing};
 use troop_model::Snapshot;
 use troop_plugin_api::{BackgroundTasks, HostNames};

@@ -2,7 +2,7 @@
 
 use crate::observe::metrics::CounterSnapshot;
 use std::{collections::BTreeMap, net::SocketAddr};
-use troop_backends::upstream::{TargetStatus, UpstreamStatus};
+use troop_backends::{TargetStatus, UpstreamStatus};
 use troop_plugin_api::Node;
 use troop_telemetry::{Exposition, Kind};
 

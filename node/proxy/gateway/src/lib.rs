@@ -73,24 +73,16 @@ pub use crate::{
     trial::TrialError,
 };
 pub use troop_backends::{
-    certified_keys::{CertifiedKeyError, ServedCertificate},
-    options::{DnsOptions, UpstreamVerification, VerificationDefaults},
-    upstream::{AddressStatus, TargetStatus, UpstreamStatus},
+    AddressStatus, CertifiedKeyError, DnsOptions, ServedCertificate, TargetStatus, UpstreamStatus,
+    UpstreamVerification, VerificationDefaults,
 };
 pub use troop_compiled::{
-    lookup::pending::PendingRecords,
-    metrics::ConfigMetrics,
-    plugin_set::Plugins,
-    rollout::{RolloutOptions, RolloutSource, RolloutStage, RolloutStatus},
-    size::config_budget,
-    watcher::Broadcast,
+    Broadcast, ConfigMetrics, PendingRecords, Plugins, RolloutOptions, RolloutSource, RolloutStage,
+    RolloutStatus, size::config_budget,
 };
 pub use troop_http::{
-    body_files::BodyFileOptions,
-    compression::CompressionOptions,
-    error_pages::{ERROR_TEMPLATE_MAX_BYTES, ErrorPages, ErrorTemplate, ErrorTemplateError},
-    limits::Limits,
-    real_ip::RealIp,
+    BodyFileOptions, CompressionOptions, ErrorPages, ErrorTemplate, ErrorTemplateError, Limits, RealIp,
+    error_pages::ERROR_TEMPLATE_MAX_BYTES,
 };
 pub use troop_settings::{AccessLog, Coding, DnsRecord, ErrorType, Headers, ProxiedCondition, RealIpHeader};
 pub use troop_writer::ConfigStore;

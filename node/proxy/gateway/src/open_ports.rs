@@ -21,13 +21,7 @@ use tokio::sync::{
     watch,
 };
 use troop_api_types::cluster::ClosedListener;
-use troop_compiled::{
-    config::CompiledConfig,
-    listeners::{
-        listener::Listener,
-        ports::{PortNumber, Ports},
-    },
-};
+use troop_compiled::{CompiledConfig, Listener, PortNumber, Ports};
 use troop_store::Revision;
 use uuid::Uuid;
 

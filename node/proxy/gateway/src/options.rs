@@ -14,13 +14,10 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use troop_backends::options::{DnsOptions, UpstreamVerification};
+use troop_backends::{DnsOptions, UpstreamVerification};
 use troop_endpoints::EndpointTable;
 use troop_expression::Flavor;
-use troop_http::{
-    body_files::BodyFileOptions, compression::CompressionOptions, error_pages::ErrorPages, limits::Limits,
-    real_ip::RealIp,
-};
+use troop_http::{BodyFileOptions, CompressionOptions, ErrorPages, Limits, RealIp};
 use troop_plugin_api::Node;
 use troop_settings::{AccessLog, Headers};
 use troop_stdx::{ClientAddr, ListenAddr, PemSource};

@@ -49,16 +49,10 @@ use crate::{
 use http::Version;
 use std::{pin::pin, rc::Rc, time::Instant};
 use tokio::time::timeout_at;
-use troop_compiled::compile::{Route, Service};
+use troop_compiled::{Route, Service};
 use troop_http::{
-    client_request::ClientRequest,
-    error::{ProxyError, Refusal},
-    header_overlay::HeaderOverlay,
-    header_scan::HeaderScan,
-    header_table::HeaderTable,
-    optional_body::OptionalBody,
-    request_id::RequestId,
-    timer::ConnectionState,
+    ClientRequest, ConnectionState, HeaderOverlay, HeaderScan, HeaderTable, OptionalBody, ProxyError,
+    Refusal, RequestId,
 };
 use troop_plugin_api::{
     AccessResult, Action, Client as PluginClient, Edits, Exchange, Identity, Peer, Phases, Reply,

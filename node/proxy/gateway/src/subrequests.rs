@@ -24,8 +24,11 @@ use std::{
     rc::{Rc, Weak},
 };
 use tokio::{net::UnixStream, task::spawn_local};
-use troop_compiled::listeners::ports::PortNumber;
-use troop_http::body_memory::{BodyMemory, Demand, RESPONSE_COPIES, WAIT_MAX, length_up_to};
+use troop_compiled::PortNumber;
+use troop_http::{
+    BodyMemory, Demand,
+    body_memory::{RESPONSE_COPIES, WAIT_MAX, length_up_to},
+};
 use troop_plugin_api::{
     Client as PluginClient, Exchange, RequestInfo, Scheme,
     gateway::{self, Gateway, Offer, Subrequest, SubrequestError, SubrequestFuture},

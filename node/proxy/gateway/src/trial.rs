@@ -29,11 +29,7 @@ use tokio::{
     time::interval,
 };
 use troop_api_types::routing::{Step, StepResult, TriedRequest, TriedResponse};
-use troop_compiled::{
-    config::CompiledConfig,
-    listeners::ports::PortNumber,
-    recorder::{Recorder, Records, micros, secrets::TraceSecrets},
-};
+use troop_compiled::{CompiledConfig, PortNumber, Recorder, Records, TraceSecrets, recorder::micros};
 use troop_http::timer::TICK;
 use troop_plugin_api::Attempt;
 use troop_router::ExplainRequest;

@@ -23,7 +23,7 @@ use crate::{
 use futures_util::future::join_all;
 use std::{future::pending, net::UdpSocket, rc::Rc, sync::Arc};
 use tokio::sync::{mpsc, oneshot, watch};
-use troop_compiled::plugin_set::PluginList;
+use troop_compiled::PluginList;
 use troop_plugin_api::Plugin;
 use troop_runtime::BoundListener;
 

@@ -1,33 +1,61 @@
 //! What an HTTP message is made of, whatever its connection: headers, bodies, compression and error responses, with the
 //! limits and timers that apply to them.
 
-pub mod body_files;
+mod body_files;
 pub mod body_memory;
 pub mod chunked;
-pub mod client_request;
+mod client_request;
 pub mod compression;
-pub mod compressor;
+mod compressor;
 pub mod conditions;
-pub mod early_hints;
+mod early_hints;
 pub mod error;
 pub mod error_pages;
 pub mod grpc;
-pub mod header_overlay;
+mod header_overlay;
 pub mod header_parser;
 pub mod header_scan;
-pub mod header_table;
+mod header_table;
 mod header_view;
 pub mod host;
 pub mod known_header;
-pub mod limits;
+mod limits;
 pub mod location;
-pub mod optional_body;
+mod optional_body;
 pub mod pace;
-pub mod real_ip;
+mod real_ip;
 mod replay_buffer;
-pub mod request_body;
-pub mod request_id;
-pub mod slow_bodies;
-pub mod spool;
+mod request_body;
+mod request_id;
+mod slow_bodies;
+mod spool;
 pub mod timer;
 pub mod trailers;
+
+pub use body_files::{BodyFileOptions, BodyFiles};
+pub use body_memory::{BodyMemory, Demand, MemorySource};
+pub use chunked::{ChunkedDecoder, Decoded};
+pub use client_request::{ClientRequest, TargetScheme};
+pub use compression::CompressionOptions;
+pub use compressor::{Compressor, Compressors};
+pub use early_hints::EarlyHints;
+pub use error::{AcceptedFormat, ErrorResponse, ProxyError, Refusal};
+pub use error_pages::{ErrorPages, ErrorTemplate, ErrorTemplateError};
+pub use header_overlay::HeaderOverlay;
+pub use header_parser::SyntaxError;
+pub use header_scan::HeaderScan;
+pub use header_table::HeaderTable;
+pub use host::{CheckedHost, HostCache};
+pub use known_header::KnownHeader;
+pub use limits::{Limits, Timeouts};
+pub use optional_body::OptionalBody;
+pub use real_ip::RealIp;
+pub use request_body::{
+    BodyInput, BodyReader, ClientConnection, RequestBody, RequestBodyError,
+    readers::{Backlog, CopyOwner, RepeatedBody},
+};
+pub use request_id::{RequestId, RequestIdGenerator};
+pub use slow_bodies::{SlowBodies, SlowBody};
+pub use spool::Spool;
+pub use timer::{ConnectionState, ConnectionTimer, Timers, WallClock};
+pub use trailers::{Trailers, TrailersError};

@@ -3,7 +3,7 @@
 use super::*;
 use serde_json::{Value, json};
 use std::sync::Arc;
-use troop_http::header_table::HeaderTable;
+use troop_http::HeaderTable;
 use troop_plugin_api::Consumer;
 
 /// A request that has every kind of key.

@@ -296,7 +296,7 @@ mod tests {
         runtime::Handle,
     };
     use troop_balancer::Target;
-    use troop_http::limits::Limits;
+    use troop_http::Limits;
     use uuid::Uuid;
 
     /// Why a check of this type fails.

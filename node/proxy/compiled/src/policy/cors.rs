@@ -4,7 +4,7 @@
 
 use http::{HeaderValue, Method, header, header::InvalidHeaderValue};
 use serde::Deserialize;
-use troop_http::{header_table::HeaderTable, host::split_host};
+use troop_http::{HeaderTable, host::split_host};
 use troop_plugin_api::Edits;
 
 const REQUEST_METHOD: &str = "access-control-request-method";

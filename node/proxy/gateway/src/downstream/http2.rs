@@ -33,13 +33,7 @@ use std::{
     rc::Rc,
     task::Poll,
 };
-use troop_http::{
-    client_request::ClientRequest,
-    grpc::is_grpc,
-    known_header::KnownHeader,
-    optional_body::OptionalBody,
-    request_body::{ClientConnection, RequestBody},
-};
+use troop_http::{ClientConnection, ClientRequest, KnownHeader, OptionalBody, RequestBody, grpc::is_grpc};
 
 /// Initial window of a stream: a request body of usual size arrives without waiting for us.
 const STREAM_WINDOW_BYTES: u32 = 256 * 1024;

@@ -15,7 +15,7 @@ use std::{
     task::{Context, Poll},
     time::Duration,
 };
-use troop_http::timer::ConnectionState;
+use troop_http::ConnectionState;
 
 /// How long a client may take to close after `GOAWAY`.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -6,10 +6,7 @@
 
 use http::{HeaderMap, HeaderValue};
 use std::cell::RefCell;
-use troop_http::{
-    header_table::HeaderTable,
-    known_header::{KnownHeader, is_same_name},
-};
+use troop_http::{HeaderTable, KnownHeader, known_header::is_same_name};
 
 /// Maps that a worker keeps, by a hash of their names. A prime, so that all bits of the hash count.
 const SLOTS_COUNT: usize = 61;

@@ -4,7 +4,7 @@
 //! Resets are forgotten at the allowed rate, so a connection may have any number of them in its life.
 
 use std::cell::Cell;
-use troop_http::limits::Limits;
+use troop_http::Limits;
 
 /// A stream that was open for this long has counted against the limit on concurrent streams, which limits the pace of
 /// such streams. The clock advances in ticks of 100 ms, so they were open for at least one tick.

@@ -33,10 +33,7 @@ use rustls::{
 };
 use std::{fmt, io, sync::Arc};
 use tokio_rustls::server::TlsStream;
-use troop_compiled::{
-    certificate_sources::CertificateSources, client_certificates::AnyCertificate, config::CompiledConfig,
-    listener_tls::ListenerTls,
-};
+use troop_compiled::{AnyCertificate, CertificateSources, CompiledConfig, ListenerTls};
 use troop_plugin_api::HandshakeOptions;
 use troop_runtime::Socket;
 

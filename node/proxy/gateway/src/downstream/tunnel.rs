@@ -23,7 +23,7 @@ use std::{
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use troop_balancer::ActiveRequest;
-use troop_http::timer::{ConnectionState, ConnectionTimer};
+use troop_http::{ConnectionState, ConnectionTimer};
 
 /// One TLS record, or one frame of HTTP/2.
 const READ_BYTES: usize = 16 * 1024;
@@ -236,7 +236,7 @@ mod tests {
     use super::*;
     use std::{io, pin::pin};
     use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
-    use troop_http::timer::Timers;
+    use troop_http::Timers;
 
     /// More than one piece of the copying, so that writing may fail before the end is read.
     static LAST_WORDS: [u8; 20_000] = [b'x'; 20_000];

@@ -3,10 +3,8 @@
 use http::StatusCode;
 use std::net::IpAddr;
 use troop_http::{
-    client_request::ClientRequest,
-    compression::CompressionOptions,
+    ClientRequest, CompressionOptions, RealIp,
     conditions::{is_unmodified, range},
-    real_ip::RealIp,
 };
 use troop_settings::{Coding, ProxiedCondition};
 

@@ -2,8 +2,8 @@
 
 use crate::gateway::GatewayStatus;
 use std::{cmp::Reverse, collections::BTreeMap};
-use troop_backends::certified_keys::ServedCertificate;
-use troop_compiled::certificate_sources::CertificateSources;
+use troop_backends::ServedCertificate;
+use troop_compiled::CertificateSources;
 
 impl GatewayStatus {
     /// One for each name. That of the configuration takes precedence, as in handshakes.

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 use tokio::{task::spawn_blocking, time::sleep};
-use troop_compiled::{changes::Touched, compile::RouteEntry, config::CompiledConfig};
+use troop_compiled::{CompiledConfig, RouteEntry, Touched};
 use troop_impact::{RecentRequests, SampledRequest, Weighted};
 use troop_router::{Attribute, Router};
 use troop_runtime::TaskSet;

@@ -5,7 +5,7 @@
 
 use super::{counter::Counter, response_times::WorkerResponseTimes};
 use std::sync::Arc;
-use troop_http::error::Refusal;
+use troop_http::Refusal;
 
 /// The counters of one worker.
 #[derive(Debug, Default)]

@@ -20,8 +20,8 @@ use crate::{
     },
 };
 use std::{cell::Cell, rc::Rc, sync::Arc};
-use troop_compiled::compile::Service;
-use troop_http::{error::Refusal, limits::Limits};
+use troop_compiled::Service;
+use troop_http::{Limits, Refusal};
 use troop_plugin_api::Matched;
 use troop_telemetry::incident::{self, IncidentKind};
 

@@ -21,7 +21,7 @@ use std::{
     thread::{self, Thread},
     time::{Duration, Instant},
 };
-use troop_compiled::{config::CompiledConfig, sites::Site};
+use troop_compiled::{CompiledConfig, Site};
 use troop_http::timer::TICK;
 use troop_runtime::Activity;
 use troop_telemetry::incident::{self, IncidentKind};

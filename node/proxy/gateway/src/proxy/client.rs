@@ -34,15 +34,9 @@ use std::{
 };
 use troop_api_types::signals::Signal;
 use troop_balancer::ActiveRequest;
-use troop_compiled::listeners::{listener::PublicScheme, ports::PortSettings};
+use troop_compiled::{PortSettings, PublicScheme};
 use troop_http::{
-    body_files::BodyFiles,
-    early_hints::EarlyHints,
-    host::HostCache,
-    limits::Limits,
-    request_body::ClientConnection,
-    slow_bodies::SlowBody,
-    timer::{ConnectionState, ConnectionTimer},
+    BodyFiles, ClientConnection, ConnectionState, ConnectionTimer, EarlyHints, HostCache, Limits, SlowBody,
 };
 use troop_plugin_api::Scheme;
 use troop_router::Tls;

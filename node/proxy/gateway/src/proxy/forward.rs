@@ -23,11 +23,8 @@ use failover::Outcome;
 use std::{ops::ControlFlow, time::Instant};
 use timeouts::until;
 use tokio::time::sleep;
-use troop_compiled::compile::Service;
-use troop_http::{
-    error::ProxyError, optional_body::OptionalBody, request_body::readers::RepeatedBody,
-    timer::ConnectionState,
-};
+use troop_compiled::Service;
+use troop_http::{ConnectionState, OptionalBody, ProxyError, RepeatedBody};
 use troop_plugin_api::Phases;
 
 /// Plugins have lower limits of their own. This one ends a plugin that has none.

@@ -42,18 +42,10 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-use troop_compiled::plugins::PluginEntry;
+use troop_compiled::PluginEntry;
 use troop_http::{
-    body_memory::MemorySource as _,
-    client_request::ClientRequest,
-    compression,
-    compressor::Compressor,
-    error::{self, AcceptedFormat, ErrorResponse, ProxyError},
-    error_pages::ErrorPages,
-    grpc,
-    header_table::HeaderTable,
-    known_header::KnownHeader,
-    trailers,
+    AcceptedFormat, ClientRequest, Compressor, ErrorPages, ErrorResponse, HeaderTable, KnownHeader,
+    MemorySource as _, ProxyError, compression, error, grpc, trailers,
 };
 use troop_plugin_api::{Phases, Reply, Response, ResponseEdits, Shared, Source, keys};
 

@@ -15,11 +15,8 @@ use crate::proxy::{
 };
 use http::{HeaderName, HeaderValue};
 use std::{net::SocketAddr, sync::Arc};
-use troop_compiled::{compile::Route, config::CompiledConfig};
-use troop_http::{
-    client_request::ClientRequest,
-    error::{ProxyError, Refusal},
-};
+use troop_compiled::{CompiledConfig, Route};
+use troop_http::{ClientRequest, ProxyError, Refusal};
 use troop_plugin_api::Head as _;
 use troop_router::{Match, RequestHead, Router, Tls, UNSPECIFIED_ADDRESS, has_parent_segment};
 

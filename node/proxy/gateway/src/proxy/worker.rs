@@ -34,17 +34,12 @@ use std::{
     time::{Instant, SystemTime},
 };
 use tokio::{sync::watch, time::MissedTickBehavior};
-use troop_backends::{resolver::Resolver, verification::DefaultTls};
-use troop_compiled::{config::CompiledConfig, lookup::ConsumerLookup};
+use troop_backends::{DefaultTls, Resolver};
+use troop_compiled::{CompiledConfig, ConsumerLookup};
 use troop_endpoints::Removals;
 use troop_http::{
-    body_files::BodyFiles,
-    compressor::Compressors,
-    early_hints::EarlyHints,
-    error::Refusal,
-    request_id::RequestIdGenerator,
-    slow_bodies::SlowBodies,
-    timer::{ConnectionTimer, TICK, Timers, WallClock},
+    BodyFiles, Compressors, ConnectionTimer, EarlyHints, Refusal, RequestIdGenerator, SlowBodies, Timers,
+    WallClock, timer::TICK,
 };
 use troop_impact::{RecentRequests, Sampler};
 use troop_runtime::coarse_ms;

@@ -8,7 +8,7 @@ use std::{
 };
 use tokio::sync::watch;
 use troop_api_types::guards::RolloutReport;
-use troop_compiled::rollout::RolloutStatus;
+use troop_compiled::RolloutStatus;
 use troop_topics::{Exchange, Handlers, Json, Topic};
 
 const ROLLOUT_REPORT: Topic<Json<RolloutReport>, ()> = Topic::new("rollout_report");

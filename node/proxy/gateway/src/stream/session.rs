@@ -13,17 +13,10 @@ use crate::{
 };
 use std::{io, net::SocketAddr, rc::Rc, sync::Arc, time::Instant};
 use thiserror::Error;
-use troop_backends::affinity::HashInputs;
+use troop_backends::HashInputs;
 use troop_balancer::ActiveRequest;
-use troop_compiled::{
-    compile::Service, config::CompiledConfig, listeners::listener::Listener, stream_routes::StreamRoute,
-};
-use troop_http::{
-    error::{ProxyError, Refusal},
-    header_overlay::HeaderOverlay,
-    header_table::HeaderTable,
-    timer::ConnectionTimer,
-};
+use troop_compiled::{CompiledConfig, Listener, Service, StreamRoute};
+use troop_http::{ConnectionTimer, HeaderOverlay, HeaderTable, ProxyError, Refusal};
 use troop_plugin_api::{Action, Client, Phases, Reply, Scope, Session, Shared, UpstreamFailure};
 use troop_router::{ConnectionInfo, Protocols, UNSPECIFIED_ADDRESS};
 use troop_stdx::ClientAddr;

@@ -9,7 +9,7 @@ use crate::{
     stream::session::{RoutedSession, SessionEnd, StreamError, StreamSession},
 };
 use std::{borrow::Cow, time::Instant};
-use troop_compiled::compile::Service;
+use troop_compiled::Service;
 use troop_plugin_api::{Matched, Phases, SessionRecord};
 use troop_telemetry::SessionLine;
 

@@ -36,12 +36,8 @@ use std::{
 };
 use tokio::io::AsyncWriteExt as _;
 use troop_api_types::signals::Signal;
-use troop_compiled::{
-    compile::Service,
-    config::CompiledConfig,
-    listeners::listener::{Listener, Protocol},
-};
-use troop_http::timer::{ConnectionState, ConnectionTimer};
+use troop_compiled::{CompiledConfig, Listener, Protocol, Service};
+use troop_http::{ConnectionState, ConnectionTimer};
 use troop_plugin_api::{ReplyBody, Scope};
 use troop_router::{ConnectionInfo, Protocols, UNSPECIFIED_ADDRESS};
 use troop_runtime::Socket;

@@ -35,8 +35,8 @@ use tokio::{
     net::UdpSocket,
     sync::mpsc::{self, Receiver, Sender},
 };
-use troop_compiled::{config::CompiledConfig, listeners::ports::PortNumber};
-use troop_http::timer::{ConnectionState, ConnectionTimer};
+use troop_compiled::{CompiledConfig, PortNumber};
+use troop_http::{ConnectionState, ConnectionTimer};
 use troop_router::Protocols;
 use troop_telemetry::incident::{self, IncidentKind};
 

@@ -33,8 +33,8 @@ use std::{
     time::{Duration, Instant},
 };
 use troop_api_types::routing::ServiceRequest;
-use troop_compiled::{compile::Service, config::CompiledConfig};
-use troop_http::{error::ProxyError, location};
+use troop_compiled::{CompiledConfig, Service};
+use troop_http::{ProxyError, location};
 use troop_plugin_api::UpstreamFailure;
 
 /// A reused connection that ends later than this was hardly closed for having been idle.

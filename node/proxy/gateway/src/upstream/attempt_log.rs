@@ -3,7 +3,7 @@
 use crate::upstream::{http1::send::UpstreamError, sent_requests::SentRequests};
 use http::{HeaderValue, StatusCode};
 use std::{net::SocketAddr, time::Instant};
-use troop_http::timer::WallClock;
+use troop_http::WallClock;
 use troop_plugin_api::Attempt;
 use troop_traffic::{Cause, ErrorKind};
 

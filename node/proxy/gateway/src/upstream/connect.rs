@@ -10,10 +10,7 @@ use std::{io, time::Duration};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use troop_backends::verification::tls_server_name;
-use troop_http::{
-    limits::Timeouts,
-    timer::{ConnectionState, ConnectionTimer},
-};
+use troop_http::{ConnectionState, ConnectionTimer, Timeouts};
 
 pub(crate) async fn connect(
     key: &ConnectionKey,
@@ -72,7 +69,7 @@ fn in_time<T>(connected: Option<io::Result<T>>) -> Result<T, UpstreamError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use troop_http::timer::Timers;
+    use troop_http::Timers;
 
     #[tokio::test]
     async fn quiet_connections_to_backends_are_kept_alive() {

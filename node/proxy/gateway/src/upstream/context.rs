@@ -13,14 +13,8 @@ use crate::{
 };
 use http::Method;
 use std::{rc::Rc, sync::Arc};
-use troop_backends::{affinity::HashInputs, resolver::Resolver};
-use troop_http::{
-    early_hints::EarlyHints,
-    header_overlay::HeaderOverlay,
-    header_scan::HeaderScan,
-    limits::Limits,
-    timer::{ConnectionTimer, WallClock},
-};
+use troop_backends::{HashInputs, Resolver};
+use troop_http::{ConnectionTimer, EarlyHints, HeaderOverlay, HeaderScan, Limits, WallClock};
 
 pub(crate) struct UpstreamContext<'a> {
     pub pool: &'a Http1Pool,

@@ -8,28 +8,16 @@ use crate::upstream::{context::UpstreamContext, http1::send::UpstreamError, pool
 use http::HeaderValue;
 use std::{borrow::Cow, io, net::SocketAddr, sync::Arc};
 use troop_backends::{
-    affinity::{HashInputs, HashKey},
-    certified_keys::CertifiedKeys,
-    clock::now_ms,
-    latency::TimedAttempt,
-    resolver::{NameError, Resolution, Resolver},
-    shortage,
-    upstream::Upstream,
+    CertifiedKeys, HashInputs, HashKey, NameError, Resolution, Resolver, TimedAttempt, Upstream,
+    clock::now_ms, shortage,
 };
 use troop_balancer::{
     ActiveRequest, BackendEntry, BackendId, BackendStats, Backends, Fault, PickInput, health::Report,
 };
 use troop_client::TrustGeneration;
-use troop_compiled::{
-    compile::{Service, ServiceHost, with_port},
-    config::CompiledConfig,
-};
+use troop_compiled::{CompiledConfig, Service, ServiceHost, compile::with_port};
 use troop_endpoints::EndpointName;
-use troop_http::{
-    error::{ProxyError, Refusal},
-    host::host_name,
-    timer::{ConnectionState, ConnectionTimer},
-};
+use troop_http::{ConnectionState, ConnectionTimer, ProxyError, Refusal, host::host_name};
 
 pub(crate) struct PickedBackend<'p> {
     pub address: SocketAddr,

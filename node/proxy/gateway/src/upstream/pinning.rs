@@ -4,11 +4,8 @@
 use siphasher::sip::SipHasher13;
 use std::{net::SocketAddr, sync::Arc};
 use tokio::time::timeout;
-use troop_backends::resolver::Resolver;
-use troop_compiled::{
-    compile::{Service, ServiceHost},
-    config::CompiledConfig,
-};
+use troop_backends::Resolver;
+use troop_compiled::{CompiledConfig, Service, ServiceHost};
 use troop_endpoints::EndpointName;
 
 /// Resolves the service's host, which this node may not have needed so far. Failures show when a backend is picked.

@@ -21,11 +21,11 @@ use std::{
     task::Context,
     time::Duration,
 };
-use troop_backends::{certified_keys::CertifiedKeys, verification::UpstreamTls};
+use troop_backends::{CertifiedKeys, UpstreamTls};
 use troop_balancer::ActiveRequest;
 use troop_client::TrustGeneration;
 use troop_endpoints::RemovedAddresses;
-use troop_http::{header_overlay::HeaderOverlay, known_header::KnownHeader, timer::TICK};
+use troop_http::{HeaderOverlay, KnownHeader, timer::TICK};
 
 /// Connections with equal keys are interchangeable.
 #[derive(Clone, PartialEq, Eq, Hash)]

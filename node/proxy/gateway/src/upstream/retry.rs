@@ -6,12 +6,9 @@
 use crate::upstream::{attempt_log::AttemptLog, context::UpstreamContext};
 use http::Method;
 use std::time::Duration;
-use troop_backends::{
-    clock::now_ms,
-    retry_budget::{RetryBudget, RetryPermit},
-};
-use troop_compiled::policy::{Retry, millis};
-use troop_http::timer::ConnectionState;
+use troop_backends::{RetryBudget, RetryPermit, clock::now_ms};
+use troop_compiled::{Retry, policy::millis};
+use troop_http::ConnectionState;
 use troop_plugin_api::UpstreamFailure;
 use troop_traffic::Cause;
 

@@ -4,7 +4,7 @@
 use crate::upstream::{context::UpstreamRequest, http1::request_head::RequestHead};
 use http::Request;
 use troop_api_types::routing::ServiceRequest;
-use troop_compiled::{compile::Service, recorder::Recorder};
+use troop_compiled::{Recorder, Service};
 use troop_telemetry::trace::SentRequest;
 use troop_traffic::Cause;
 

@@ -40,11 +40,8 @@ use tokio::{
     sync::{mpsc, watch},
     task::spawn_local,
 };
-use troop_compiled::listeners::{
-    listener::{Listener, Protocol},
-    ports::{PortKind, PortNumber, PortSettings},
-};
-use troop_http::timer::ConnectionState;
+use troop_compiled::{Listener, PortKind, PortNumber, PortSettings, Protocol};
+use troop_http::ConnectionState;
 use troop_runtime::{BoundListener, Socket};
 
 /// One worker's socket on one address.

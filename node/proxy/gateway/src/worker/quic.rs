@@ -35,7 +35,7 @@ use std::{
     time::Duration,
 };
 use tokio::task::{spawn_local, yield_now};
-use troop_compiled::listeners::ports::PortNumber;
+use troop_compiled::PortNumber;
 use troop_telemetry::incident::{self, IncidentKind};
 
 /// With this many handshakes in progress, new clients have to prove their address. That costs them a round trip.

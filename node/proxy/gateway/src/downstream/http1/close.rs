@@ -21,7 +21,7 @@ use crate::{
 use futures_util::future::LocalBoxFuture;
 use std::{future::poll_fn, rc::Rc, time::Duration};
 use tokio::io::AsyncWriteExt;
-use troop_http::error::{AcceptedFormat, ProxyError};
+use troop_http::{AcceptedFormat, ProxyError};
 
 /// How long a client may take to read the last response.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);

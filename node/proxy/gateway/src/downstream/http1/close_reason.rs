@@ -1,6 +1,6 @@
 //! Why an HTTP/1.1 connection ends.
 
-use troop_http::error::ProxyError;
+use troop_http::ProxyError;
 
 #[derive(Debug)]
 pub(super) enum CloseReason {

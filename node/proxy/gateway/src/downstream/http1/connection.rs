@@ -21,11 +21,8 @@ use std::{
     task::{Context, Poll, ready},
 };
 use troop_http::{
-    chunked::{ChunkedDecoder, Decoded, take_bytes},
-    optional_body::OptionalBody,
-    request_body::{BodyInput, BodyReader, ClientConnection, RequestBody, RequestBodyError},
-    timer::ConnectionState,
-    trailers::Trailers,
+    BodyInput, BodyReader, ChunkedDecoder, ClientConnection, ConnectionState, Decoded, OptionalBody,
+    RequestBody, RequestBodyError, Trailers, chunked::take_bytes,
 };
 
 const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";

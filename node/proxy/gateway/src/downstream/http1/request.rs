@@ -6,11 +6,9 @@
 use bytes::{Buf, BytesMut};
 use http::{Method, Version};
 use troop_http::{
-    client_request::ClientRequest,
-    error::ProxyError,
-    header_parser::{DELETE, SyntaxError, is_cut_off, length_before, line_end},
+    ClientRequest, KnownHeader, ProxyError, SyntaxError,
+    header_parser::{DELETE, is_cut_off, length_before, line_end},
     header_scan::strict_length,
-    known_header::KnownHeader,
 };
 
 /// Headers of one request. Each costs time. Over HTTP/2, the limit for the size of a head allows about as many.

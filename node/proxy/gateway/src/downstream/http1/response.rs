@@ -11,10 +11,8 @@ use crate::{
 use http::StatusCode;
 use std::task::{Context, Poll, ready};
 use troop_http::{
+    ConnectionState, HeaderTable, KnownHeader,
     chunked::{write_end, write_size},
-    header_table::HeaderTable,
-    known_header::KnownHeader,
-    timer::ConnectionState,
 };
 
 /// Up to this size, copying costs less than a vector of buffers.

@@ -16,7 +16,7 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-use troop_http::limits::Limits;
+use troop_http::Limits;
 
 /// One socket serves all clients of a worker, and the kernel's default of 208 KiB overflows in any burst. The kernel
 /// grants no more than `net.core.rmem_max` and `net.core.wmem_max`.

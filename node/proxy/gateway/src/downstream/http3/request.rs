@@ -14,10 +14,7 @@ use std::{
     rc::Rc,
     task::{Context, Poll, ready},
 };
-use troop_http::{
-    request_body::{BodyReader, RequestBodyError},
-    trailers::Trailers,
-};
+use troop_http::{BodyReader, RequestBodyError, Trailers};
 
 const CONNECTION_HEADERS: [HeaderName; 5] = [
     header::CONNECTION,

@@ -21,12 +21,8 @@ use http_body::Body as _;
 use http_body_util::BodyExt as _;
 use std::{future::poll_fn, pin::pin, rc::Rc, task::Poll};
 use troop_http::{
-    client_request::ClientRequest,
+    BodyInput, ClientConnection, ClientRequest, ConnectionState, KnownHeader, OptionalBody, RequestBody,
     grpc::is_grpc,
-    known_header::KnownHeader,
-    optional_body::OptionalBody,
-    request_body::{BodyInput, ClientConnection, RequestBody},
-    timer::ConnectionState,
 };
 use troop_stdx::budget::UNCHARGED_MAX_BYTES;
 

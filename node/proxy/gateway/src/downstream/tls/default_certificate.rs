@@ -21,8 +21,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 use thiserror::Error;
-use troop_backends::certified_keys::{
-    CertifiedKeyError, CertifiedKeys, CurrentKeys, ServedCertificate, certified_key,
+use troop_backends::{
+    CertifiedKeyError, CertifiedKeys, CurrentKeys, ServedCertificate, certified_keys::certified_key,
 };
 use troop_client::TrustGeneration;
 use troop_stdx::PemSource;

@@ -12,7 +12,7 @@ use rustls::{
     sign::CertifiedKey,
 };
 use std::{io, sync::Arc};
-use troop_compiled::listeners::ports::{PortNumber, Ports};
+use troop_compiled::{PortNumber, Ports};
 
 impl TlsAcceptor {
     /// The settings for the connection with this number. `port` is given if it is one of the entities `listeners`.

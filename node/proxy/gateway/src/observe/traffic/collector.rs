@@ -12,11 +12,8 @@ use std::{
 };
 use tokio::{sync::mpsc, task::spawn_blocking, time::interval};
 use troop_api_types::traffic::FailingService;
-use troop_backends::problems::UpstreamProblems;
-use troop_compiled::{
-    compile::{Service, ServiceHost},
-    config::CompiledConfig,
-};
+use troop_backends::UpstreamProblems;
+use troop_compiled::{CompiledConfig, Service, ServiceHost};
 use troop_runtime::TaskSet;
 use troop_stdx::clock::now_s;
 use troop_traffic::{Failures, NodeCounts, ServiceFacts, Tally};

@@ -9,7 +9,7 @@ use std::{
     cell::{Cell, RefCell},
     rc::Rc,
 };
-use troop_backends::concurrency::Turn;
+use troop_backends::Turn;
 use troop_telemetry::incident::{self, IncidentKind};
 use uuid::Uuid;
 

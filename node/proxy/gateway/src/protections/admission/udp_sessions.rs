@@ -7,7 +7,7 @@ use std::{
     cell::{Cell, RefCell},
     rc::{Rc, Weak},
 };
-use troop_http::timer::ConnectionTimer;
+use troop_http::ConnectionTimer;
 
 /// Resolvers ask again after this time, and a sender of logs or metrics expects no answer at all.
 const UNANSWERED_IDLE_MS: u64 = 2_000;
@@ -143,7 +143,7 @@ impl Drop for UdpActivity {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use troop_http::timer::Timers;
+    use troop_http::Timers;
 
     #[test]
     fn finished_sessions_go_at_once_and_conversations_last() {

@@ -3,7 +3,7 @@
 use super::{Watch, progress::Stall};
 use std::time::{Duration, Instant};
 use troop_api_types::signals::Signal;
-use troop_compiled::{config::CompiledConfig, sites::Site};
+use troop_compiled::{CompiledConfig, Site};
 use troop_traffic::{Routing, Tally};
 use uuid::Uuid;
 

@@ -7,9 +7,9 @@ use crate::{
 };
 use std::{mem, rc::Rc, time::Duration};
 use tokio::time::timeout_at;
-use troop_backends::concurrency::ConcurrencyLimit;
-use troop_compiled::compile::Route;
-use troop_http::error::{ProxyError, Refusal};
+use troop_backends::ConcurrencyLimit;
+use troop_compiled::Route;
+use troop_http::{ProxyError, Refusal};
 
 impl RequestState<'_> {
     #[inline]

@@ -4,10 +4,10 @@
 //! the client, lets it pass as anonymous, or does nothing. Most requests have none of them, which one test tells.
 
 use http::HeaderName;
-use troop_compiled::plugins::PluginEntry;
+use troop_compiled::PluginEntry;
 use troop_http::{
-    header_table::HeaderTable,
-    known_header::KnownHeader::{self, Alias, Identity, OtherSpelling},
+    HeaderTable,
+    KnownHeader::{self, Alias, Identity, OtherSpelling},
 };
 use troop_plugin_api::{Edits, Request, is_same_field};
 

@@ -16,10 +16,10 @@ use std::{
     task::{Context, Poll, ready},
 };
 use troop_compiled::{
-    plugins::{PluginEntry, PluginInstances, Position},
+    PluginEntry, PluginInstances, Position,
     sites::{NO_ROUTE, route_tag, site_id},
 };
-use troop_http::header_table::HeaderTable;
+use troop_http::HeaderTable;
 use troop_plugin_api::{AccessResult, Action, Exchange, Phases, PluginError, Reply, Scope, keys};
 use uuid::Uuid;
 

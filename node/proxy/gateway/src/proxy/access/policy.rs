@@ -16,15 +16,8 @@ use crate::{
 };
 use http::StatusCode;
 use std::{mem, rc::Rc};
-use troop_compiled::{
-    policy::{
-        Policy,
-        path::{NewPath, NewTarget, OldTarget},
-        redirect::{Origin, Redirect},
-    },
-    recorder::snapshot::Snapshot,
-};
-use troop_http::{error::ProxyError, host::split_host, optional_body::OptionalBody};
+use troop_compiled::{NewPath, NewTarget, OldTarget, Origin, Policy, Redirect, Snapshot};
+use troop_http::{OptionalBody, ProxyError, host::split_host};
 use troop_plugin_api::{Edits, Phases, Reply, Request, Scope, keys};
 
 impl RequestState<'_> {

@@ -6,10 +6,7 @@ use crate::proxy::{
     route::routed_request::{RoutedRequest, reported_scheme},
 };
 use http::{HeaderName, HeaderValue};
-use troop_compiled::{
-    policy::{Policy, headers::HeaderFilter},
-    recorder::snapshot::Snapshot,
-};
+use troop_compiled::{HeaderFilter, Policy, Snapshot};
 use troop_plugin_api::{Edits, Exchange, Request, Scheme};
 use troop_stdx::ClientAddr;
 

@@ -4,13 +4,8 @@ use crate::proxy::{ProxyOutcome, RequestState, client::Client};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use std::sync::Arc;
-use troop_compiled::config::CompiledConfig;
-use troop_http::{
-    body_memory::MemorySource,
-    error::{ProxyError, Refusal},
-    limits::Limits,
-    optional_body::OptionalBody,
-};
+use troop_compiled::CompiledConfig;
+use troop_http::{Limits, MemorySource, OptionalBody, ProxyError, Refusal};
 use troop_plugin_api::{Reply, ReplyBody, keys};
 use troop_stdx::budget::{Budget, Charge, Charged, Need, UNCHARGED_MAX_BYTES};
 use troop_telemetry::incident::{self, IncidentKind};

@@ -4,8 +4,8 @@
 //! HTTP/3, after which browsers repeat the request over TCP (RFC 9110 §15.5.20).
 
 use crate::proxy::client::Client;
-use troop_compiled::{config::CompiledConfig, listeners::ports::PortNumber};
-use troop_http::{client_request::ClientRequest, header_table::HeaderTable, host::split_host};
+use troop_compiled::{CompiledConfig, PortNumber};
+use troop_http::{ClientRequest, HeaderTable, host::split_host};
 use troop_plugin_api::Head as _;
 
 const ALT_SVC: &[u8] = b"Alt-Svc";

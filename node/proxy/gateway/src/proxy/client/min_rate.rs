@@ -4,7 +4,7 @@
 //! the client's socket accepted nothing counts; on an HTTP/2 stream, time in which the client left no window.
 
 use std::{cell::Cell, time::Duration};
-use troop_http::limits::Limits;
+use troop_http::Limits;
 
 pub(crate) struct MinRate {
     grace_ms: Cell<u64>,

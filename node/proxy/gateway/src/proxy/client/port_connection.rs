@@ -5,14 +5,8 @@
 
 use crate::proxy::client::tls::TlsInfo;
 use std::{cell::RefCell, sync::Arc};
-use troop_compiled::{
-    listener_tls::ListenerTls,
-    listeners::{
-        listener::{Listener, Protocol},
-        ports::{PortNumber, Ports},
-    },
-};
-use troop_http::error::ProxyError;
+use troop_compiled::{Listener, ListenerTls, PortNumber, Ports, Protocol};
+use troop_http::ProxyError;
 
 pub(crate) struct PortConnection {
     port: PortNumber,

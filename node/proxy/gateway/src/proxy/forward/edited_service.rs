@@ -9,10 +9,10 @@ use std::{
     net::{IpAddr, SocketAddr},
     sync::Arc,
 };
-use troop_backends::verification::DefaultTls;
-use troop_compiled::compile::{Service, ServiceHost, with_port};
+use troop_backends::DefaultTls;
+use troop_compiled::{Service, ServiceHost, compile::with_port};
 use troop_endpoints::visible_host;
-use troop_http::limits::Timeouts;
+use troop_http::Timeouts;
 use troop_plugin_api::{Destination, Scheme, UpstreamEdits, keys};
 
 impl RequestState<'_> {

@@ -8,7 +8,7 @@ use std::{
     collections::VecDeque,
     sync::{Arc, Weak},
 };
-use troop_backends::verification::UpstreamTls;
+use troop_backends::UpstreamTls;
 use troop_plugin_api::UpstreamEdits;
 
 /// They are searched one by one. A request whose settings were dropped opens a new connection.

@@ -12,11 +12,8 @@ use crate::{
 };
 use http::{HeaderMap, HeaderName, HeaderValue};
 use std::{mem, net::SocketAddr, rc::Rc, time::Instant};
-use troop_compiled::compile::Service;
-use troop_http::{
-    body_memory::BodyMemory, error::ProxyError, grpc::is_grpc, optional_body::OptionalBody,
-    timer::ConnectionState,
-};
+use troop_compiled::Service;
+use troop_http::{BodyMemory, ConnectionState, OptionalBody, ProxyError, grpc::is_grpc};
 use troop_plugin_api::{BodyCheck, Exchange, Head, Phases, Request, RequestInfo, UpstreamFailure, keys};
 use troop_traffic::{Cause, ErrorKind};
 

@@ -6,7 +6,7 @@ use std::{
     collections::HashMap,
     rc::Rc,
 };
-use troop_http::request_body::readers::Backlog;
+use troop_http::Backlog;
 use uuid::Uuid;
 
 /// Each holds a connection. At 10,000 requests a second on one worker, a mirror may take 25 ms.

@@ -29,24 +29,11 @@ use crate::{
 use http::{HeaderValue, Method};
 use std::{future::poll_fn, rc::Rc, sync::Arc, time::Duration};
 use tokio::{task::spawn_local, time::timeout};
-use troop_backends::affinity::HashInputs;
-use troop_compiled::{compile::Service, policy::Policy};
+use troop_backends::HashInputs;
+use troop_compiled::{Policy, Service};
 use troop_http::{
-    body_files::BodyFiles,
-    body_memory::MemorySource,
-    error::ProxyError,
-    header_overlay::HeaderOverlay,
-    header_scan::HeaderScan,
-    header_table::HeaderTable,
-    limits::Limits,
-    optional_body::OptionalBody,
-    request_body::{
-        ClientConnection, RequestBody,
-        readers::{CopyOwner, RepeatedBody},
-    },
-    request_id::RequestId,
-    slow_bodies::SlowBody,
-    timer::ConnectionTimer,
+    BodyFiles, ClientConnection, ConnectionTimer, CopyOwner, HeaderOverlay, HeaderScan, HeaderTable, Limits,
+    MemorySource, OptionalBody, ProxyError, RepeatedBody, RequestBody, RequestId, SlowBody,
 };
 use troop_plugin_api::{Edits, UpstreamEdits};
 use troop_stdx::{ClientAddr, budget::Charge};

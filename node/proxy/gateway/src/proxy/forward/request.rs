@@ -24,12 +24,9 @@ use crate::{
 };
 use http::{Method, Uri, Version};
 use std::{borrow::Cow, rc::Rc};
-use troop_backends::affinity::HashInputs;
-use troop_compiled::compile::Service;
-use troop_http::{
-    early_hints::EarlyHints, error::ProxyError, header_overlay::HeaderOverlay, header_scan::HeaderScan,
-    known_header::KnownHeader, optional_body::OptionalBody, request_id::RequestId,
-};
+use troop_backends::HashInputs;
+use troop_compiled::Service;
+use troop_http::{EarlyHints, HeaderOverlay, HeaderScan, KnownHeader, OptionalBody, ProxyError, RequestId};
 use troop_plugin_api::UpstreamEdits;
 use troop_telemetry::masked_target;
 

@@ -12,8 +12,8 @@ use crate::{
 use bytes::Bytes;
 use std::{mem, time::Instant};
 use tokio::time::{sleep_until, timeout_at};
-use troop_compiled::{compile::Service, policy::Policy};
-use troop_http::{error::ProxyError, optional_body::OptionalBody};
+use troop_compiled::{Policy, Service};
+use troop_http::{OptionalBody, ProxyError};
 use troop_plugin_api::UpstreamFailure;
 
 type Forwarded = Result<UpstreamResponse, ProxyOutcome>;

@@ -5,7 +5,7 @@ use crate::proxy::{ProxyOutcome, RequestState};
 use http::StatusCode;
 use std::{borrow::Cow, time::Duration};
 use troop_api_types::signals::Signal;
-use troop_http::{client_request::ClientRequest, error::ProxyError, known_header::KnownHeader};
+use troop_http::{ClientRequest, KnownHeader, ProxyError};
 use troop_plugin_api::ReplyBody;
 use troop_traffic::{Cause, ErrorKind, latency};
 
@@ -167,7 +167,7 @@ impl RequestState<'_> {
     /// Gives what has failed to the trace, and to the recorder of a test request.
     #[cold]
     pub fn keep_causes(&mut self) {
-        let causes = || troop_compiled::causes::Causes {
+        let causes = || troop_compiled::Causes {
             request: self.error.as_deref().cloned(),
             attempts: self.attempt_log.failures.clone(),
         };

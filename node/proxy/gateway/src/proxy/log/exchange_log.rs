@@ -7,11 +7,8 @@ use crate::{
 };
 use http::Version;
 use std::{rc::Rc, sync::Arc, time::Instant};
-use troop_compiled::compile::Route;
-use troop_http::{
-    client_request::ClientRequest, header_table::HeaderTable, known_header::KnownHeader,
-    request_id::RequestId,
-};
+use troop_compiled::Route;
+use troop_http::{ClientRequest, HeaderTable, KnownHeader, RequestId};
 use troop_plugin_api::{
     Attempt, Edits, Head, Identity, LogRecord, Matched, Phases, Scheme, Shared, Source, Timing,
 };

@@ -4,9 +4,7 @@
 //! `preserve_host`. The response is sent on unchanged.
 
 use crate::proxy::RequestState;
-use troop_http::{
-    client_request::ClientRequest, header_table::HeaderTable, known_header::KnownHeader, location,
-};
+use troop_http::{ClientRequest, HeaderTable, KnownHeader, location};
 use troop_telemetry::incident::{self, IncidentKind};
 
 impl RequestState<'_> {

@@ -3,7 +3,7 @@
 use crate::proxy::{RequestState, client::Client};
 use http::{Method, StatusCode, Version};
 use std::rc::Rc;
-use troop_http::{client_request::ClientRequest, request_id::RequestId};
+use troop_http::{ClientRequest, RequestId};
 use troop_plugin_api::Scope;
 
 /// Stands for what cannot be read.

@@ -2,7 +2,7 @@
 
 use crate::proxy::{RequestState, log::exchange_log::millis_since};
 use troop_api_types::{tail::TailedRequest, traffic::TrafficEntity};
-use troop_http::{client_request::ClientRequest, known_header::KnownHeader};
+use troop_http::{ClientRequest, KnownHeader};
 use troop_stdx::clock::now_ms;
 use troop_traffic::{Cause, ErrorKind};
 use uuid::Uuid;

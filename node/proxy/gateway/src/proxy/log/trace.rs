@@ -2,8 +2,8 @@
 
 use crate::options::Tracing;
 use http::{HeaderName, HeaderValue};
-use troop_compiled::causes::Causes;
-use troop_http::header_table::HeaderTable;
+use troop_compiled::Causes;
+use troop_http::HeaderTable;
 use troop_plugin_api::Edits;
 use troop_telemetry::trace::{RequestTrace, TraceContext};
 

@@ -13,8 +13,8 @@ use std::{
     task::{Context, Poll, ready},
 };
 use troop_http::{
-    body_memory::{BodyMemory, Demand, RESPONSE_COPIES, USUAL_MAX_BYTES, WAIT_MAX, length_up_to},
-    compressor::Compressor,
+    BodyMemory, Compressor, Demand,
+    body_memory::{RESPONSE_COPIES, USUAL_MAX_BYTES, WAIT_MAX, length_up_to},
 };
 use troop_plugin_api::{Chunk, Phases, Shared, Source};
 use troop_stdx::budget::UNCHARGED_MAX_BYTES;

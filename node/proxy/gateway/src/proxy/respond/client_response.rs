@@ -5,7 +5,7 @@ use crate::{
     upstream::http1::response_head::Framing,
 };
 use http::StatusCode;
-use troop_http::header_table::HeaderTable;
+use troop_http::HeaderTable;
 
 pub(crate) struct ClientResponse {
     pub status: StatusCode,

@@ -1,7 +1,7 @@
 //! Changes of response headers that plugins made before there was a response.
 
 use http::{HeaderName, header};
-use troop_http::header_table::HeaderTable;
+use troop_http::HeaderTable;
 use troop_plugin_api::{Edits, Source};
 
 /// Headers that a response has once. The service's value counts.

@@ -6,7 +6,7 @@ use crate::proxy::{
 };
 use http::{StatusCode, header::CONTENT_TYPE};
 use std::rc::Rc;
-use troop_http::{client_request::ClientRequest, error::ProxyError, grpc};
+use troop_http::{ClientRequest, ProxyError, grpc};
 use troop_plugin_api::{Exit, Phases, Reply, ReplyBody, Response, keys};
 
 impl RequestState<'_> {

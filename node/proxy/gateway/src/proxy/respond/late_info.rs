@@ -5,7 +5,7 @@ use crate::proxy::{
     RequestState,
     route::{routed_request::RoutedRequest, validate::validate_head},
 };
-use troop_http::{client_request::ClientRequest, host::CheckedHost};
+use troop_http::{CheckedHost, ClientRequest};
 use troop_plugin_api::{Forwarded, LateInfo, RequestInfo};
 
 /// A request with its state.

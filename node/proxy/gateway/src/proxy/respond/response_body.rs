@@ -27,10 +27,7 @@ use std::{
 };
 use tokio::time::Sleep;
 use troop_api_types::signals::Signal;
-use troop_http::{
-    body_memory::MemorySource as _, compressor::Compressor, spool::Spool, timer::ConnectionState,
-    trailers::Trailers,
-};
+use troop_http::{Compressor, ConnectionState, MemorySource as _, Spool, Trailers};
 
 pub(crate) enum ResponseSource {
     Memory(Bytes),

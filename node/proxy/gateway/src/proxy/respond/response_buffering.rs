@@ -6,7 +6,7 @@
 use crate::proxy::client::Client;
 use std::{pin::Pin, task::Context, time::Duration};
 use tokio::time::{Instant, Sleep, sleep};
-use troop_http::{grpc::is_grpc, header_table::HeaderTable, known_header::KnownHeader, pace::is_fast};
+use troop_http::{HeaderTable, KnownHeader, grpc::is_grpc, pace::is_fast};
 
 /// The sockets between service and client take a body of this size without the client's help.
 pub(crate) const SMALL_MAX_BYTES: u64 = 64 * 1024;

@@ -9,9 +9,7 @@ use crate::{
     proxy::{client::Client, worker::Worker},
 };
 use http::{HeaderName, HeaderValue, StatusCode, header::CONTENT_TYPE};
-use troop_http::{
-    error::ErrorResponse, header_table::HeaderTable, known_header::KnownHeader, request_id::RequestId,
-};
+use troop_http::{ErrorResponse, HeaderTable, KnownHeader, RequestId};
 use troop_plugin_api::ReplyBody;
 
 /// Which response it is, for the headers about it. Times are since the start of the request.

@@ -9,7 +9,7 @@ use crate::proxy::{
 };
 use bytes::Bytes;
 use http::StatusCode;
-use troop_http::{error::ErrorResponse, header_table::HeaderTable, known_header::KnownHeader};
+use troop_http::{ErrorResponse, HeaderTable, KnownHeader};
 use troop_plugin_api::{ResponseEdits, Source};
 
 pub(crate) struct ResponseParts {

@@ -14,10 +14,8 @@ use crate::{
 use bytes::{Bytes, BytesMut};
 use std::{future::poll_fn, rc::Rc, time::Instant};
 use troop_http::{
-    body_memory::{BodyMemory, Demand, RESPONSE_COPIES, WAIT_MAX, length_up_to},
-    client_request::ClientRequest,
-    error::{ProxyError, Refusal},
-    timer::ConnectionState,
+    BodyMemory, ClientRequest, ConnectionState, Demand, ProxyError, Refusal,
+    body_memory::{RESPONSE_COPIES, WAIT_MAX, length_up_to},
 };
 use troop_plugin_api::{BodyCheck, Phases, Response, keys};
 

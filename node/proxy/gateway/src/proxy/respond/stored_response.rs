@@ -13,7 +13,7 @@ use crate::{
 };
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use troop_http::{client_request::ClientRequest, conditions, error::ProxyError, known_header::KnownHeader};
+use troop_http::{ClientRequest, KnownHeader, ProxyError, conditions};
 use troop_plugin_api::{Head, Phases, Source, keys};
 use troop_traffic::{Cause, ErrorKind};
 

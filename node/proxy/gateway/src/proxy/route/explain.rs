@@ -5,7 +5,7 @@ use crate::proxy::client::port_connection::server_name;
 use http::Uri;
 use std::sync::Arc;
 use thiserror::Error;
-use troop_compiled::{compile::Route, config::CompiledConfig, listeners::ports::PortNumber};
+use troop_compiled::{CompiledConfig, PortNumber, Route};
 use troop_router::{
     Attribute, EvaluatedRoute, ExplainRequest, ExplainResult, RequestHead, Tls, UNSPECIFIED_ADDRESS,
     normalize_path,

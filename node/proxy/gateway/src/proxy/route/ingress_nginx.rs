@@ -3,8 +3,8 @@
 
 use crate::proxy::{RequestState, route::validate::RequestTarget};
 use std::{borrow::Cow, mem};
-use troop_compiled::{compile::Route, config::CompiledConfig};
-use troop_http::client_request::ClientRequest;
+use troop_compiled::{CompiledConfig, Route};
+use troop_http::ClientRequest;
 use troop_router::{Match, normalize_path};
 
 /// nginx decodes these before it looks for a location, and Kong does not. `%`, `?` and `#` cannot be in a path as they are.

@@ -5,12 +5,7 @@
 
 use http::Method;
 use std::rc::Rc;
-use troop_http::{
-    client_request::ClientRequest,
-    error::ProxyError,
-    header_table::HeaderTable,
-    host::{CheckedHost, HostCache},
-};
+use troop_http::{CheckedHost, ClientRequest, HeaderTable, HostCache, ProxyError};
 use troop_plugin_api::RequestEdits;
 
 pub(crate) struct RewrittenHead {

@@ -4,15 +4,10 @@
 use crate::proxy::{client::Client, route::validate::RequestTarget};
 use http::{StatusCode, Version};
 use std::borrow::Cow;
-use troop_compiled::{
-    compile::{Route, RouteProtocols, Service},
-    config::CompiledConfig,
-};
+use troop_compiled::{CompiledConfig, Route, RouteProtocols, Service};
 use troop_http::{
-    client_request::ClientRequest,
-    error::ProxyError,
+    ClientRequest, HeaderTable, ProxyError,
     grpc::is_grpc,
-    header_table::HeaderTable,
     host::{host_name, split_host},
 };
 use troop_plugin_api::{Scheme, UriCapture};

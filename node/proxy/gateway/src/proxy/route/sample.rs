@@ -5,8 +5,8 @@ use crate::proxy::{
     route::{routed_request::client_scheme, validate::RequestTarget},
 };
 use http::Version;
-use troop_compiled::config::CompiledConfig;
-use troop_http::{client_request::ClientRequest, grpc::is_grpc};
+use troop_compiled::CompiledConfig;
+use troop_http::{ClientRequest, grpc::is_grpc};
 use troop_impact::SampledRequest;
 use troop_plugin_api::Scheme;
 use troop_router::{RequestHead, UNSPECIFIED_ADDRESS};

@@ -7,11 +7,7 @@
 use http::{Method, Version};
 use std::{borrow::Cow, rc::Rc};
 use troop_http::{
-    client_request::{ClientRequest, TargetScheme},
-    error::ProxyError,
-    header_overlay::HeaderOverlay,
-    header_scan::HeaderScan,
-    host::{CheckedHost, HostCache, is_host},
+    CheckedHost, ClientRequest, HeaderOverlay, HeaderScan, HostCache, ProxyError, TargetScheme, host::is_host,
 };
 use troop_router::normalize_path;
 

@@ -4,8 +4,8 @@ use crate::upstream::http1::{connection::UpstreamConnection, request_head::BodyL
 use http::{Method, Version};
 use std::task::{Context, Poll};
 use troop_http::{
+    RequestBody, RequestBodyError,
     chunked::{write_end, write_size},
-    request_body::{RequestBody, RequestBodyError},
 };
 
 pub(crate) struct Http1RequestBody {

@@ -6,9 +6,7 @@
 
 use percent_encoding::{CONTROLS, utf8_percent_encode};
 use std::{borrow::Cow, cell::OnceCell};
-use troop_http::{
-    header_overlay::HeaderOverlay, header_parser::is_control, header_scan::HeaderScan, trailers,
-};
+use troop_http::{HeaderOverlay, HeaderScan, header_parser::is_control, trailers};
 use troop_plugin_api::UpstreamEdits;
 
 /// Values of the headers that the gateway adds.

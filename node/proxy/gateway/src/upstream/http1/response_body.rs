@@ -17,9 +17,7 @@ use std::{
 };
 use thiserror::Error;
 use troop_http::{
-    chunked::{ChunkedDecoder, Decoded, take_bytes},
-    timer::{ConnectionState, ConnectionTimer},
-    trailers::{Trailers, TrailersError},
+    ChunkedDecoder, ConnectionState, ConnectionTimer, Decoded, Trailers, TrailersError, chunked::take_bytes,
 };
 
 #[derive(Debug, Error)]
@@ -331,7 +329,7 @@ mod tests {
         task::Waker,
         thread,
     };
-    use troop_http::timer::Timers;
+    use troop_http::Timers;
 
     /// A connection whose last bytes wait for the backend to read, the backend's end of it, and the size of the
     /// request.

@@ -12,10 +12,9 @@ use http::StatusCode;
 use std::time::Duration;
 use thiserror::Error;
 use troop_http::{
-    header_parser::{SyntaxError, is_control, is_cut_off, line_end},
+    HeaderTable, KnownHeader, SyntaxError,
+    header_parser::{is_control, is_cut_off, line_end},
     header_scan::{list_contains, strict_length},
-    header_table::HeaderTable,
-    known_header::KnownHeader,
 };
 
 /// The size limit of the head says how many there may be.

@@ -14,11 +14,7 @@ use std::{
 };
 use thiserror::Error;
 use troop_http::{
-    early_hints::EarlyHints,
-    error::ProxyError,
-    limits::{Limits, Timeouts},
-    request_body::RequestBodyError,
-    timer::{ConnectionState, ConnectionTimer},
+    ConnectionState, ConnectionTimer, EarlyHints, Limits, ProxyError, RequestBodyError, Timeouts,
 };
 use troop_plugin_api::UpstreamFailure;
 use troop_traffic::{Cause, ErrorKind};
@@ -290,7 +286,7 @@ mod tests {
     use crate::upstream::io::UpstreamIo;
     use std::{io::Write, pin::pin, thread, time::Duration};
     use tokio::net::TcpStream;
-    use troop_http::timer::Timers;
+    use troop_http::Timers;
 
     #[tokio::test]
     async fn a_response_in_time_counts_even_if_the_worker_polls_late() {

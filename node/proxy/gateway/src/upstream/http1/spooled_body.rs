@@ -10,10 +10,7 @@ use std::{
     task::{Context, Poll, ready},
     time::Duration,
 };
-use troop_http::{
-    spool::Spool,
-    timer::{ConnectionState, ConnectionTimer},
-};
+use troop_http::{ConnectionState, ConnectionTimer, Spool};
 
 pub(crate) struct SpooledBody {
     /// `None` after an error, which closes the connection.

@@ -14,10 +14,7 @@ use std::{
     task::{Context, Poll, Waker, ready},
     time::Duration,
 };
-use troop_http::{
-    request_body::{RequestBody, RequestBodyError},
-    timer::{ConnectionState, ConnectionTimer},
-};
+use troop_http::{ConnectionState, ConnectionTimer, RequestBody, RequestBodyError};
 
 /// Shared by the gateway and the codec, and by the connections on which one attempt is sent.
 pub(crate) struct SharedRequestBody {

@@ -18,10 +18,7 @@ use std::{
     task::{Context, Poll},
 };
 use troop_balancer::ActiveRequest;
-use troop_http::{
-    timer::{ConnectionState, ConnectionTimer},
-    trailers::Trailers,
-};
+use troop_http::{ConnectionState, ConnectionTimer, Trailers};
 
 pub(crate) struct Http2ResponseBody {
     body: Incoming,

@@ -29,8 +29,8 @@ use std::{
     rc::Rc,
     task::Poll,
 };
-use troop_compiled::compile::Service;
-use troop_http::timer::ConnectionState;
+use troop_compiled::Service;
+use troop_http::ConnectionState;
 use troop_plugin_api::Scheme;
 
 /// ALPN name.

@@ -2,7 +2,7 @@
 
 use super::*;
 use http::{HeaderName, HeaderValue};
-use troop_http::header_table::HeaderTable;
+use troop_http::HeaderTable;
 use troop_plugin_api::Edits;
 
 fn forwarded() -> ForwardedHeaders<'static> {

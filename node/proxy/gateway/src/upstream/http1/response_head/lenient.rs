@@ -4,7 +4,7 @@
 //! and a header on several lines is put on one. If a malformed header could be about the length of the body,
 //! the response is refused: RFC 9112 §11.2.
 
-use troop_http::header_parser::{SyntaxError, is_control};
+use troop_http::{SyntaxError, header_parser::is_control};
 
 pub(super) struct NormalizedHead {
     /// With the empty line at its end; lines end in CRLF.
