@@ -103,7 +103,7 @@ impl Dependencies {
             let is_apart = is_apart_since(view, self.since)?;
             let matters = |event: &EventBody| {
                 let EventBody::Broadcast { channel, .. } = event else {
-                    // The code of a plugin, or an entity of a plugin that was uploaded meanwhile, always matters.
+                    // What is not understood always matters, such as the code of a plugin or one of its new entities.
                     let Some(written) = Written::of(registry, event) else {
                         return Ok(true);
                     };
@@ -247,7 +247,7 @@ fn prefixes_of_parents(entity: &Entity, record: &Record) -> Vec<Key> {
 }
 
 impl<'a> Written<'a> {
-    /// `None` if the event is not about an entity that the registry knows.
+    /// `None` if the event is not about an entity that the registry knows, or if its record cannot be read.
     fn of(registry: &'a Registry, event: &'a EventBody) -> Option<Self> {
         let EventBody::Crud {
             schema,
@@ -259,12 +259,12 @@ impl<'a> Written<'a> {
         else {
             return None;
         };
-        let [before, after] = [before, after].map(|bytes| Some(decode(bytes.as_ref()?).unwrap_or_default()));
+        let [before, after] = [before, after].map(|bytes| bytes.as_deref().map(decode).transpose());
         Some(Written {
             entity: registry.entity(schema)?,
             id,
-            before,
-            after,
+            before: before.ok()?,
+            after: after.ok()?,
         })
     }
 
@@ -277,5 +277,29 @@ pub(super) fn guarded_key(guard: &Guard) -> Option<&Key> {
     match guard {
         Guard::Absent(key) | Guard::Present(key) | Guard::RevisionIs { key, .. } => Some(key),
         Guard::GlobalRevisionIs(_) | Guard::UnchangedSince(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_that_cannot_be_read_is_not_taken_for_an_empty_one() {
+        let registry = Registry::new(Vec::new()).unwrap();
+        for (record, is_understood) in [("{}", true), ("{", false)] {
+            let event = EventBody::Crud {
+                schema: "routes".to_owned(),
+                operation: troop_store::Operation::Create,
+                id: vec![1; 16].into(),
+                entity: Some(record.into()),
+                old_entity: None,
+            };
+            assert_eq!(
+                Written::of(&registry, &event).is_some(),
+                is_understood,
+                "{record}"
+            );
+        }
     }
 }

@@ -119,7 +119,7 @@ fn of_others(ops: Vec<Op>) -> Txn {
 fn put(entity: &str) -> Op {
     Op::Put {
         key: Key::record(entity, &[1; 16]),
-        value: vec![0].into(),
+        value: "{}".into(),
     }
 }
 
