@@ -111,6 +111,7 @@ impl Service {
     }
 
     /// The entity as plugins see it.
+    #[inline]
     pub fn matched(&self) -> Matched<'_> {
         Matched {
             id: self.id,
@@ -368,6 +369,7 @@ fn path_handling(value: Option<&str>, flavor: Flavor) -> PathHandling {
 
 impl RouteSettings {
     /// The entity as plugins see it.
+    #[inline]
     pub fn matched(&self) -> Matched<'_> {
         Matched {
             id: self.id,

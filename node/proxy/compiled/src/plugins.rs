@@ -442,6 +442,7 @@ impl PluginInstances {
         self.epoch = next_epoch();
     }
 
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }

@@ -136,11 +136,13 @@ impl ClientRequest {
         text(self.target_bytes())
     }
 
+    #[inline]
     pub fn target_bytes(&self) -> &[u8] {
         &self.headers.start(self.host_length + self.target_length)[self.host_length..]
     }
 }
 
+#[inline]
 fn text(bytes: &[u8]) -> &str {
     std::str::from_utf8(bytes).expect("invariant: created from text")
 }

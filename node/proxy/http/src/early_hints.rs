@@ -12,6 +12,7 @@ pub struct EarlyHints(RefCell<Vec<u8>>);
 
 impl EarlyHints {
     /// Browsers send `Sec-Fetch-Mode: navigate`, and proxies in front of the gateway pass it on.
+    #[inline]
     pub fn are_supported(request: &ClientRequest) -> bool {
         request.version == Version::HTTP_11
             && request.headers.get(KnownHeader::SecFetchMode) == Some(b"navigate")
@@ -24,6 +25,7 @@ impl EarlyHints {
         text.extend_from_slice(b"\r\n");
     }
 
+    #[inline]
     pub fn are_waiting(&self) -> bool {
         !self.0.borrow().is_empty()
     }

@@ -18,6 +18,7 @@ static NO_EDITS: Edits = Edits::new();
 
 impl<'a> HeaderOverlay<'a> {
     /// Edits apply in order.
+    #[inline]
     pub fn new(original: &'a HeaderTable, edits: &'a Edits) -> Self {
         HeaderOverlay {
             original,
@@ -73,6 +74,7 @@ impl<'a> HeaderOverlay<'a> {
     }
 
     /// See [`HeaderTable::only_host`].
+    #[inline]
     pub fn only_host(&self) -> Option<&'a [u8]> {
         if self.changes_gateway_headers {
             None
@@ -91,6 +93,7 @@ impl<'a> HeaderOverlay<'a> {
     }
 
     /// Edits that are not about gateway headers are not looked up one by one.
+    #[inline]
     fn known(&self, line: &EditLine<'_>) -> KnownHeader {
         if self.changes_gateway_headers {
             KnownHeader::of(line.name())
@@ -117,6 +120,7 @@ impl<'a> HeaderOverlay<'a> {
 
     /// Whether the header may be there, which takes no search if it is not. `name` is lower-case, and `known` what
     /// [`KnownHeader::of`] returns for it.
+    #[inline]
     pub fn may_have(&self, known: KnownHeader, name: &str) -> bool {
         self.original.contains(known) || self.edits.touches(name)
     }

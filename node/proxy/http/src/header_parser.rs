@@ -104,6 +104,7 @@ pub(super) fn any_line(text: &[u8]) -> Result<Line<'_>, SyntaxError> {
 }
 
 /// The length of the line end at the front of `text`.
+#[inline]
 pub fn line_end(text: &[u8]) -> Option<usize> {
     match text {
         [b'\r', b'\n', ..] => Some(2),

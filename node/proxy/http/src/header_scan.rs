@@ -29,6 +29,7 @@ pub struct HeaderScan<'a> {
 }
 
 impl<'a> HeaderScan<'a> {
+    #[inline]
     pub fn scan(headers: HeaderOverlay<'a>) -> Self {
         let mut scan = HeaderScan {
             host: None,
@@ -101,6 +102,7 @@ impl<'a> HeaderScan<'a> {
     }
 
     /// As far as the headers say.
+    #[inline]
     pub fn wants_keep_alive(&self, version: Version) -> bool {
         !self.closes && (version != Version::HTTP_10 || self.keeps_alive)
     }
@@ -124,6 +126,7 @@ pub fn list_contains(value: &[u8], word: &str) -> bool {
 }
 
 /// The value of `Content-Length`. Digits only, and few enough of them: `+5` and `0x5` are invalid.
+#[inline]
 pub fn strict_length(digits: &[u8]) -> Option<u64> {
     if digits.is_empty() || digits.len() > 19 {
         return None;

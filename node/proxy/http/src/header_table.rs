@@ -44,6 +44,7 @@ const COLON: &[u8; 2] = b": ";
 const LINE_END: &[u8; 2] = b"\r\n";
 
 impl Entry {
+    #[inline]
     fn end(&self) -> usize {
         (self.start + self.name_length + self.value_length) as usize + COLON.len() + LINE_END.len()
     }
@@ -116,6 +117,7 @@ impl Clone for HeaderTable {
 }
 
 impl Default for HeaderTable {
+    #[inline]
     fn default() -> Self {
         let spare = SPARE.try_with(|spare| spare.borrow_mut().pop());
         spare.ok().flatten().unwrap_or_else(|| HeaderTable {
@@ -125,6 +127,7 @@ impl Default for HeaderTable {
 }
 
 impl Drop for HeaderTable {
+    #[inline]
     fn drop(&mut self) {
         let Some(mut lines) = self.lines.take() else {
             return;
@@ -162,6 +165,7 @@ impl HeaderTable {
     }
 
     /// The first `length` bytes of the text that the table was created with.
+    #[inline]
     pub fn start(&self, length: usize) -> &[u8] {
         &self.bytes[..length]
     }
@@ -240,6 +244,7 @@ impl HeaderTable {
     }
 
     /// A whole line, of which the first `name_length` bytes are the name.
+    #[inline]
     fn push_line(&mut self, line: &[u8], name_length: usize) {
         let (name, rest) = line.split_at(name_length);
         let value = &rest[COLON.len()..rest.len() - LINE_END.len()];
@@ -310,6 +315,7 @@ impl HeaderTable {
         Err(SyntaxError::TooManyHeaders)
     }
 
+    #[inline]
     fn header(&self, entry: &Entry) -> Header<'_> {
         let line = &self.bytes[entry.start as usize..entry.end()];
         let (name, rest) = line.split_at(entry.name_length as usize);
@@ -331,6 +337,7 @@ impl HeaderTable {
     }
 
     /// The value of `Host`, if there is one and no other header that the gateway itself looks at or writes.
+    #[inline]
     pub fn only_host(&self) -> Option<&[u8]> {
         // Lower bits are those of gateway headers.
         let gateway_headers = self.seen & (bit(KnownHeader::Alias) * 2 - 1);
@@ -360,11 +367,13 @@ impl HeaderTable {
     }
 
     /// `name` in any case.
+    #[inline]
     pub fn first(&self, name: &str) -> Option<&[u8]> {
         self.all(name).next()
     }
 
     /// The first value of a header that has a name of its own in [`KnownHeader`].
+    #[inline]
     pub fn get(&self, known: KnownHeader) -> Option<&[u8]> {
         if self.seen & bit(known) == 0 {
             return None;
@@ -373,6 +382,7 @@ impl HeaderTable {
         Some(self.value(entry))
     }
 
+    #[inline]
     pub fn contains(&self, known: KnownHeader) -> bool {
         self.seen & bit(known) != 0 && self.entries.iter().any(|entry| entry.known == known)
     }
@@ -384,6 +394,7 @@ impl HeaderTable {
     }
 
     /// Whether there is exactly one header of this kind, and it has this value.
+    #[inline]
     pub fn has_only(&self, known: KnownHeader, value: &[u8]) -> bool {
         self.repeated & bit(known) == 0 && self.get(known) == Some(value)
     }
@@ -409,6 +420,7 @@ impl HeaderTable {
     }
 
     /// Appends all lines.
+    #[inline]
     pub fn write(&self, out: &mut Vec<u8>) {
         let (before, joined) = self.entries.split_at(self.joined_from);
         if !before.is_empty() {
@@ -555,6 +567,7 @@ fn header_name(known: KnownHeader, name: &[u8]) -> Option<HeaderName> {
     })
 }
 
+#[inline]
 fn bit(known: KnownHeader) -> u64 {
     1 << known as u32
 }

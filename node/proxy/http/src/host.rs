@@ -30,6 +30,7 @@ pub struct HostCache(RefCell<Option<Rc<CheckedHost>>>);
 
 impl HostCache {
     /// `None` if it is invalid.
+    #[inline]
     pub fn check(&self, host: &[u8]) -> Option<Rc<CheckedHost>> {
         let mut last = self.0.borrow_mut();
         if let Some(last) = &*last
@@ -65,6 +66,7 @@ impl CheckedHost {
     }
 
     /// In lower case, without port, and without the dot that may end a complete name. nginx: as `$host`.
+    #[inline]
     pub fn name(&self) -> &str {
         match &self.lower_case()[..self.name_length] {
             "" => DEFAULT_HOST,
@@ -73,10 +75,12 @@ impl CheckedHost {
     }
 
     /// Name and port by which a route is found.
+    #[inline]
     pub fn route_host(&self) -> (&str, Option<u16>) {
         (&self.lower_case()[..self.route_name_length], self.route_port)
     }
 
+    #[inline]
     fn lower_case(&self) -> &str {
         self.lower_case.as_ref().unwrap_or(&self.text)
     }

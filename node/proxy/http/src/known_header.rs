@@ -120,6 +120,7 @@ impl KnownHeader {
     pub const NAME_MAX_BYTES: usize = 24;
 
     /// `name` is valid, in any case.
+    #[inline]
     pub fn of(name: &[u8]) -> KnownHeader {
         KnownHeader::parse(name).unwrap_or(Other)
     }
@@ -150,6 +151,7 @@ impl KnownHeader {
 
     /// Whether it belongs to one connection only, or the gateway writes it itself, or it could pass for one of
     /// these.
+    #[inline]
     pub fn is_gateway_header(self) -> bool {
         self <= Alias
     }

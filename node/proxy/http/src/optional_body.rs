@@ -21,11 +21,13 @@ impl OptionalBody {
     }
 
     /// `None` if it is not known before the whole body has arrived.
+    #[inline]
     pub fn length(&self) -> Option<u64> {
         self.body.as_ref().map_or(Some(0), |body| body.length())
     }
 
     /// Refuses a body whose declared length is too large.
+    #[inline]
     pub fn check_declared(&self) -> Result<(), ProxyError> {
         match &self.body {
             Some(body) => Ok(body.check_declared()?),

@@ -22,6 +22,7 @@ impl RequestIdGenerator {
         }
     }
 
+    #[inline]
     pub fn next(&self) -> RequestId {
         let mut digits = [0; 32];
         write_hex(step(&self.high), &mut digits[..16]);
@@ -31,6 +32,7 @@ impl RequestIdGenerator {
 }
 
 impl RequestId {
+    #[inline]
     pub fn as_str(&self) -> &str {
         std::str::from_utf8(&self.0).expect("invariant: hexadecimal digits are ASCII")
     }
@@ -45,6 +47,7 @@ impl RequestId {
     }
 }
 
+#[inline]
 fn step(state: &Cell<u64>) -> u64 {
     let next = state.get().wrapping_add(0x9e37_79b9_7f4a_7c15);
     state.set(next);
@@ -61,6 +64,7 @@ fn write_hex(number: u64, out: &mut [u8]) {
 }
 
 /// The digit for the lower half of each byte, all eight at once: every request gets an id.
+#[inline]
 fn low_digits(number: u64) -> [u8; 8] {
     const EACH: u64 = 0x0101_0101_0101_0101;
     let values = number & (15 * EACH);

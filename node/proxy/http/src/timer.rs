@@ -76,24 +76,28 @@ const NEVER: u64 = u64::MAX;
 
 impl ConnectionTimer {
     /// Enters `state` for at most `timeout`, rounded up to the next tick.
+    #[inline]
     pub fn wait(&self, state: ConnectionState, timeout: Duration) {
         self.state.set(state);
         self.extend(timeout);
     }
 
     /// Enters `state` without a deadline; the code that is waited for has its own.
+    #[inline]
     pub fn wait_without_timeout(&self, state: ConnectionState) {
         self.state.set(state);
         self.deadline.set(NEVER);
     }
 
     /// Stays in the current state for at most `timeout` from now.
+    #[inline]
     pub fn extend(&self, timeout: Duration) {
         let millis = u64::try_from(timeout.as_millis()).unwrap_or(NEVER);
         self.deadline.set(self.in_about(millis));
     }
 
     /// Adds one tick, because the clock may be that much behind.
+    #[inline]
     fn in_about(&self, millis: u64) -> u64 {
         let now = self.clock.now.get();
         now.saturating_add(millis).saturating_add(TICK_MS)
@@ -112,12 +116,14 @@ impl ConnectionTimer {
     }
 
     /// Whether the client missed its write deadline, or its response has to end with the tunnels.
+    #[inline]
     pub fn is_stalled(&self) -> bool {
         self.write_deadline.get() <= self.clock.now.get()
             || (self.ends_with_tunnels.get() && self.clock.ends_tunnels.get())
     }
 
     /// Whether [`Timers::end_tunnels`] aborts the current response.
+    #[inline]
     pub fn set_ends_with_tunnels(&self, ends: bool) {
         self.ends_with_tunnels.set(ends);
     }
@@ -142,6 +148,7 @@ impl ConnectionTimer {
         self.is_overdue() || self.clock.ends_tunnels.get()
     }
 
+    #[inline]
     pub fn is_overdue(&self) -> bool {
         self.deadline.get() <= self.clock.now.get()
     }
@@ -151,6 +158,7 @@ impl ConnectionTimer {
     }
 
     /// Like [`now_ms`](Self::now_ms), without the pauses of the worker. The speed of a client is measured by this clock.
+    #[inline]
     pub fn running_ms(&self) -> u64 {
         self.clock.now.get() - self.clock.paused_ms.get()
     }
@@ -377,6 +385,7 @@ impl WallClock {
     }
 
     /// Microseconds since 1970.
+    #[inline]
     pub fn unix_us_at(&self, moment: Instant) -> u64 {
         let since = moment.saturating_duration_since(self.started);
         self.unix_us
