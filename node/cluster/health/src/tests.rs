@@ -1,5 +1,7 @@
 //! Verdicts for a cluster that is well but for one thing.
 
+mod service_alarm;
+
 use crate::*;
 use std::time::Duration;
 use troop_api_types::cluster::{MemberRole, ReasonCode as Code};

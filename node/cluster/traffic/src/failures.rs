@@ -14,8 +14,16 @@ use std::{
 use troop_api_types::traffic::{FAILING_SHARE, FailingService};
 use uuid::Uuid;
 
-/// Long enough for a few requests of a quiet service, short enough to show soon that a fault is over.
-const WINDOW_S: u64 = 15;
+/// A busy service is judged by this many seconds, which shows soon that a fault is over.
+const WINDOW_MIN_S: u64 = 15;
+/// The window of a quiet service grows up to this length, until it has [`ERRORS_WANTED`].
+const WINDOW_MAX_S: u64 = 120;
+/// With so many errors, chance hardly moves their share across the threshold of the verdict.
+const ERRORS_WANTED: u64 = 20;
+/// Errors are over after a pause of this many of their usual intervals. By chance that happens after one error in a million.
+const PAUSE_INTERVALS: u64 = 20;
+/// Fewer errors raise no alarm. They are remembered after a pause, because they may be those of a very quiet service.
+const STRAY_ERRORS_MAX: u64 = 4;
 /// Services that are watched at once. With more, a cause that they share shows in those.
 const WATCHED_MAX: usize = 1_000;
 /// Services that a node tells the others of, every second.
@@ -52,9 +60,10 @@ struct Second {
     backends: BTreeMap<SocketAddr, Errors>,
 }
 
-/// When errors of this kind became the most frequent ones, and frequent enough.
+/// When the errors became frequent, or when a change of the service brought another kind of them.
 #[derive(Debug)]
 struct Onset {
+    /// The most frequent kind in the last second that was judged.
     kind: ErrorKind,
     at: u64,
     revision: u64,
@@ -100,17 +109,27 @@ impl Failures {
         facts: impl Fn(Uuid) -> ServiceFacts,
     ) -> Vec<FailingService> {
         let mut failing = Vec::new();
+        let has_room = self.services.len() < WATCHED_MAX / 2;
         self.services.retain(|id, watched| {
-            watched
-                .seconds
-                .retain(|second| second.at.abs_diff(now_s) < WINDOW_S);
+            watched.fit_window(now_s);
             let (requests, errors) = watched.sum();
             let Some(kind) = errors.worst() else {
                 return false;
             };
-            let is_frequent = errors.server_errors() as f64 > requests as f64 * FAILING_SHARE;
-            let lasting = watched.onset.take().filter(|onset| onset.kind.counts_with(kind));
+            if watched.has_paused(now_s, errors.server_errors()) {
+                watched.onset = None;
+                return has_room && errors.server_errors() <= STRAY_ERRORS_MAX;
+            }
             let facts = facts(*id);
+            let lasting = watched.onset.take();
+            let lasting = lasting.filter(|onset| facts.changed_by.is_none() || onset.kind.counts_with(kind));
+            // Errors that have begun must fall well below the threshold to end.
+            let share_min = if lasting.is_some() {
+                FAILING_SHARE / 2.0
+            } else {
+                FAILING_SHARE
+            };
+            let is_frequent = errors.server_errors() as f64 > requests as f64 * share_min;
             let onset = lasting.unwrap_or_else(|| Onset {
                 kind: kind.clone(),
                 at: now_s,
@@ -128,7 +147,10 @@ impl Failures {
                 revision: onset.revision,
                 follows_change: onset.follows_change,
             });
-            watched.onset = is_frequent.then_some(onset);
+            watched.onset = is_frequent.then(|| Onset {
+                kind: kind.clone(),
+                ..onset
+            });
             true
         });
         // A busy service with a few errors must not displace a quiet one that is down.
@@ -149,6 +171,36 @@ impl Watched {
             });
         }
         self.seconds.back_mut().expect("invariant: one was just added")
+    }
+
+    /// Drops the seconds that are too old, or that are not needed to have enough errors.
+    fn fit_window(&mut self, now_s: u64) {
+        let mut errors: u64 = self
+            .seconds
+            .iter()
+            .map(|second| second.errors.server_errors())
+            .sum();
+        while let Some(first) = self.seconds.front() {
+            let (age_s, own) = (first.at.abs_diff(now_s), first.errors.server_errors());
+            let is_needed = own > 0 && errors - own < ERRORS_WANTED && age_s < WINDOW_MAX_S;
+            if age_s < WINDOW_MIN_S || is_needed {
+                return;
+            }
+            errors -= own;
+            self.seconds.pop_front();
+        }
+    }
+
+    /// Whether the last of the window's `errors` was so long ago that they are over.
+    fn has_paused(&self, now_s: u64, errors: u64) -> bool {
+        let failing = self
+            .seconds
+            .iter()
+            .filter(|second| second.errors.server_errors() > 0);
+        let times = || failing.clone().map(|second| second.at);
+        let (first, last) = (times().min().unwrap_or(0), times().max().unwrap_or(0));
+        let pause_s = PAUSE_INTERVALS * (last - first) / (errors - 1).max(1);
+        now_s.abs_diff(last) >= pause_s.max(WINDOW_MIN_S)
     }
 
     fn sum(&self) -> (u64, Errors) {
@@ -221,7 +273,7 @@ mod tests {
             follows_change: true,
         };
         assert_eq!(run(&mut failures, 110, 358, 3), [expected]);
-        assert_eq!(run(&mut failures, 110 + WINDOW_S, 358, 0), []);
+        assert_eq!(run(&mut failures, 110 + WINDOW_MAX_S, 358, 0), []);
         assert!(failures.services.is_empty());
     }
 
