@@ -61,6 +61,25 @@ fn a_write_updates_revision_history_and_propagation_metrics() {
 }
 
 #[test]
+fn the_buckets_of_response_times_are_at_most_a_quarter_apart_and_the_released_ones_stay() {
+    let rows = samples(&Node::single(&[]));
+    let bounds = rows.keys().filter_map(|row| {
+        row.strip_prefix("troop_response_seconds_bucket{le=\"")?
+            .strip_suffix("\"}")
+    });
+    let mut bounds: Vec<f64> = bounds.map(|bound| bound.parse().expect("a number")).collect();
+    bounds.retain(|bound| bound.is_finite());
+    bounds.sort_by(f64::total_cmp);
+    assert!(
+        bounds.windows(2).all(|pair| pair[1] / pair[0] < 1.251),
+        "{bounds:?}"
+    );
+    for power in (7..=27).step_by(2) {
+        assert!(bounds.contains(&(f64::from(1 << power) / 1e6)), "2^{power} µs");
+    }
+}
+
+#[test]
 fn idle_upstream_connections_are_counted() {
     let origin = Origin::start("origin");
     let node = Node::single(&[]);

@@ -16,6 +16,7 @@ use troop_raft_store::RaftStore;
 use troop_runtime::TaskSet;
 use troop_store::Store;
 use troop_telemetry::{Exposition, metric};
+use troop_traffic::latency;
 
 const ROLES: [&str; 5] = ["leader", "follower", "candidate", "learner", "edge"];
 
@@ -155,14 +156,15 @@ fn write_members(members: &[MemberStatus], text: &mut Exposition) {
     }
 }
 
-/// Every second power of two from 128 µs to 134 s, which are bounds of the gateway's own classes.
-const RESPONSE_BOUND_POWERS: std::ops::RangeInclusive<u32> = 7..=27;
+/// The buckets are the gateway's own classes from this bound on. They are at most a quarter apart, so an estimated quantile
+/// is within a quarter of the true one.
+const FIRST_RESPONSE_BOUND_US: u64 = 128;
 
 fn write_response_times(times: &ResponseTimes, text: &mut Exposition) {
     let classes = &times.classes;
     text.metric(metric::RESPONSE_SECONDS);
-    for power in RESPONSE_BOUND_POWERS.step_by(2) {
-        let bound = 1_u64 << power;
+    let bounds = (0..latency::CLASSES).map(latency::upper_bound);
+    for bound in bounds.filter(|bound| *bound >= FIRST_RESPONSE_BOUND_US) {
         let below = classes.iter().filter(|(class, _)| *class <= bound);
         let count: u64 = below.map(|(_, count)| count).sum();
         text.sample_of("_bucket", &[("le", &(bound as f64 / 1e6).to_string())], count);
