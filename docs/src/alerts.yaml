@@ -132,12 +132,12 @@ groups:
           summary: "{{ $labels.instance }} answers more than 5 % of the requests with a 5xx"
           description: "`troop top` names the services, and says why."
       - alert: TroopServiceFails
-        expr: max by (job) (troop_health_reasons{code="service_failing"}) > 0
+        expr: max by (job, service) (troop_service_failing) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "A service behind {{ $labels.job }} answers more than 1 % of its requests with a 5xx"
-          description: "`troop status` names it, and says why and since which revision."
+          summary: "The service {{ $labels.service }} behind {{ $labels.job }} answers more than 1 % of its requests with a 5xx"
+          description: "`troop status` says why, and since which revision."
       # Longer than the 5 minutes for which a node remembers a single failed request.
       - alert: TroopTargetDown
         expr: max by (job) (troop_health_reasons{code="target_down"}) > 0

@@ -80,6 +80,20 @@ fn the_buckets_of_response_times_are_at_most_a_quarter_apart_and_the_released_on
 }
 
 #[test]
+fn a_failing_service_is_named_without_any_plugin() {
+    let node = Node::single(&[]);
+    node.admin().publish("orders", troop_tests::ports::free(), "/");
+    eventually(DEADLINE, "the service", || {
+        node.fetch("/").expecting(502);
+        let rows = samples(&node);
+        let errors = rows.get(r#"troop_service_responses_total{service="orders",status="5xx"}"#);
+        let is_named =
+            rows.contains_key(r#"troop_service_failing{service="orders"}"#) && errors >= Some(&5.0);
+        is_named.then_some(()).ok_or(format!("{errors:?}"))
+    });
+}
+
+#[test]
 fn idle_upstream_connections_are_counted() {
     let origin = Origin::start("origin");
     let node = Node::single(&[]);
@@ -127,6 +141,11 @@ fn requests_cannot_add_time_series() {
             .expecting(200);
     };
     (0..5).for_each(send);
+    wait_for(
+        &node,
+        r#"troop_service_responses_total{service="p",status="ok"}"#,
+        |now| now == 5.0,
+    );
     let names = |node: &Node| samples(node).into_keys().collect::<Vec<_>>();
     let before = names(&node);
     (5..50).for_each(send);

@@ -1,8 +1,7 @@
 //! All metrics of this node, for `/metrics`. Metrics that Kong has use Kong's names ([`kong_metrics`] and
 //! the plugins), so that dashboards made for Kong keep working; the others start with `troop_`.
 //!
-//! Label values never come from clients, so the number of series is bounded. Only those for the `prometheus` plugin
-//! have labels with entity names.
+//! Label values never come from clients, so the number of series is bounded.
 
 use std::sync::Arc;
 use troop_api_types::cluster::{Check, MemberStatus, ReasonCode, Verdict};
@@ -41,6 +40,7 @@ impl Metrics {
         let (verdict, members) = ClusterHealth(&self.cluster).overview();
         kong_metrics::write(&self.node, &counters, verdict.writable, &mut text);
         write_verdict(&verdict, &mut text);
+        self.write_services(&verdict, &mut text);
         write_members(&members, &mut text);
         self.write_raft(&mut text);
         self.write_disk(&mut text);
@@ -72,6 +72,31 @@ impl Metrics {
         }
         troop_lua::report_metrics(&mut text);
         text.finish() + &crate::host::allocator::metrics_comment()
+    }
+
+    fn write_services(&self, verdict: &Verdict, text: &mut Exposition) {
+        let traffic = &self.gateway.traffic;
+        text.metric(metric::SERVICE_RESPONSES_TOTAL);
+        for (service, counts) in traffic.responses_by_service() {
+            for (status, count) in [
+                ("ok", counts.successes),
+                ("4xx", counts.status_4xx),
+                ("5xx", counts.status_5xx),
+            ] {
+                text.sample(&[("service", &service), ("status", status)], count);
+            }
+        }
+        text.metric(metric::SERVICE_FAILING);
+        for reason in verdict
+            .reasons
+            .iter()
+            .filter(|reason| reason.code == ReasonCode::ServiceFailing)
+        {
+            let service = reason
+                .service
+                .map(|id| traffic.service_label(id).unwrap_or_else(|| id.to_string()));
+            text.sample(&[("service", service.as_deref().unwrap_or("none"))], 1);
+        }
     }
 
     fn write_raft(&self, text: &mut Exposition) {

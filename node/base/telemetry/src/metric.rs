@@ -158,6 +158,10 @@ metrics! {
     REQUESTS_TOTAL: Counter = "troop_requests_total";
     /// Responses with a status of 500 or more.
     SERVER_ERRORS_TOTAL: Counter = "troop_server_errors_total";
+    /// Responses for each of the first 1,000 services that get a request.
+    SERVICE_RESPONSES_TOTAL: Counter = "troop_service_responses_total" ["service": "the name or id of a service", "status": "`ok`, `4xx`, `5xx`"];
+    /// 1 for each service for which this node reports `service_failing`.
+    SERVICE_FAILING: Gauge = "troop_service_failing" ["service": "the name or id of a service, or `none` for requests without one"];
     /// Time from receiving the request headers until the response headers are ready.
     RESPONSE_SECONDS: Histogram = "troop_response_seconds";
     /// Open client connections.

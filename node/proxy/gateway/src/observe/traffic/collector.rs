@@ -16,7 +16,8 @@ use troop_backends::UpstreamProblems;
 use troop_compiled::{CompiledConfig, Service, ServiceHost};
 use troop_runtime::TaskSet;
 use troop_stdx::clock::now_s;
-use troop_traffic::{Failures, NodeCounts, ServiceFacts, Tally};
+use troop_traffic::{Failures, NodeCounts, ResponseCounts, ServiceFacts, ServiceTotals, Tally};
+use uuid::Uuid;
 
 /// For each worker. It sends two a second, and one more for each thousand routes that had a request.
 const BATCHES_MAX: usize = 16;
@@ -27,6 +28,7 @@ const AFTER_CHANGE_S: u64 = 5;
 
 pub struct TrafficCollector {
     counts: Mutex<NodeCounts>,
+    totals: Mutex<ServiceTotals>,
     failing: ArcSwap<Vec<FailingService>>,
     upstream_problems: ArcSwap<UpstreamProblems>,
     deliveries: mpsc::Sender<Vec<u8>>,
@@ -50,6 +52,7 @@ impl TrafficCollector {
         let (deliveries, from_edges) = mpsc::channel(DELIVERIES_MAX);
         let collector = Arc::new(TrafficCollector {
             counts: Mutex::new(NodeCounts::new(now_s())),
+            totals: Mutex::default(),
             failing: ArcSwap::default(),
             upstream_problems: ArcSwap::default(),
             deliveries,
@@ -72,6 +75,21 @@ impl TrafficCollector {
     /// Services with 5xx on this node, as of the last second.
     pub fn failing_services(&self) -> Vec<FailingService> {
         Vec::clone(&self.failing.load())
+    }
+
+    /// The responses of each service since the start of this node, by [`service_label`](Self::service_label).
+    pub fn responses_by_service(&self) -> Vec<(String, ResponseCounts)> {
+        self.totals().named(|id| self.service_label(id))
+    }
+
+    /// The name of a service, or else its id. `None` if the service does not exist.
+    pub fn service_label(&self, id: Uuid) -> Option<String> {
+        let name = self.config.load().service(id)?.name.clone();
+        Some(name.map_or_else(|| id.to_string(), |name| name.to_string()))
+    }
+
+    fn totals(&self) -> MutexGuard<'_, ServiceTotals> {
+        self.totals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// What is wrong with the upstreams of this node, as of the last second.
@@ -120,6 +138,7 @@ impl TrafficCollector {
             Work::Tallies(tallies) => {
                 counts.add_tallies(&tallies, now);
                 failures.add(&tallies, now);
+                self.totals().add(&tallies);
             }
             Work::Delivery(json) => match serde_json::from_slice(&json) {
                 Ok(delivery) => counts.add_delivery(&delivery, now),

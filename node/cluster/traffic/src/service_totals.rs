@@ -1,0 +1,40 @@
+//! The responses of each service since this node started, for its metrics.
+
+use crate::tally::Tally;
+use std::collections::BTreeMap;
+use uuid::Uuid;
+
+/// Each service adds three time series to every scrape. Services that get their first request later are left out.
+const SERVICES_MAX: usize = 1_000;
+
+#[derive(Debug, Default)]
+pub struct ServiceTotals(BTreeMap<Uuid, ResponseCounts>);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ResponseCounts {
+    pub successes: u64,
+    pub status_4xx: u64,
+    pub status_5xx: u64,
+}
+
+impl ServiceTotals {
+    pub fn add(&mut self, tallies: &[Tally]) {
+        for tally in tallies.iter().filter(|tally| !tally.routing.service.is_nil()) {
+            if self.0.len() < SERVICES_MAX || self.0.contains_key(&tally.routing.service) {
+                let counts = self.0.entry(tally.routing.service).or_default();
+                let (errors, status_5xx) = (tally.errors.total(), tally.errors.server_errors());
+                counts.successes += u64::from(tally.requests()) - errors;
+                counts.status_4xx += errors - status_5xx;
+                counts.status_5xx += status_5xx;
+            }
+        }
+    }
+
+    /// The counts by the name of their service. It forgets each service for which `name_of` returns `None`.
+    pub fn named(&mut self, name_of: impl Fn(Uuid) -> Option<String>) -> Vec<(String, ResponseCounts)> {
+        let mut named = Vec::new();
+        self.0
+            .retain(|id, counts| name_of(*id).map(|name| named.push((name, *counts))).is_some());
+        named
+    }
+}
