@@ -208,6 +208,7 @@ impl StreamSession {
         self.slot.request_started();
         let refused = |refusal| self.refused(refusal);
         let mut share = self.worker.admit(Holder::of(service)).map_err(refused)?;
+        share.begin_waiting();
         if let Some(limit) = &service.limit {
             let turn = Box::pin(limit.take(service.timeouts.connect)).await;
             share.turn = Some(turn.ok_or_else(|| refused(Refusal::ServiceLimit))?);

@@ -42,7 +42,7 @@ pub(super) struct Load {
     /// Such as `service shop`.
     pub name: String,
     pub requests: Cell<u64>,
-    /// Those that have no response yet.
+    /// Those that wait for the service to respond.
     waiting: Cell<u64>,
     /// 2 at a response, and one less after each second.
     answers: Cell<u8>,
@@ -120,24 +120,26 @@ impl Load {
     #[inline]
     pub fn take(self: Rc<Self>, has_socket: bool) -> Share {
         self.requests.update(|count| count + 1);
-        self.waiting.update(|count| count + 1);
         self.totals.requests.update(|count| count + 1);
         self.totals.sockets.update(|count| count + u64::from(has_socket));
         Share {
             turn: None,
             load: self,
             has_socket,
-            is_waiting: true,
+            is_waiting: false,
         }
     }
 }
 
 impl Share {
-    /// For a request whose response nobody waits for.
-    pub fn unwatched(mut self) -> Self {
-        self.load.waiting.update(|count| count - 1);
-        self.is_waiting = false;
-        self
+    /// From now on the request waits for a response. Until then the service has not been sent anything, and is not to blame
+    /// for the time that a client or a plugin takes.
+    #[inline]
+    pub fn begin_waiting(&mut self) {
+        self.load
+            .waiting
+            .update(|count| count + u64::from(!self.is_waiting));
+        self.is_waiting = true;
     }
 
     /// There is a response that is no error of the gateway, or a backend has accepted the session.
@@ -215,6 +217,9 @@ mod tests {
                 .any(|found| found.detail.contains("s77 has not"))
         };
         let mut held = fill(&shares, 77);
+        (0..2 * STUCK_S).for_each(|_| shares.each_second());
+        assert!(!is_named(), "nothing was sent to the service yet");
+        held.iter_mut().for_each(Share::begin_waiting);
         for _ in 0..2 * STUCK_S {
             held.pop().unwrap().answered();
             shares.each_second();

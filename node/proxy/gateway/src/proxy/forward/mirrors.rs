@@ -123,7 +123,7 @@ impl RequestState<'_> {
         let (path, query) = (self.edits.path.as_deref(), self.edits.query.as_deref());
         Some(Rc::new(RequestCopy {
             load: worker.mirror_loads.admit(service.id, worker.timers.now_ms())?,
-            _share: worker.admit(Holder::of(service)).ok()?.unwatched(),
+            _share: worker.admit(Holder::of(service)).ok()?,
             worker: Rc::clone(worker),
             timer: worker.timers.register(),
             config: Rc::clone(config),
