@@ -250,11 +250,19 @@ impl<'c> RequestState<'c> {
         }
         if !config.instances.is_empty() {
             self.config = Some(Rc::clone(&config));
-            // Not on the heap, which costs 200 instructions: it shares its memory with `forward`.
+            // Not on the heap, which costs 200 instructions: it shares its memory with `attempt`.
             pin!(self.access(&routed, &mut body)).await?;
         }
         let service = found.payload.service.as_deref().ok_or(ProxyError::NoService)?;
-        pin!(self.forward(&routed, service, body)).await
+        let mut first = None;
+        if self.can_attempt_at_once(&routed, service, &mut body)? {
+            let length = body.length();
+            match pin!(self.attempt(&routed, service, &mut body, length)).await {
+                Ok(response) => return Ok(response),
+                Err(failed) => first = Some(failed),
+            }
+        }
+        boxed(|| self.forward(&routed, service, &mut body, first)).await
     }
 
     /// Refuses malformed requests, and heads and bodies that are too large, as far as that is known.

@@ -32,7 +32,7 @@ const FAILOVERS_MAX: u8 = 100;
 
 type Forwarded = Result<UpstreamResponse, ProxyOutcome>;
 
-/// The state of the loop. Only a request that has failed, has a policy or was edited by a plugin needs it.
+/// The state of the loop.
 #[derive(Default)]
 struct Progress<'a> {
     allowance: Allowance<'a>,
@@ -48,52 +48,45 @@ struct Progress<'a> {
 }
 
 impl RequestState<'_> {
-    /// Returns when the head of the response has arrived.
-    pub async fn forward(
+    /// Whether the first [`attempt`](Self::attempt) needs no preparation. Most requests get their response to it, so callers
+    /// make it themselves, and such a request pays nothing for the loop.
+    #[inline(always)]
+    pub fn can_attempt_at_once(
         &mut self,
         routed: &RoutedRequest<'_>,
         service: &Service,
-        mut body: OptionalBody,
-    ) -> Forwarded {
-        let (route, length) = (routed.found.payload, body.length());
-        let is_watched = route
-            .policy
-            .as_ref()
-            .is_some_and(|policy| policy.watches_attempts());
-        let mut first = None;
-        // Most requests get a response to their first attempt, and should pay for nothing else.
-        if !is_watched && self.edits.upstream.is_none() {
-            if !service.http2 && body.needs_buffering(route.settings.request_buffering)? {
-                boxed(|| self.buffer_body(routed, &mut body)).await?;
-            } else if routed.config.instances.is_empty() {
-                // Nothing has waited since.
-                self.attempt_log.begins_at = Some(self.started);
-            }
-            match self.attempt(routed, service, &mut body, length).await {
-                Ok(response) => return Ok(response),
-                Err(failed) => first = Some(failed),
-            }
+        body: &mut OptionalBody,
+    ) -> Result<bool, ProxyError> {
+        let route = routed.found.payload;
+        if self.edits.upstream.is_some()
+            || route
+                .policy
+                .as_ref()
+                .is_some_and(|policy| policy.watches_attempts())
+            || (!service.http2 && body.needs_buffering(route.settings.request_buffering)?)
+        {
+            return Ok(false);
         }
-        boxed(|| self.run_attempts(routed, service, &mut body, length, first)).await
+        if routed.config.instances.is_empty() {
+            // Nothing has waited since.
+            self.attempt_log.begins_at = Some(self.started);
+        }
+        Ok(true)
     }
 
-    /// `first` is the failure of an attempt that was made already.
-    async fn run_attempts(
+    /// Returns when the head of the response has arrived. `first` is the failure of an attempt that the caller has made.
+    pub async fn forward(
         &mut self,
         routed: &RoutedRequest<'_>,
         original: &Service,
         body: &mut OptionalBody,
-        length: Option<u64>,
         mut first: Option<Box<NoResponse>>,
     ) -> Forwarded {
-        let mut progress = Progress {
-            length,
-            ..Progress::default()
-        };
+        let mut progress = Progress::default();
         if self.edits.upstream.is_some() && self.chain.has(Phases::FAIL_OVER) {
             progress.allowance.failovers = FAILOVERS_MAX;
         }
-        self.prepare_attempts(routed, original, &mut progress, body, first.is_some())
+        self.prepare_attempts(routed, original, &mut progress, body)
             .await?;
         loop {
             let service = progress.edited.as_ref().unwrap_or(original);
@@ -125,13 +118,18 @@ impl RequestState<'_> {
         original: &Service,
         progress: &mut Progress<'a>,
         body: &mut OptionalBody,
-        is_buffered: bool,
     ) -> Result<(), ProxyError> {
         let route = routed.found.payload;
+        progress.length = body.length();
         progress.edited = self.edited_service(routed, original).await;
+        let wait = route.settings.request_buffering;
         // Before the deadline is set, because the client's time is not the service's.
-        if !is_buffered && !original.http2 && body.needs_buffering(route.settings.request_buffering)? {
-            self.buffer_body(routed, body).await?;
+        if !original.http2 && body.needs_buffering(wait)? {
+            if self.chain.logs_details {
+                // The request may end before its first attempt.
+                self.keep_unused_target(routed);
+            }
+            body.buffer_first(wait, &self.client.cache.uploads_fast).await?;
         }
         let (allowance, retry) = (
             &mut progress.allowance,
@@ -142,19 +140,6 @@ impl RequestState<'_> {
         progress.repeated = retry.and_then(|_| body.take()).map(RepeatedBody::new);
         progress.begin_round(routed, original);
         Ok(())
-    }
-
-    async fn buffer_body(
-        &mut self,
-        routed: &RoutedRequest<'_>,
-        body: &mut OptionalBody,
-    ) -> Result<(), ProxyError> {
-        if self.chain.logs_details {
-            // The request may end before its first attempt.
-            self.keep_unused_target(routed);
-        }
-        let wait = routed.found.payload.settings.request_buffering;
-        body.buffer_first(wait, &self.client.cache.uploads_fast).await
     }
 
     /// Prepares the next attempt, or else returns the outcome for the client.
@@ -203,9 +188,7 @@ impl RequestState<'_> {
             }
             progress.begin_round(routed, original);
         } else if next == Next::FailOver {
-            progress.length = body.length();
-            self.prepare_attempts(routed, original, progress, body, false)
-                .await?;
+            self.prepare_attempts(routed, original, progress, body).await?;
         }
         Ok(ControlFlow::Continue(()))
     }

@@ -339,6 +339,7 @@ impl<'a> Attempt<'a> {
 }
 
 impl<B> UpstreamResponse<B> {
+    #[inline(always)]
     pub fn with_body<C>(self, change: impl FnOnce(B) -> C) -> UpstreamResponse<C> {
         UpstreamResponse {
             head: self.head,

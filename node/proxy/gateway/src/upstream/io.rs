@@ -36,6 +36,7 @@ impl UpstreamIo {
 }
 
 impl AsyncRead for UpstreamIo {
+    #[inline]
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             UpstreamIo::Plain(stream) => Pin::new(stream).poll_read(cx, buf),
@@ -50,6 +51,7 @@ impl AsyncRead for UpstreamIo {
 }
 
 impl AsyncWrite for UpstreamIo {
+    #[inline]
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             UpstreamIo::Plain(stream) => Pin::new(stream).poll_write(cx, buf),

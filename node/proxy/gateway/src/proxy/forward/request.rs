@@ -33,7 +33,7 @@ use troop_telemetry::masked_target;
 impl<'c> RequestState<'c> {
     /// Makes one attempt, and returns when the head of the response has arrived. After a failure, `body` is ready for another
     /// attempt. `length` is that of the body before it was buffered.
-    pub(super) async fn attempt(
+    pub async fn attempt(
         &mut self,
         routed: &RoutedRequest<'_>,
         service: &Service,

@@ -25,10 +25,21 @@ impl RequestState<'_> {
         routed: &RoutedRequest<'_>,
         service: &Service,
         policy: &Policy,
-        body: OptionalBody,
+        mut body: OptionalBody,
     ) -> Forwarded {
         let deadline = policy.request_timeout.map(|timeout| self.started + timeout);
-        let Some(forwarded) = until(deadline, boxed(|| self.forward(routed, service, body))).await else {
+        let forwarding = async {
+            let mut first = None;
+            if self.can_attempt_at_once(routed, service, &mut body)? {
+                let length = body.length();
+                match boxed(|| self.attempt(routed, service, &mut body, length)).await {
+                    Ok(response) => return Ok(response),
+                    Err(failed) => first = Some(failed),
+                }
+            }
+            boxed(|| self.forward(routed, service, &mut body, first)).await
+        };
+        let Some(forwarded) = until(deadline, forwarding).await else {
             return Err(self.timed_out(service, "request").error.into());
         };
         let of_attempt = policy.attempt_timeout.zip(self.attempt_log.picked_at);
