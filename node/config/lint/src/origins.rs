@@ -8,7 +8,7 @@ const PATH: &str = "matches no page, because an origin has no path, not even /";
 const DEFAULT_PORT: &str = "matches no page, because browsers leave out the default port";
 const CAPITALS: &str = "matches no page, because it is a regular expression with capital letters";
 
-/// Stands for a part of a regular expression that is not one certain character.
+/// A placeholder for any part of a regular expression that is not a literal character.
 const UNKNOWN: char = '\0';
 
 /// For an entry that is either a plain origin, which the plugin normalizes, or a regular expression.

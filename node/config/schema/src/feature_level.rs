@@ -1,7 +1,7 @@
 //! The records that need feature level 4, 5 or 6, because nodes of earlier versions would ignore or misread them.
 //!
 //! To protect something new, add it to [`level_6_needed_by`]: the other lists are those of released levels.
-//! What a plugin needs is in its descriptor. The catalog marks such records, and the cluster has the level while there is one.
+//! A plugin's level is in its descriptor. The catalog marks records that need a level, and the cluster keeps it while any exists.
 //! A field counts whenever it is stored. So make it `unlisted` and declare its default, which is then never stored.
 
 use crate::{

@@ -124,7 +124,7 @@ fn url_without_credentials(text: &str, may_be_relative: bool) -> Option<String> 
     };
     let (scheme, rest) = text.split_at(authority_at);
     let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
-    // A password that is not percent-encoded may contain a slash. What looks like the port is then no number.
+    // An unescaped slash in a password ends the authority early, as in `user:pa/ss@host`. The port is then not a number.
     let port = authority
         .rsplit([']', '@'])
         .next()

@@ -250,7 +250,7 @@ impl<'c> RequestState<'c> {
         }
         if !config.instances.is_empty() {
             self.config = Some(Rc::clone(&config));
-            // Not on the heap, which costs 200 instructions: it shares its memory with `attempt`.
+            // Boxing this future would cost 200 instructions. It needs no extra room, because `attempt` reuses its memory.
             pin!(self.access(&routed, &mut body)).await?;
         }
         let service = found.payload.service.as_deref().ok_or(ProxyError::NoService)?;

@@ -118,7 +118,7 @@ impl Entity {
         }
     }
 
-    /// What nodes create is found by a secret: whoever knows the id of a session has the session.
+    /// The lookup field of an entity that nodes create at run time, such as a session. Its value is a credential.
     fn run_time_key(&self) -> Option<&'static str> {
         self.nested_key().filter(|_| self.is_made_at_run_time())
     }

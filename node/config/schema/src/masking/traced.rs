@@ -16,7 +16,7 @@ use serde_json::Value;
 use std::sync::LazyLock;
 use troop_expression::Flavor;
 
-/// Values such as `gold` or `v2` are shorter, and generated credentials are longer.
+/// A shorter value, such as `gold` or `v2`, is not taken for a credential. Generated credentials are longer than this.
 const CREDENTIAL_MIN_BYTES: usize = 8;
 
 /// The beginnings of the names of standard headers that hold no credential.

@@ -184,7 +184,7 @@ impl<'a> Attempt<'a> {
         Err(self.failed(&picker, picked, failed, body.can_replay()))
     }
 
-    /// Over HTTP/2, both bodies are transferred while the response head is awaited.
+    /// Returns when the response head has arrived. The codec's task may still be sending the request body then.
     pub async fn send_http2(
         &mut self,
         body: &Rc<SharedRequestBody>,

@@ -58,7 +58,7 @@ fn edited(service: &Service, edits: &UpstreamEdits, default_tls: &DefaultTls) ->
     }
     match &edits.destination {
         None => {}
-        // Kong: if there is an upstream of this name, its targets are meant.
+        // Kong: if an upstream entity has the name of this host, the request goes to that upstream's targets.
         Some(Destination::Host(host, port)) => {
             service.port = *port;
             service.host_header = with_port(visible_host(host), *port, service.scheme).into();
