@@ -1,6 +1,7 @@
 //! `/troop/explain`: which route a request matches. `/troop/try`: what became of a request that a node has sent
 //! through its proxy. `/troop/unrouted`: recent requests that matched no route.
 
+use crate::traffic::TrafficError;
 use serde::{Deserialize, Serialize};
 use std::{borrow::Cow, fmt, net::SocketAddr};
 use uuid::Uuid;
@@ -57,6 +58,9 @@ pub struct TriedRequest {
     /// In the order in which they began. The last one that responded made the response; if none did, it is the
     /// gateway's.
     pub steps: Vec<Step>,
+    /// Why troop made the response itself. `None` if the response is the service's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<TrafficError>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -2,6 +2,7 @@
 
 use crate::{
     cluster::NodeId,
+    reason::Reason,
     traffic::{MissingNode, TrafficEntity},
 };
 use serde::{Deserialize, Serialize};
@@ -83,9 +84,14 @@ pub struct TailedRequest {
     pub service: Option<TrafficEntity>,
     /// Of the last attempt.
     pub target: Option<SocketAddr>,
-    /// This and the next two are those of a [`crate::traffic::TrafficError`].
+    /// The remaining fields are those of a [`crate::traffic::TrafficError`]. They are set for every error, and for every
+    /// response that troop makes itself.
     pub cause: Option<String>,
     pub plugin: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<Reason>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub entity: Option<Uuid>,
     pub message: Option<String>,
 }
 

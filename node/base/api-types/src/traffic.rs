@@ -1,7 +1,7 @@
 //! `/troop/traffic/services`, `/routes` and `/targets`: what became of the requests of the last hour, in the whole
 //! cluster. A request counts when the head of its response is known.
 
-use crate::{cluster::NodeId, signals::Signals};
+use crate::{cluster::NodeId, reason::Reason, signals::Signals};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use uuid::Uuid;
@@ -156,9 +156,24 @@ pub struct TrafficError {
     /// A word for programs, such as `connection_refused`. `docs/src/reference/traffic.md` lists them.
     pub cause: String,
     pub plugin: Option<String>,
+    /// Why that plugin refuses the request, if it says so.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<Reason>,
+    /// The id of the plugin instance that decided. `None` if several instances are counted together.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub entity: Option<Uuid>,
     /// For people: "the target refuses connections".
     pub message: String,
     pub count: u64,
+}
+
+/// The message about a plugin's error without its details, or `None` if it has none. Details can quote the configuration
+/// of a global plugin, which a limited role may not read.
+pub fn message_without_details(cause: &str, plugin: &str, reason: Option<Reason>) -> Option<String> {
+    match reason {
+        Some(reason) => Some(format!("the plugin {plugin} refuses: {}", reason.text())),
+        None => (cause == "plugin_failed").then(|| format!("the plugin {plugin} fails")),
+    }
 }
 
 /// Whose error it is.

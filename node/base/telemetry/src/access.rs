@@ -57,6 +57,9 @@ mod tests {
             route: Some("r"),
             service: Some("s"),
             trace_id: None,
+            cause: None,
+            plugin: None,
+            reason: None,
         }
     }
 

@@ -1,8 +1,13 @@
-//! Why a request ended with a 4xx or 5xx, and whose error that is.
+//! The cause of a response that is an error, or that troop makes itself: who decided, and why. Traffic reports, `tail`,
+//! traces and the access log all read this one value.
 
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
-use troop_api_types::traffic::{ErrorSource, TrafficError};
+use troop_api_types::{
+    reason::Reason,
+    traffic::{ErrorSource, TrafficError},
+};
+use uuid::Uuid;
 
 /// Enough for a sentence with an address. Plugins may say anything.
 const DETAIL_MAX_CHARS: usize = 240;
@@ -51,6 +56,8 @@ causes! {
     ResponseTimeout = "response_timeout": Upstream, true, "does not respond in time",
     NoAddress = "no_address": Upstream, false, "the host of the service cannot be resolved",
     NoTarget = "no_target": Upstream, false, "the upstream has no healthy target",
+    Redirect = "redirect": Troop, false, "the route redirects the request",
+    Preflight = "preflight": Troop, false, "the route answers a CORS preflight",
     NoService = "no_service": Troop, false, "the route has no service",
     Overloaded = "overloaded": Troop, false, "the node is overloaded",
     ConnectionsShort = "connections_short": Troop, false, "the node is short of connections",
@@ -68,11 +75,24 @@ impl Cause {
     }
 }
 
-/// Errors that are counted together.
+/// A plugin as the cause of a response.
+#[derive(Clone, Copy, Debug)]
+pub struct Decider {
+    pub plugin: &'static str,
+    /// `None` if no instance has that name, as when the consumer groups of a caller cannot be read.
+    pub instance: Option<Uuid>,
+}
+
+/// The cause of one response, or of errors that are counted together.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ErrorKind {
     pub status: u16,
     pub cause: Cause,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<Reason>,
+    /// See [`TrafficError::entity`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub entity: Option<Uuid>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     plugin: Option<Cow<'static, str>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -84,25 +104,43 @@ impl ErrorKind {
         ErrorKind {
             status,
             cause,
+            reason: None,
+            entity: None,
             plugin: None,
             detail: None,
         }
     }
 
     /// `message` is a constant, so it has nothing of the request, and there are few different ones.
-    pub fn plugin_response(status: u16, plugin: &'static str, message: Option<&'static str>) -> Self {
+    pub fn plugin_response(status: u16, by: Decider, message: Option<&'static str>) -> Self {
         ErrorKind {
-            plugin: Some(plugin.into()),
+            entity: by.instance,
+            plugin: Some(by.plugin.into()),
             detail: message.map(Cow::Borrowed),
             ..ErrorKind::new(status, Cause::PluginResponse)
         }
     }
 
-    pub fn plugin_failed(status: u16, plugin: &'static str, reason: &str) -> Self {
-        ErrorKind {
-            plugin: Some(plugin.into()),
-            ..ErrorKind::new(status, Cause::PluginFailed).because(reason)
+    pub fn plugin_refusal(status: u16, by: Decider, reason: Reason, detail: Option<&str>) -> Self {
+        let kind = ErrorKind {
+            reason: Some(reason),
+            ..ErrorKind::plugin_response(status, by, None)
+        };
+        match detail {
+            Some(detail) => kind.because(detail),
+            None => kind,
         }
+    }
+
+    pub fn plugin_failed(status: u16, by: Decider, error: &str) -> Self {
+        ErrorKind {
+            cause: Cause::PluginFailed,
+            ..ErrorKind::plugin_response(status, by, None).because(error)
+        }
+    }
+
+    pub fn plugin(&self) -> Option<&str> {
+        self.plugin.as_deref()
     }
 
     /// Adds what the log says about it.
@@ -116,10 +154,12 @@ impl ErrorKind {
         self.status >= 500
     }
 
-    /// The reasons of a failure may all differ. The first one stands for the others.
+    /// The details of failures and refusals may all differ, so the first detail stands for the others. Only a plugin's
+    /// response without a reason is told apart by its message.
     pub(crate) fn counts_with(&self, other: &ErrorKind) -> bool {
-        (self.status, self.cause, &self.plugin) == (other.status, other.cause, &other.plugin)
-            && (self.cause != Cause::PluginResponse || self.detail == other.detail)
+        (self.status, self.cause, self.reason, &self.plugin)
+            == (other.status, other.cause, other.reason, &other.plugin)
+            && (self.cause != Cause::PluginResponse || self.reason.is_some() || self.detail == other.detail)
     }
 
     pub(crate) fn is_about_target(&self) -> bool {
@@ -128,6 +168,14 @@ impl ErrorKind {
 
     /// `target` is the subject of the sentence, if that is about a target.
     pub fn message(&self, target: &str) -> String {
+        if let Some((plugin, reason)) = self.plugin().zip(self.reason) {
+            let detail = self.detail.as_ref().map(|detail| format!(" ({detail})"));
+            return format!(
+                "the plugin {plugin} refuses: {}{}",
+                reason.text(),
+                detail.unwrap_or_default()
+            );
+        }
         let text = self.cause.row().3;
         match (&self.plugin, &self.detail) {
             (Some(plugin), Some(detail)) => format!("the plugin {plugin} {text}: {detail}"),
@@ -145,6 +193,8 @@ impl ErrorKind {
             source: self.cause.row().1,
             cause: self.cause.as_str().to_owned(),
             plugin: self.plugin.as_deref().map(str::to_owned),
+            reason: self.reason,
+            entity: self.entity,
             message: self.message("the target"),
             count,
         }
@@ -162,11 +212,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_manual_explains_every_cause() {
+    fn the_manual_explains_every_cause_and_reason() {
         let page = include_str!("../../../../docs/src/reference/traffic.md");
         for cause in Cause::ALL {
             let row = format!("| `{}` | {} |", cause.as_str(), cause.row().1.as_str());
             assert!(page.contains(&row), "{row}");
+        }
+        for reason in Reason::ALL {
+            let row = format!("| `{}` | {} |", reason.as_str(), reason.text());
+            assert!(page.to_lowercase().contains(&row), "{row}");
         }
     }
 
@@ -178,7 +232,11 @@ mod tests {
 
     #[test]
     fn of_the_reason_of_a_plugin_the_start_of_the_first_line_is_kept() {
-        let message = |reason: &str| ErrorKind::plugin_failed(500, "p", reason).message("");
+        let by = Decider {
+            plugin: "p",
+            instance: None,
+        };
+        let message = |reason: &str| ErrorKind::plugin_failed(500, by, reason).message("");
         assert_eq!(message("boom\nstack traceback:"), "the plugin p fails: boom");
         assert!(message(&"ä".repeat(9_000)).chars().count() < 2 * DETAIL_MAX_CHARS);
     }

@@ -63,7 +63,9 @@ impl Counts {
 
 impl Errors {
     pub fn add(&mut self, kind: &ErrorKind, count: u64) {
-        if let Some((_, known)) = self.0.iter_mut().find(|(own, _)| own.counts_with(kind)) {
+        if let Some((own, known)) = self.0.iter_mut().find(|(own, _)| own.counts_with(kind)) {
+            // A kind for each entity would soon fill the list of a row that sums up many routes.
+            own.entity = own.entity.filter(|id| kind.entity == Some(*id));
             *known += count;
             return;
         }

@@ -17,7 +17,7 @@ mod slice;
 mod tally;
 mod wait;
 
-pub use cause::{Cause, ErrorKind};
+pub use cause::{Cause, Decider, ErrorKind};
 pub use failures::{Failures, ServiceFacts};
 pub use node_counts::{Delivery, NodeAnswer, NodeCounts};
 pub use question::{Answer, Question, report};

@@ -6,7 +6,7 @@ use troop_traffic::{Cause, ErrorKind};
 
 #[derive(Clone, Debug, Default)]
 pub struct Causes {
-    /// If the gateway or a plugin has responded with an error.
+    /// If the gateway or a plugin has made the response.
     pub request: Option<ErrorKind>,
     /// In their order. An attempt that the client broke off has none.
     pub attempts: Vec<(SocketAddr, ErrorKind)>,

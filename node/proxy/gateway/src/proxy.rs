@@ -142,8 +142,8 @@ pub(crate) struct RequestState<'c> {
     pub attempt_log: AttemptLog,
     /// For what the request is counted.
     pub routing: Routing,
-    /// `None` if the response is no error, or is the upstream's.
-    pub error: Option<Box<ErrorKind>>,
+    /// Why the gateway or a plugin has made the response. For a status below 400, it is kept only if a log reads it.
+    pub cause: Option<Box<ErrorKind>>,
     /// Path and query that were sent to the upstream, if a plugin logs them.
     pub upstream_target: Option<String>,
     /// Bytes of the request body.
@@ -188,7 +188,7 @@ impl<'c> RequestState<'c> {
             address: client.remote,
             attempt_log: AttemptLog::default(),
             routing: Routing::default(),
-            error: None,
+            cause: None,
             upstream_target: None,
             received: 0,
             keep_alive: false,

@@ -199,7 +199,7 @@ impl Trial {
         steps.sort_by_key(|step| step.started_us);
         if response.is_err() {
             steps.extend(silent_service(&steps, took_us, StepResult::Unfinished));
-        } else if let Some(kind) = causes.request.filter(|kind| kind.status >= 500)
+        } else if let Some(kind) = causes.request.as_ref().filter(|kind| kind.status >= 500)
             && !matches!(kind.cause, Cause::PluginFailed | Cause::PluginResponse)
         {
             let error = kind.message("the target");
@@ -217,6 +217,7 @@ impl Trial {
             service: end.service,
             consumer: end.consumer,
             steps,
+            cause: causes.request.map(|kind| kind.shown(1)),
         };
         // Nobody waits for the result if the browser has left.
         _ = self.result.send((tried, secrets));

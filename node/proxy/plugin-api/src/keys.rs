@@ -5,6 +5,7 @@ use crate::{
     consumer_groups::ConsumerGroups,
     edit::Edits,
     identity::{Groups, Identity},
+    refused::Refused,
     script_value::ScriptValue,
     upstream_failure::BodyCheck,
 };
@@ -88,5 +89,6 @@ pub(crate) const EARLIER_IDENTITIES: Key<Vec<Identity>> = Key::new("earlier iden
 pub(crate) const CONSUMER_GROUPS: Key<Arc<ConsumerGroups>> = Key::new("consumer groups");
 pub(crate) const HIDDEN: Key<Vec<String>> = Key::new("hidden");
 pub(crate) const FAILURE: Key<String> = Key::new("failure");
+pub(crate) const REFUSAL: Key<Refused> = Key::new("refusal");
 pub(crate) const METHOD: Key<Method> = Key::new("edited method");
 pub(crate) const QUERY: Key<String> = Key::new("edited query");

@@ -34,6 +34,7 @@ pub mod lookup;
 pub mod phase;
 pub mod plugin;
 pub mod records;
+mod refused;
 mod renamed;
 pub mod request;
 pub mod response;
@@ -68,6 +69,7 @@ pub use lookup::{Lookup, LookupError, LookupFuture};
 pub use phase::Phases;
 pub use plugin::{BackgroundTasks, Misconfigured, Plugin, Setup};
 pub use records::{NoRecords, RecordError, RecordFuture, Records};
+pub use refused::{Reason, Refused};
 #[doc(hidden)]
 pub use renamed::*;
 pub use request::{

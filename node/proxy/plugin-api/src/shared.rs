@@ -7,6 +7,7 @@ use crate::{
     hash_value::HashValue,
     identity::{Groups, Identity},
     keys::{self, Key},
+    refused::Refused,
     request::RequestEdits,
     subject::Subject,
 };
@@ -133,6 +134,18 @@ impl Shared {
     /// What a handler gave to [`explain_failure`](Shared::explain_failure).
     pub fn explained_failure(&self) -> Option<&str> {
         self.value(keys::FAILURE).map(String::as_str)
+    }
+
+    /// For a handler that is about to refuse the request. Operators see the reason in traces, traffic reports, `troop tail`
+    /// and the access log; the client does not. A handler that lets the request pass must not call this.
+    #[cold]
+    pub fn explain_refusal(&mut self, refused: impl Into<Refused>) {
+        self.set(keys::REFUSAL, refused.into());
+    }
+
+    /// What a handler gave to [`explain_refusal`](Shared::explain_refusal).
+    pub fn explained_refusal(&self) -> Option<&Refused> {
+        self.value(keys::REFUSAL)
     }
 
     #[cold]

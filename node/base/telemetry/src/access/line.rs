@@ -47,6 +47,11 @@ pub struct AccessLine<'a> {
     /// Name, or id if there is no name.
     pub service: Option<&'a str>,
     pub trace_id: Option<&'a str>,
+    /// Why the response is an error, or why the gateway made it, as in traffic reports.
+    pub cause: Option<&'a str>,
+    /// The plugin that made the response, and why it refuses the request.
+    pub plugin: Option<&'a str>,
+    pub reason: Option<&'a str>,
 }
 
 impl<'a> AccessLine<'a> {

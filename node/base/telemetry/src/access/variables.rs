@@ -123,11 +123,14 @@ pub(super) enum Variable {
     Route,
     Service,
     TraceId,
+    Cause,
+    Plugin,
+    Reason,
     Header(String),
 }
 
 /// Some variables have several names.
-const NAMES: [(&str, Variable); 31] = [
+const NAMES: [(&str, Variable); 34] = [
     ("remote_addr", Variable::Address),
     ("remote_user", Variable::User),
     ("consumer", Variable::User),
@@ -159,6 +162,9 @@ const NAMES: [(&str, Variable); 31] = [
     ("route", Variable::Route),
     ("service", Variable::Service),
     ("trace_id", Variable::TraceId),
+    ("cause", Variable::Cause),
+    ("plugin", Variable::Plugin),
+    ("reason", Variable::Reason),
 ];
 
 impl Variable {
@@ -220,6 +226,9 @@ impl Variable {
             Variable::Route => text(line.route, out),
             Variable::Service => text(line.service, out),
             Variable::TraceId => text(line.trace_id, out),
+            Variable::Cause => text(line.cause, out),
+            Variable::Plugin => text(line.plugin, out),
+            Variable::Reason => text(line.reason, out),
             Variable::Header(name) => escaped(line.shown_header(name), out),
         }
     }

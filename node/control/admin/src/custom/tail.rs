@@ -17,7 +17,7 @@ use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 use troop_api_types::{
     tail::{TailFilter, TailReport, parse_statuses},
-    traffic::TrafficEntity,
+    traffic::{TrafficEntity, message_without_details},
 };
 use troop_stdx::clock::now_ms;
 use troop_store::{ReadView, read};
@@ -89,17 +89,14 @@ async fn visible_services(api: &ApiContext) -> Result<BTreeSet<Uuid>, ApiError> 
     .await
 }
 
-/// The role may have lost a service since a line was queued. The reason for which a plugin fails may tell of the
-/// configuration of a global one.
+/// The role may have lost a service since a line was queued. The details of a plugin's error may quote the
+/// configuration of a global plugin.
 fn limit(filter: &TailFilter, report: &mut TailReport) {
     let id = |entity: Option<&TrafficEntity>| entity.map_or(Uuid::nil(), |entity| entity.id);
     for node in &mut report.nodes {
         node.requests.retain_mut(|line| {
-            if line.cause.as_deref() == Some("plugin_failed") {
-                line.message = line
-                    .plugin
-                    .as_ref()
-                    .map(|plugin| format!("the plugin {plugin} fails"));
+            if let Some((cause, plugin)) = line.cause.as_deref().zip(line.plugin.as_deref()) {
+                line.message = message_without_details(cause, plugin, line.reason).or(line.message.take());
             }
             filter.matches(id(line.route.as_ref()), id(line.service.as_ref()), line.status)
         });

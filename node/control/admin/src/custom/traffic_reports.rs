@@ -15,7 +15,8 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, net::SocketAddr, ops::RangeInclusive};
 use troop_api_types::traffic::{
-    TrafficEntity, TrafficGroup, TrafficQuery, TrafficReport, TrafficStats, WINDOW_MAX_S, resolution_s,
+    TrafficEntity, TrafficGroup, TrafficQuery, TrafficReport, TrafficStats, WINDOW_MAX_S,
+    message_without_details, resolution_s,
 };
 use troop_catalog::{Found, Selector};
 use troop_stdx::clock::now_ms;
@@ -244,8 +245,8 @@ fn add_names(api: &ApiContext, view: &dyn ReadView, report: &mut TrafficReport) 
     Ok(())
 }
 
-/// Requests without a route are nobody's. The reason for which a plugin fails may tell of the configuration of a global
-/// one, which a limited role does not see.
+/// Requests without a route are nobody's. The details of a plugin's error may quote the configuration of a global
+/// plugin, which a limited role does not see.
 fn hide_what_is_shared(report: &mut TrafficReport) {
     report.unrouted = TrafficStats::default();
     let all = report
@@ -254,8 +255,9 @@ fn hide_what_is_shared(report: &mut TrafficReport) {
         .map(|row| &mut row.stats)
         .chain([&mut report.total]);
     for error in all.flat_map(|stats| &mut stats.errors) {
-        if let Some(plugin) = error.plugin.as_ref().filter(|_| error.cause == "plugin_failed") {
-            error.message = format!("the plugin {plugin} fails");
+        let plugin = error.plugin.as_deref().unwrap_or_default();
+        if let Some(message) = message_without_details(&error.cause, plugin, error.reason) {
+            error.message = message;
         }
     }
 }

@@ -54,6 +54,7 @@ impl TraceSecrets {
         self.add_credentials();
         self.add_encodings();
         let mut texts: Vec<&mut String> = tried.error.iter_mut().collect();
+        texts.extend(tried.cause.iter_mut().map(|cause| &mut cause.message));
         if let Some(response) = &mut tried.response {
             response.body = self.masked(&response.body, response.is_cut);
             texts.extend(

@@ -3,6 +3,6 @@
 pub(crate) mod admit;
 pub(crate) mod identity_headers;
 pub(crate) mod plugins;
-mod policy;
+pub(super) mod policy;
 pub(crate) mod request_filters;
 pub(crate) mod withheld_token;

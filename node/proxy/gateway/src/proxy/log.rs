@@ -1,5 +1,6 @@
 //! The `log` phase, and all else that records a request: traffic counts, spans and the lines of `troop tail`.
 
+mod cause;
 mod counting;
 pub(crate) mod exchange_log;
 mod internal_redirects;

@@ -576,7 +576,7 @@ impl RequestState<'_> {
         }
     }
 
-    fn may_be_logged(&self) -> bool {
+    pub fn may_be_logged(&self) -> bool {
         self.chain.has(Phases::LOG) || self.may_log_attempts()
     }
 
@@ -603,7 +603,7 @@ impl RequestState<'_> {
         if !logs && !is_logged && !is_sampled {
             return None;
         }
-        if self.error.is_some() || !self.attempt_log.failures.is_empty() {
+        if self.cause.is_some() || !self.attempt_log.failures.is_empty() {
             self.keep_causes();
         }
         let (gateway_ms, upstream_ms) = match parts.origin {
@@ -632,6 +632,7 @@ impl RequestState<'_> {
             request: std::mem::take(request),
             status: parts.status.as_u16(),
             source: parts.source,
+            cause: self.cause.take(),
             gateway_ms,
             upstream_ms,
             client: self.address,

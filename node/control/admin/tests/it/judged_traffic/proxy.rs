@@ -132,7 +132,19 @@ impl Proxy {
             };
         };
         let service = &self.services[route.service];
-        let refusal = |status, plugin| (End::Error(ErrorKind::plugin_response(status, plugin, None)), 0);
+        let refusal = |status, plugin| {
+            (
+                End::Error(ErrorKind::plugin_response(
+                    status,
+                    troop_traffic::Decider {
+                        plugin,
+                        instance: None,
+                    },
+                    None,
+                )),
+                0,
+            )
+        };
         let (end, after_s) = if service.needs_key && !self.keys.iter().any(|key| key == request.key) {
             refusal(401, "key-auth")
         } else if route.is_terminated {

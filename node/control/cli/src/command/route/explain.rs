@@ -83,9 +83,14 @@ fn sent_text(sent: &TriedRequest) -> String {
             )
         }
     };
+    let cause = sent
+        .cause
+        .iter()
+        .map(|cause| format!("cause: {}\n", troop_stdx::escaped(&cause.message)));
     format!(
-        "{response} after {} ms\n\n{}{}",
+        "{response} after {} ms\n{}\n{}{}",
         ms(sent.took_us),
+        cause.collect::<String>(),
         render(&STEPS, &steps),
         sent.steps.iter().filter_map(details).collect::<String>()
     )

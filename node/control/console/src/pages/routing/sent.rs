@@ -36,6 +36,7 @@ fn shown(tried: &TriedRequest) -> Markup {
                     " The client is the consumer " a href=(format!("/entities/consumers/{}", consumer.id)) { (consumer.name_or_id()) } "."
                 }
             }
+            @if let Some(cause) = &tried.cause { p #cause { "Cause: " (cause.message) "." } }
             @if !steps.is_empty() { div.scroll { table.cards {
                 thead { tr { th scope="col" { "Step" } th scope="col" { "When" } th scope="col" { "Result" } th.number scope="col" { "Took" } th scope="col" { "Of the whole time" } } }
                 tbody {

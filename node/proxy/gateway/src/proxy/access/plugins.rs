@@ -107,6 +107,17 @@ impl PluginChain {
         self.phases.has_any(phases)
     }
 
+    /// The id of the plugin's instance. An `ordering` can bring two instances into a chain; the one that runs `access`
+    /// counts then.
+    pub fn instance_of(&self, plugin: &str) -> Option<Uuid> {
+        let entries = self
+            .entries
+            .iter()
+            .filter(|entry| entry.position.plugin() == plugin);
+        let deciding = entries.min_by_key(|entry| !entry.phases.has(Phases::ACCESS));
+        deciding.map(|entry| entry.id)
+    }
+
     /// Each entry is charged for the time until the next one is taken. So a loop that waits must do that through
     /// [`watched`](Self::watched).
     pub fn of(&self, phase: Phases) -> impl Iterator<Item = &PluginEntry> {

@@ -20,6 +20,9 @@ use troop_compiled::{NewPath, NewTarget, OldTarget, Origin, Policy, Redirect, Sn
 use troop_http::{OptionalBody, ProxyError, host::split_host};
 use troop_plugin_api::{Edits, Phases, Reply, Request, Scope, keys};
 
+/// Stands for the name of a plugin when the route's own filter answers a preflight.
+pub(crate) const CORS_FILTER: &str = "cors filter";
+
 impl RequestState<'_> {
     /// Returns when the head of the response is known.
     pub async fn run_policy(
@@ -127,7 +130,10 @@ impl RequestState<'_> {
         let request = routed.request;
         if let Some(cors) = policy.last(|filters| filters.cors.as_ref()) {
             if cors.apply(&request.method, &request.headers, &mut self.response_headers) {
-                return Err(ProxyOutcome::PluginResponse("cors", Box::new(Reply::empty(204))));
+                return Err(ProxyOutcome::PluginResponse(
+                    CORS_FILTER,
+                    Box::new(Reply::empty(204)),
+                ));
             }
             if cors.lists_origin(&request.headers) {
                 self.shared.set(keys::LISTED_ORIGIN, ());

@@ -14,6 +14,7 @@ use troop_plugin_api::{
 };
 use troop_stdx::ClientAddr;
 use troop_telemetry::{AccessLine, trace::SentRequest};
+use troop_traffic::{Cause, ErrorKind};
 use uuid::Uuid;
 
 pub(crate) struct ExchangeLog {
@@ -24,6 +25,8 @@ pub(crate) struct ExchangeLog {
     pub head_at: Instant,
     pub status: u16,
     pub source: Source,
+    /// `None` if the response is the upstream's.
+    pub cause: Option<Box<ErrorKind>>,
     pub gateway_ms: u32,
     pub upstream_ms: Option<u32>,
     pub client: ClientAddr,
@@ -127,6 +130,8 @@ impl ExchangeLog {
             .exchange_trace
             .as_ref()
             .map(|exchange_trace| exchange_trace.trace.trace_text());
+        let cause = self.cause.as_deref();
+        let of_upstream = (self.status >= 400).then_some(Cause::UpstreamStatus);
         logger.write(&AccessLine {
             remote: self.client,
             user: username.and_then(|name| str::from_utf8(name.as_bytes()).ok()),
@@ -154,6 +159,9 @@ impl ExchangeLog {
             route: route.as_deref(),
             service: service.as_deref(),
             trace_id: trace.as_deref(),
+            cause: cause.map(|kind| kind.cause).or(of_upstream).map(Cause::as_str),
+            plugin: cause.and_then(ErrorKind::plugin),
+            reason: cause.and_then(|kind| Some(kind.reason?.as_str())),
         });
     }
 

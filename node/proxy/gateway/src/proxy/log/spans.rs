@@ -60,7 +60,13 @@ impl ExchangeTrace {
         if status >= 500 {
             attributes.push(("error.type", status.to_string().into()));
         }
-        attributes.extend(self.causes.request.iter().flat_map(error_attributes));
+        // A refusal can be a redirect, for example to a page that explains it.
+        let errors = self
+            .causes
+            .request
+            .iter()
+            .filter(|kind| kind.status >= 400 || kind.reason.is_some());
+        attributes.extend(errors.flat_map(error_attributes));
         let service = exchange_log.service.as_ref().map(MatchedEntity::display_name);
         let consumer = exchange_log
             .identity
@@ -125,11 +131,20 @@ impl ExchangeTrace {
     }
 }
 
-fn error_attributes(kind: &ErrorKind) -> [(&'static str, AttributeValue); 2] {
-    [
+fn error_attributes(kind: &ErrorKind) -> Vec<(&'static str, AttributeValue)> {
+    let mut attributes = vec![
         ("troop.error.cause", kind.cause.as_str().into()),
         ("troop.error.message", kind.message("the target").into()),
-    ]
+    ];
+    attributes.extend(
+        kind.reason
+            .map(|reason| ("troop.error.reason", reason.as_str().into())),
+    );
+    attributes.extend(
+        kind.entity
+            .map(|id| ("troop.error.entity", id.to_string().into())),
+    );
+    attributes
 }
 
 /// Clients can invent methods; span names must stay few.

@@ -14,16 +14,13 @@ impl RequestState<'_> {
     #[cold]
     #[inline(never)]
     pub fn offer_to_tail(&self, request: &ClientRequest, status: u16) {
-        let of_upstream = ErrorKind::new(status, Cause::UpstreamStatus);
-        // It has the status of HTTP, also if the client gets one of gRPC.
-        let kind = self.error.as_deref().unwrap_or(&of_upstream);
-        self.client
-            .worker
-            .tail
-            .offer(&self.routing, kind.status, || self.tail_line(request, kind));
+        // An error has the status of HTTP, also if the client gets one of gRPC.
+        let status = self.error().map_or(status, |kind| kind.status);
+        let tail = &self.client.worker.tail;
+        tail.offer(&self.routing, status, || self.tail_line(request, status));
     }
 
-    fn tail_line(&self, request: &ClientRequest, kind: &ErrorKind) -> TailedRequest {
+    fn tail_line(&self, request: &ClientRequest, status: u16) -> TailedRequest {
         let entity = |id: Uuid| (!id.is_nil()).then_some(TrafficEntity { id, name: None });
         let authority = match request.target_host() {
             "" => request.headers.get(KnownHeader::Host).unwrap_or_default(),
@@ -34,7 +31,12 @@ impl RequestState<'_> {
         // Operators turn the sample off if their paths have secrets.
         let shows_path = self.client.worker.options.samples_requests;
         let last_failed = self.attempt_log.failures.last().map(|(backend, _)| *backend);
-        let error = (kind.status >= 400).then(|| kind.shown(1));
+        let of_upstream = (status >= 400).then(|| ErrorKind::new(status, Cause::UpstreamStatus));
+        let error = self
+            .cause
+            .as_deref()
+            .or(of_upstream.as_ref())
+            .map(|kind| kind.shown(1));
         TailedRequest {
             at_ms: now_ms(),
             request_id: self.id.as_str().to_owned(),
@@ -43,13 +45,15 @@ impl RequestState<'_> {
             path: path
                 .filter(|path| shows_path && path.starts_with(b"/"))
                 .map(shortened),
-            status: kind.status,
+            status,
             duration_ms: millis_since(self.started),
             route: entity(self.routing.route),
             service: entity(self.routing.service),
             target: self.attempt_log.current_backend().or(last_failed),
             cause: error.as_ref().map(|error| error.cause.clone()),
             plugin: error.as_ref().and_then(|error| error.plugin.clone()),
+            reason: error.as_ref().and_then(|error| error.reason),
+            entity: error.as_ref().and_then(|error| error.entity),
             message: error.map(|error| error.message),
         }
     }
