@@ -132,7 +132,7 @@ impl Handler for Decorator {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        AccessResult::later(async move { finish(self.decorate(exchange).await) })
+        AccessResult::later(async move { finish(self.decorate(exchange).await, exchange) })
     }
 }
 

@@ -19,7 +19,8 @@ use std::{
 };
 use texts::TextSearch;
 use troop_plugin_api::{
-    AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Plugin, PluginError, Setup,
+    AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Plugin, PluginError, Reason, Refused,
+    Setup,
 };
 use troop_plugins_shared::{
     body,
@@ -216,7 +217,10 @@ impl GuardHandler {
         if model_list::is_requested(exchange) {
             return Ok(Action::Continue);
         }
-        let not_json = || refusal("this LLM route only supports application/json requests");
+        let not_json = || {
+            let stop = refusal("this LLM route only supports application/json requests");
+            stop.because(Refused::because(Reason::InvalidRequest, "its body is not JSON"))
+        };
         let guard = Arc::clone(&self.0);
         let max_bytes = guard.config.max_request_body_size.0;
         let text = json_text(exchange, max_bytes).await?.ok_or_else(not_json)?;
@@ -231,11 +235,11 @@ impl GuardHandler {
             false => large_bodies::on_thread(move || allows(&text)).await?,
         };
         match verdict {
-            Ok(Verdict::NeedsHistory) => Err(threads::refusal()),
+            Ok(Verdict::NeedsHistory) => Err(threads::refusal().because(Reason::ContentDenied)),
             Ok(Verdict::Allowed) if !has_other_charset(&exchange.request) => Ok(Action::Continue),
             Err(error) if !error.is_data() => Err(not_json()),
             // Kong: clients are not told that prompts are checked.
-            _ => Err(refusal("bad request")),
+            _ => Err(refusal("bad request").because(Reason::ContentDenied)),
         }
     }
 }
@@ -246,7 +250,7 @@ impl Handler for GuardHandler {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        AccessResult::later(async move { finish(self.check(exchange).await) })
+        AccessResult::later(async move { finish(self.check(exchange).await, exchange) })
     }
 }
 

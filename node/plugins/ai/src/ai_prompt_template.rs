@@ -171,7 +171,7 @@ impl Handler for Templates {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        AccessResult::later(async move { finish(self.fill_in(exchange).await) })
+        AccessResult::later(async move { finish(self.fill_in(exchange).await, exchange) })
     }
 }
 

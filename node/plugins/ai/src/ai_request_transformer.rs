@@ -97,7 +97,7 @@ impl Handler for RequestTransformer {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        AccessResult::later(async move { finish(self.transform(exchange).await) })
+        AccessResult::later(async move { finish(self.transform(exchange).await, exchange) })
     }
 }
 

@@ -10,7 +10,7 @@ use troop_plugin_api::{
     AccessResult, Exchange, Handler, Misconfigured, Phases, Plugin, PluginError, Reply, ReplyBody, Response,
     Setup, Shared, Source,
 };
-use troop_plugins_shared::{config::flag, response_headers::is_about_content, usage};
+use troop_plugins_shared::{config::flag, response_headers::is_about_content, stop::Stop, usage};
 use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, Privilege, Property};
 use uuid::Uuid;
 
@@ -80,11 +80,17 @@ struct ResponseTransformer {
 }
 
 impl ResponseTransformer {
-    async fn transformed(&self, shared: &Shared, status: u16, body: &[u8]) -> Reply {
+    async fn transformed(&self, shared: &mut Shared, status: u16, body: &[u8]) -> Reply {
         let text = String::from_utf8_lossy(body);
         let transformed = match self.model.admit(shared, &text).await {
             Ok(permits) => self.model.transform(&text, permits).await,
-            Err(refusal) => return refusal,
+            Err(Stop::Respond(reply, refused)) => {
+                refused
+                    .into_iter()
+                    .for_each(|refused| shared.explain_refusal(refused));
+                return *reply;
+            }
+            Err(Stop::Fail(failure)) => return error(500, &failure.to_string()),
         };
         let (text, call) = match transformed {
             Ok(transformed) => transformed,

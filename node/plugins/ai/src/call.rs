@@ -18,12 +18,13 @@ use std::{
     time::{Duration, Instant},
 };
 use troop_client::{HttpClient, HttpProxy, Proxies, Trust};
-use troop_plugin_api::{Edits, Misconfigured, Plugin, Reply, Setup, Shared};
+use troop_plugin_api::{Edits, Misconfigured, Plugin, Setup, Shared};
 use troop_plugins_shared::usage::ModelCall;
 use troop_plugins_shared::{
     aws::{credentials::CredentialProvider, default_region, sign, sources::Sources},
     config::{Milliseconds, wrong},
     pattern::{HEADER_STEPS_MAX, Pattern},
+    stop::Stop,
 };
 
 /// Answers are some kilobytes.
@@ -209,7 +210,7 @@ impl TextTransformer {
     ///
     /// # Errors
     /// The response of a limit that is reached.
-    pub async fn admit(&self, shared: &Shared, text: &str) -> Result<Permits, Reply> {
+    pub async fn admit(&self, shared: &Shared, text: &str) -> Result<Permits, Stop> {
         if !call_limits::apply_to(shared) {
             return Ok(Permits::default());
         }

@@ -6,8 +6,8 @@ use super::json::Json;
 use futures_util::future::LocalBoxFuture;
 use serde::Deserialize;
 use std::sync::Arc;
-use troop_plugin_api::{Edits, PluginError, Reply, Shared};
-use troop_plugins_shared::usage;
+use troop_plugin_api::{Edits, PluginError, Reason, Refused, Reply, Shared};
+use troop_plugins_shared::{stop::Stop, usage};
 use troop_schema::Field;
 
 /// The name under which the limits of a request are shared.
@@ -244,15 +244,18 @@ impl Spent {
 
 /// The limits of one plugin for one request.
 pub(crate) trait CallLimit: Send + Sync {
+    /// The name of the plugin, which is the cause of its refusals although another plugin sends them.
+    fn plugin(&self) -> &'static str;
+
     /// `headers` are those of the response to the client.
     ///
     /// # Errors
-    /// The response that refuses the call.
+    /// The response that refuses the call. Without a reason, it counts as [`Reason::Unavailable`].
     fn admit<'a>(
         &'a self,
         call: &'a PlannedCall<'a>,
         headers: &'a mut Edits,
-    ) -> LocalBoxFuture<'a, Result<Box<dyn Permit>, Reply>>;
+    ) -> LocalBoxFuture<'a, Result<Box<dyn Permit>, Stop>>;
 }
 
 /// Leave for one call. If it is dropped, the call took nothing.
@@ -289,10 +292,17 @@ pub(crate) async fn admit(
     shared: &Shared,
     call: &PlannedCall<'_>,
     headers: &mut Edits,
-) -> Result<Permits, Reply> {
+) -> Result<Permits, Stop> {
     let mut permits = Permits::default();
     for limit in shared.get::<CallLimits>(NAME).into_iter().flatten() {
-        permits.all.push(limit.admit(call, headers).await?);
+        match limit.admit(call, headers).await {
+            Ok(permit) => permits.all.push(permit),
+            Err(Stop::Respond(reply, refused)) => {
+                let refused = refused.unwrap_or(Refused::from(Reason::Unavailable));
+                return Err(Stop::Respond(reply, Some(refused.by(limit.plugin()))));
+            }
+            Err(failure) => return Err(failure),
+        }
     }
     Ok(permits)
 }

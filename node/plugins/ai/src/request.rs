@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::json;
-use troop_plugin_api::{Exchange, Reply};
+use troop_plugin_api::{Exchange, Reason, Reply};
 use troop_plugins_shared::{body, stop::Stop};
 use troop_stdx::budget::Charge;
 use troop_web::query::arguments;
@@ -102,5 +102,5 @@ pub(crate) fn refusal(message: &str) -> Stop {
 
 /// Refuses a body that is larger than the configuration allows.
 pub(crate) fn too_large() -> Stop {
-    refusal("request body is larger than max_request_body_size")
+    refusal("request body is larger than max_request_body_size").because(Reason::TooLarge)
 }

@@ -5,24 +5,27 @@
 use http::{HeaderName, HeaderValue};
 use std::sync::Arc;
 use troop_plugin_api::{
-    Action, CONSUMER_HEADERS, Consumer, Credential, Exchange, Identity, LookupError, PluginError, Reply,
-    Request,
+    Action, CONSUMER_HEADERS, Consumer, Credential, Exchange, Identity, LookupError, PluginError, Reason,
+    Refused, Reply, Request,
 };
-use troop_plugins_shared::{body::Unreadable, stop::Stop};
+use troop_plugins_shared::{
+    body::Unreadable,
+    stop::{self, Stop},
+};
 use uuid::Uuid;
 
 pub(crate) enum AuthError {
     /// The client is not authenticated. The reply is sent unless an anonymous consumer is configured.
-    Client(Box<Reply>),
+    Client(Box<Reply>, Refused),
     /// A lookup failed.
     Internal(PluginError),
     /// The body may have a credential, so the client is not anonymous either.
     Body(Unreadable),
 }
 
-impl From<Reply> for AuthError {
-    fn from(reply: Reply) -> Self {
-        AuthError::Client(Box::new(reply))
+impl AuthError {
+    pub fn refusal(reply: Reply, refused: impl Into<Refused>) -> Self {
+        AuthError::Client(Box::new(reply), refused.into())
     }
 }
 
@@ -35,7 +38,9 @@ impl From<PluginError> for AuthError {
 impl From<Stop> for AuthError {
     fn from(stop: Stop) -> Self {
         match stop {
-            Stop::Respond(reply) => AuthError::Client(reply),
+            Stop::Respond(reply, refused) => {
+                AuthError::Client(reply, refused.unwrap_or(Reason::InvalidRequest.into()))
+            }
             Stop::Fail(error) => AuthError::Internal(error),
         }
     }
@@ -50,9 +55,9 @@ pub(crate) async fn finish(
     match (outcome, anonymous) {
         (Ok(()), _) => Ok(Action::Continue),
         (Err(AuthError::Internal(error)), _) => Err(error),
-        (Err(AuthError::Body(reason)), _) => reason.into_reply().map(Action::from),
-        (Err(AuthError::Client(reply)), None) => Ok(Action::Respond(reply)),
-        (Err(AuthError::Client(_)), Some(name)) => {
+        (Err(AuthError::Body(reason)), _) => stop::finish(Err(reason.into()), exchange),
+        (Err(AuthError::Client(reply, refused)), None) => Ok(stop::refuse(exchange, *reply, refused)),
+        (Err(AuthError::Client(..)), Some(name)) => {
             admit_anonymous(exchange, name).await?;
             Ok(Action::Continue)
         }

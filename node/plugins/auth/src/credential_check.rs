@@ -7,7 +7,7 @@ use http::{HeaderName, HeaderValue, header::WWW_AUTHENTICATE};
 use serde::Deserialize;
 use std::sync::Arc;
 use troop_plugin_api::{
-    AccessResult, CONSUMER_HEADERS, Exchange, Handler, Misconfigured, Phases, Reply, Setup,
+    AccessResult, CONSUMER_HEADERS, Exchange, Handler, Misconfigured, Phases, Reason, Refused, Reply, Setup,
 };
 use troop_plugins_shared::{
     base64_engines::BASE64,
@@ -60,8 +60,17 @@ pub(crate) fn challenge(
         .map_err(|_| wrong("realm", "not a valid header value"))
 }
 
-pub(crate) fn refused(message: &'static str) -> AuthError {
-    Reply::error(401, message).into()
+pub(crate) fn refused(message: &'static str, reason: impl Into<Refused>) -> AuthError {
+    AuthError::refusal(Reply::error(401, message), reason)
+}
+
+/// Why a request is refused whose headers `Authorization` and `Proxy-Authorization` have admitted nobody.
+pub(crate) fn missing_or_invalid(exchange: &Exchange<'_>) -> Reason {
+    let sent = exchange.request.arrived();
+    match sent.first("authorization").or(sent.first("proxy-authorization")) {
+        Some(_) => Reason::InvalidCredential,
+        None => Reason::MissingCredential,
+    }
 }
 
 #[derive(Deserialize)]
@@ -100,7 +109,7 @@ impl<C: CredentialCheck> Handler for Authenticator<C> {
         }
         AccessResult::later(async move {
             let mut outcome = self.check.authenticate(exchange).await;
-            if let (Err(AuthError::Client(reply)), Some(challenge)) = (&mut outcome, &self.challenge)
+            if let (Err(AuthError::Client(reply, _)), Some(challenge)) = (&mut outcome, &self.challenge)
                 && reply.status == 401
             {
                 reply.headers.push((WWW_AUTHENTICATE, challenge.clone()));

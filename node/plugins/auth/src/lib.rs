@@ -6,6 +6,7 @@ pub(crate) mod authentication;
 mod authorizer_client;
 mod authorizer_headers;
 pub mod basic_auth;
+mod claim_details;
 mod claimed_groups;
 mod credential_check;
 pub mod forward_auth;

@@ -1,17 +1,33 @@
 //! How a handler ends a request early: with a response, or because it failed.
 
 use crate::body::Unreadable;
-use troop_plugin_api::{Action, PluginError, Reply};
+use troop_plugin_api::{Action, Exchange, PluginError, Refused, Reply};
 
 #[derive(Debug)]
 pub enum Stop {
-    Respond(Box<Reply>),
+    /// With the reason, if the response refuses the request.
+    Respond(Box<Reply>, Option<Refused>),
     Fail(PluginError),
+}
+
+impl Stop {
+    pub fn refusal(reply: Reply, refused: impl Into<Refused>) -> Self {
+        Stop::Respond(Box::new(reply), Some(refused.into()))
+    }
+
+    /// Gives a response the reason for which it refuses the request.
+    #[must_use]
+    pub fn because(self, refused: impl Into<Refused>) -> Self {
+        match self {
+            Stop::Respond(reply, _) => Stop::Respond(reply, Some(refused.into())),
+            failure @ Stop::Fail(_) => failure,
+        }
+    }
 }
 
 impl From<Reply> for Stop {
     fn from(reply: Reply) -> Self {
-        Stop::Respond(Box::new(reply))
+        Stop::Respond(Box::new(reply), None)
     }
 }
 
@@ -23,15 +39,30 @@ impl From<PluginError> for Stop {
 
 impl From<Unreadable> for Stop {
     fn from(reason: Unreadable) -> Self {
-        reason.into_reply().map_or_else(Stop::Fail, Stop::from)
+        let refused = reason.refused();
+        reason
+            .into_reply()
+            .map_or_else(Stop::Fail, |reply| Stop::refusal(reply, refused))
     }
 }
 
 /// The result of a handler that may have ended the request.
-pub fn finish(outcome: Result<Action, Stop>) -> Result<Action, PluginError> {
+pub fn finish(outcome: Result<Action, Stop>, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
     match outcome {
         Ok(action) => Ok(action),
-        Err(Stop::Respond(reply)) => Ok(Action::Respond(reply)),
+        Err(Stop::Respond(reply, refused)) => {
+            if let Some(refused) = refused {
+                exchange.shared.explain_refusal(refused);
+            }
+            Ok(Action::Respond(reply))
+        }
         Err(Stop::Fail(error)) => Err(error),
     }
+}
+
+/// Refuses the request with this response, and tells operators why.
+#[cold]
+pub fn refuse(exchange: &mut Exchange<'_>, reply: Reply, refused: impl Into<Refused>) -> Action {
+    exchange.shared.explain_refusal(refused);
+    reply.into()
 }

@@ -2,7 +2,7 @@
 
 use http::{HeaderValue, header};
 use thiserror::Error;
-use troop_plugin_api::{BodyError, PluginError, Reply};
+use troop_plugin_api::{BodyError, PluginError, Reason, Refused, Reply};
 
 #[derive(Debug, Error)]
 pub enum Unreadable {
@@ -25,8 +25,17 @@ pub enum Unreadable {
 }
 
 impl Unreadable {
+    pub(crate) fn refused(&self) -> Refused {
+        match self {
+            Unreadable::TooLarge => Reason::TooLarge.into(),
+            Unreadable::MemoryShort => Refused::because(Reason::Unavailable, "the node is short of memory"),
+            Unreadable::TimedOut => Refused::because(Reason::Unavailable, "checking the body takes too long"),
+            _ => Refused::because(Reason::InvalidRequest, "its body cannot be read"),
+        }
+    }
+
     /// The response to a request with such a body.
-    pub fn into_reply(self) -> Result<Reply, PluginError> {
+    pub(crate) fn into_reply(self) -> Result<Reply, PluginError> {
         let message = self.to_string();
         Ok(match self {
             Unreadable::TooLarge => Reply::error(413, message),

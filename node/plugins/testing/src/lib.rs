@@ -18,8 +18,8 @@ use std::{
 use troop_plugin_api::{
     AccessResult, Action, Attempt, BackgroundTasks, BodyError, BodySource, Chunk, Client, ClientTls,
     Consumer, Credential, Destination, Edit, Edits, Exchange, Groups, Handler, Head, Identity, LogRecord,
-    Lookup, LookupFuture, Matched, Misconfigured, Node, Peer, Phases, Plugin, PluginError, Reply, Request,
-    RequestInfo, Response, Scheme, Scope, Setup, Shared, Source, Timing,
+    Lookup, LookupFuture, Matched, Misconfigured, Node, Peer, Phases, Plugin, PluginError, Refused, Reply,
+    Request, RequestInfo, Response, Scheme, Scope, Setup, Shared, Source, Timing,
 };
 use troop_schema::Record;
 use troop_telemetry::trace::RequestTrace;
@@ -78,6 +78,8 @@ pub const TOO_LARGE: &str = "too large";
 #[derive(Debug)]
 pub struct TestResult {
     pub action: Result<Option<Reply>, PluginError>,
+    /// Why the handler says that it refuses the request.
+    pub reason: Option<Refused>,
     /// Header changes for the upstream; `None` for removed ones.
     pub edits: Vec<(String, Option<String>)>,
     pub query: Option<String>,
@@ -255,6 +257,7 @@ impl TestExchange {
                 Action::Continue => None,
                 Action::Respond(reply) => Some(*reply),
             }),
+            reason: shared.explained_refusal().cloned(),
             edits: request_edits.headers.take().into_iter().map(edit).collect(),
             query: request_edits.query,
             path: request_edits.path,

@@ -7,6 +7,7 @@ mod affected;
 mod changes;
 mod following;
 mod node;
+mod refusals;
 mod rounds;
 mod secret_fields;
 mod traces;

@@ -19,9 +19,13 @@ use std::{
     time::{Duration, Instant},
 };
 use troop_plugin_api::{
-    AccessResult, Action, ConsumerGroups, Edits, Exchange, Handler, Misconfigured, Phases, PluginError, Reply,
+    AccessResult, Action, ConsumerGroups, Edits, Exchange, Handler, Misconfigured, Phases, PluginError,
+    Reason, Refused, Reply,
 };
-use troop_plugins_shared::limits::{period::Period, set_number};
+use troop_plugins_shared::{
+    limits::{period::Period, set_number},
+    stop::Stop,
+};
 use troop_stdx::clock::now_s;
 use uuid::Uuid;
 
@@ -172,6 +176,10 @@ impl BudgetGuard {
     }
 }
 
+fn unavailable(text: &'static str) -> Stop {
+    Stop::refusal(error(503, text), Refused::because(Reason::Unavailable, text))
+}
+
 /// A script or an authorizer may give any text.
 fn owner_text(key: &[u8]) -> String {
     let id = String::from_utf8_lossy(key);
@@ -200,7 +208,7 @@ impl Budgets {
 }
 
 impl RequestBudgets {
-    async fn reserve(&self, call: &PlannedCall<'_>, headers: &mut Edits) -> Result<Box<dyn Permit>, Reply> {
+    async fn reserve(&self, call: &PlannedCall<'_>, headers: &mut Edits) -> Result<Box<dyn Permit>, Stop> {
         let budgets = &*self.budgets;
         let mut applying: Vec<_> = self
             .owners
@@ -214,7 +222,7 @@ impl RequestBudgets {
                 .is_some()
         });
         if !applying.is_empty() && !budgets.may_decide().await {
-            return Err(error(503, "the spending of the other nodes is unknown"));
+            return Err(unavailable("the spending of the other nodes is unknown"));
         }
         let (tokens, now_s) = (call.demand.tokens(budgets.reserved_completion_tokens), now_s());
         let (mut all, mut remaining) = (Vec::new(), Edits::new());
@@ -249,11 +257,15 @@ impl RequestBudgets {
 }
 
 impl CallLimit for RequestBudgets {
+    fn plugin(&self) -> &'static str {
+        "ai-budget"
+    }
+
     fn admit<'a>(
         &'a self,
         call: &'a PlannedCall<'a>,
         headers: &'a mut Edits,
-    ) -> LocalBoxFuture<'a, Result<Box<dyn Permit>, Reply>> {
+    ) -> LocalBoxFuture<'a, Result<Box<dyn Permit>, Stop>> {
         Box::pin(self.reserve(call, headers))
     }
 }
@@ -270,10 +282,13 @@ impl Budget {
         }
     }
 
-    fn refusal(&self, denial: &Denial, now_s: u64) -> Reply {
+    fn refusal(&self, denial: &Denial, now_s: u64) -> Stop {
         match denial {
-            Denial::UsedUp(amounts) => self.used_up(*amounts, now_s),
-            Denial::TooManyAccounts => error(503, "budgets have too many accounts"),
+            Denial::UsedUp(amounts) => {
+                let refused = Refused::because(Reason::BudgetSpent, self.name.clone());
+                Stop::refusal(self.used_up(*amounts, now_s), refused)
+            }
+            Denial::TooManyAccounts => unavailable("budgets have too many accounts"),
         }
     }
 

@@ -170,7 +170,7 @@ impl Handler for Passthrough {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        AccessResult::later(async move { finish(self.check(exchange).await) })
+        AccessResult::later(async move { finish(self.check(exchange).await, exchange) })
     }
 
     fn header_filter(&self, shared: &mut Shared, response: &mut Response<'_>) -> Result<(), PluginError> {

@@ -98,7 +98,7 @@ impl Handler for Server {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        AccessResult::later(async move { finish(self.serve(exchange).await) })
+        AccessResult::later(async move { finish(self.serve(exchange).await, exchange) })
     }
 }
 

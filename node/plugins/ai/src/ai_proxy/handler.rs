@@ -303,7 +303,7 @@ impl Handler for ModelProxy {
                 return Ok(Action::Respond(Box::new(model_list::reply(named))));
             }
             let called = self.call(exchange, &|_, _| true, false).await;
-            finish(called.map(|()| Action::Continue))
+            finish(called.map(|()| Action::Continue), exchange)
         })
     }
 

@@ -29,7 +29,7 @@ pub(super) async fn prepare(options: &ProxyOptions, exchange: &mut Exchange<'_>)
         .api
         .map_or_else(|| is_anthropics(exchange), |api| api == ClientApi::Messages);
     let mut prepared = translate(options, exchange).await;
-    if is_for_messages && let Err(Stop::Respond(reply)) = &mut prepared {
+    if is_for_messages && let Err(Stop::Respond(reply, _)) = &mut prepared {
         errors::rewrite(reply);
     }
     prepared

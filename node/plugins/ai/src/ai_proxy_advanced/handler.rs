@@ -182,7 +182,7 @@ impl BalancingProxy {
                 Err(stop) => {
                     attempts.candidates.all.retain(|other| *other != at);
                     let tells_more =
-                        |first: &Stop| !matches!(first, Stop::Respond(reply) if reply.status == 403);
+                        |first: &Stop| !matches!(first, Stop::Respond(reply, _) if reply.status == 403);
                     refused = refused.filter(tells_more).or(Some(stop));
                 }
             }
@@ -305,7 +305,7 @@ impl Handler for BalancingProxy {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        AccessResult::later(async move { finish(self.begin(exchange).await) })
+        AccessResult::later(async move { finish(self.begin(exchange).await, exchange) })
     }
 
     fn fail_over<'a>(

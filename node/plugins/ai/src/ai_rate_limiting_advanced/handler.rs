@@ -10,7 +10,7 @@ use futures_util::future::{LocalBoxFuture, join_all};
 use http::{HeaderName, header};
 use std::sync::Arc;
 use troop_plugin_api::{
-    AccessResult, Action, Edits, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, Setup,
+    AccessResult, Action, Edits, Exchange, Handler, Misconfigured, Phases, PluginError, Reason, Reply, Setup,
 };
 use troop_plugins_shared::{
     config::read_part,
@@ -18,6 +18,7 @@ use troop_plugins_shared::{
         admission::CounterSets, identifiers::Identifiers, set_number, window::WindowCount,
         window_counters::WindowCounters, window_fields::RefusalOptions,
     },
+    stop::Stop,
 };
 use troop_stdx::clock::now_ms;
 use uuid::Uuid;
@@ -111,7 +112,7 @@ impl Handler for TokenLimiter {
 }
 
 impl RequestLimits {
-    async fn check(&self, call: &PlannedCall<'_>, headers: &mut Edits) -> Result<Box<dyn Permit>, Reply> {
+    async fn check(&self, call: &PlannedCall<'_>, headers: &mut Edits) -> Result<Box<dyn Permit>, Stop> {
         let limits = &*self.limits;
         let selection = self.selection.iter().filter_map(|(at, start)| {
             let rest = limits.rules[*at]
@@ -130,7 +131,8 @@ impl RequestLimits {
         let reading = selection
             .iter()
             .map(|(at, identifier)| limits.read(&limits.rules[*at], identifier));
-        headers.append(limits.decide(&join_all(reading).await)?);
+        let decided = limits.decide(&join_all(reading).await);
+        headers.append(decided.map_err(|reply| Stop::refusal(reply, Reason::RateLimited))?);
         Ok(Box::new(CallPermit {
             limits: Arc::clone(&self.limits),
             selection,
@@ -140,11 +142,15 @@ impl RequestLimits {
 }
 
 impl CallLimit for RequestLimits {
+    fn plugin(&self) -> &'static str {
+        PLUGIN
+    }
+
     fn admit<'a>(
         &'a self,
         call: &'a PlannedCall<'a>,
         headers: &'a mut Edits,
-    ) -> LocalBoxFuture<'a, Result<Box<dyn Permit>, Reply>> {
+    ) -> LocalBoxFuture<'a, Result<Box<dyn Permit>, Stop>> {
         Box::pin(self.check(call, headers))
     }
 }

@@ -3,14 +3,14 @@
 //! without a credential, and with `always_use_authenticated_groups` for all.
 //! Consumer groups count beside either, if configured.
 
-use crate::authentication::GROUPS_HEADER;
+use crate::{authentication::GROUPS_HEADER, claim_details::any_of};
 use http::HeaderName;
 use serde::Deserialize;
 use troop_plugin_api::{
     AccessResult, Action, Caller, Exchange, Groups, Handler, LookupError, Misconfigured, Phases, PluginError,
-    Reply,
+    Reason, Refused, Reply,
 };
-use troop_plugins_shared::config::wrong;
+use troop_plugins_shared::{config::wrong, stop::refuse};
 
 const CONSUMER_GROUPS: HeaderName = HeaderName::from_static("x-consumer-groups");
 
@@ -71,14 +71,23 @@ impl GroupCheck {
         Ok(match names {
             Some(names) => self.check(exchange, &Groups::new(names), is_of_token),
             // Kong: a client without a consumer and without groups of a token is refused, even by a list that denies.
-            None => refusal(caller.is_authenticated()),
+            None => {
+                let is_known = caller.is_authenticated();
+                let reason = if is_known {
+                    Reason::UnknownConsumer
+                } else {
+                    Reason::MissingCredential
+                };
+                refuse(exchange, refusal(is_known), reason)
+            }
         })
     }
 
     fn check(&self, exchange: &mut Exchange<'_>, groups: &Groups, is_of_token: bool) -> Action {
         if !self.admits(groups) {
             // Kong: an anonymous consumer without any group gets a 401, not a 403.
-            return refusal(is_of_token || !groups.is_empty() || exchange.caller().is_authenticated());
+            let is_known = is_of_token || !groups.is_empty() || exchange.caller().is_authenticated();
+            return refuse(exchange, refusal(is_known), self.denial(groups));
         }
         self.set_upstream_headers(exchange, groups, is_of_token);
         Action::Continue
@@ -99,6 +108,24 @@ impl GroupCheck {
         }
     }
 
+    #[cold]
+    fn denial(&self, groups: &Groups) -> Refused {
+        let detail = match &self.list {
+            List::Allow(list) => format!(
+                "the caller is not in the group {}",
+                any_of(list.iter().map(String::as_str))
+            ),
+            List::Deny(list) => {
+                let denied = groups.names().iter().filter(|name| list.contains(name));
+                format!(
+                    "the caller is in the denied group {}",
+                    any_of(denied.take(1).map(String::as_str))
+                )
+            }
+        };
+        Refused::because(Reason::GroupDenied, detail)
+    }
+
     fn set_upstream_headers(&self, exchange: &mut Exchange<'_>, groups: &Groups, is_of_token: bool) {
         match groups.listed().filter(|_| !self.config.hide_groups_header) {
             Some(listed) if is_of_token => exchange.request.set_header(GROUPS_HEADER, listed),
@@ -108,10 +135,10 @@ impl GroupCheck {
     }
 }
 
-fn refusal(is_known: bool) -> Action {
+fn refusal(is_known: bool) -> Reply {
     match is_known {
-        true => Reply::error(403, "You cannot consume this service").into(),
-        false => Reply::error(401, "Unauthorized").into(),
+        true => Reply::error(403, "You cannot consume this service"),
+        false => Reply::error(401, "Unauthorized"),
     }
 }
 

@@ -4,7 +4,7 @@
 
 use crate::{
     authentication::{AuthError, admit_owner, find_credential, header_value},
-    credential_check::{CredentialCheck, name_and_password, refused},
+    credential_check::{CredentialCheck, missing_or_invalid, name_and_password, refused},
 };
 use http::{
     HeaderName,
@@ -47,7 +47,7 @@ impl CredentialCheck for PasswordCheck {
             }
             break;
         }
-        Err(refused("Unauthorized"))
+        Err(refused("Unauthorized", missing_or_invalid(exchange)))
     }
 }
 

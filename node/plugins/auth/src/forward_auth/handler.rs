@@ -12,7 +12,8 @@ use serde::Deserialize;
 use std::collections::BTreeMap;
 use troop_client::{HttpClient, HttpError, NoDefaultAgent, Received, Reuse};
 use troop_plugin_api::{
-    AccessResult, Action, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, ReplyBody,
+    AccessResult, Action, Exchange, Handler, Misconfigured, Phases, PluginError, Reason, Refused, Reply,
+    ReplyBody,
 };
 use troop_plugins_shared::{
     body::{self, Unreadable},
@@ -139,13 +140,20 @@ impl Authorizer {
             let reason = format!("the authorizer responded with {}", head.status);
             exchange.shared.explain_failure(reason);
         }
+        let refused = Refused::because(
+            Reason::AuthorizerDenied,
+            format!("it responded with {}", head.status),
+        );
         let (mut reply, copied) = match (head.status, &self.signin, self.refusal) {
             (StatusCode::UNAUTHORIZED, Some(signin), _) => (
                 signin.redirect(&original.at_public_host(exchange))?,
                 &[header::SET_COOKIE][..],
             ),
             (status, _, Refusal::Response) if !status.is_informational() => {
-                return Ok(relayed(status, &head.headers, body.map_err(failed)?).into());
+                return Err(Stop::refusal(
+                    relayed(status, &head.headers, body.map_err(failed)?),
+                    refused,
+                ));
             }
             (StatusCode::UNAUTHORIZED, ..) => {
                 (Reply::error(401, "Unauthorized"), &[header::WWW_AUTHENTICATE][..])
@@ -157,7 +165,7 @@ impl Authorizer {
         };
         let headers = head.headers.iter().filter(|(name, _)| copied.contains(name));
         reply.headers.extend(headers.map(owned));
-        Ok(reply.into())
+        Err(Stop::refusal(reply, refused))
     }
 
     /// A request's signature may cover its conditions. But an authorizer may also apply them to its own page, which is no
@@ -354,6 +362,6 @@ impl Handler for Authorizer {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        AccessResult::later(async move { finish(self.authorize(exchange).await) })
+        AccessResult::later(async move { finish(self.authorize(exchange).await, exchange) })
     }
 }

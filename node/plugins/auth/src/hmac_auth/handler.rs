@@ -11,7 +11,7 @@ use http::header::{AUTHORIZATION, PROXY_AUTHORIZATION};
 use serde::Deserialize;
 use std::time::SystemTime;
 use subtle::ConstantTimeEq as _;
-use troop_plugin_api::Exchange;
+use troop_plugin_api::{Exchange, Reason, Refused};
 use troop_plugins_shared::{base64_engines::BASE64, body, stop::Stop};
 
 pub(super) const ALGORITHMS: [&str; 4] = ["hmac-sha1", "hmac-sha256", "hmac-sha384", "hmac-sha512"];
@@ -41,33 +41,44 @@ impl CredentialCheck for SignatureCheck {
     async fn authenticate(&self, exchange: &mut Exchange<'_>) -> Result<(), AuthError> {
         let request = &exchange.request;
         if !request.has_header("authorization") && !request.has_header("proxy-authorization") {
-            return Err(refused(UNAUTHORIZED));
+            return Err(refused(UNAUTHORIZED, Reason::MissingCredential));
         }
         if !self.is_recent(exchange, SystemTime::now()) {
-            return Err(refused(NO_DATE));
+            let reason = Refused::because(
+                Reason::Expired,
+                "the date of the request is missing or beyond clock_skew",
+            );
+            return Err(refused(NO_DATE, reason));
         }
         let credentials = self
             .take(exchange)
-            .filter(|credentials| self.is_acceptable(credentials));
-        let credentials = credentials.ok_or_else(|| refused(NOT_VERIFIABLE))?;
+            .ok_or_else(|| refused(NOT_VERIFIABLE, Reason::MalformedCredential))?;
+        if !self.is_acceptable(&credentials) {
+            let detail = "its algorithm is not allowed, or it leaves out one of enforce_headers";
+            return Err(refused(
+                NOT_VERIFIABLE,
+                Refused::because(Reason::InvalidSignature, detail),
+            ));
+        }
         let credential = find_credential(exchange, CREDENTIALS, "username", &credentials.username).await?;
-        let credential = credential.ok_or_else(|| refused(NOT_VERIFIABLE))?;
+        let credential = credential.ok_or_else(|| refused(NOT_VERIFIABLE, Reason::InvalidCredential))?;
         // An update can remove the secret. Everybody could sign with an empty one.
         let secret = credential
             .text("secret")
             .filter(|secret| !secret.trim().is_empty());
-        let secret = secret.ok_or_else(|| refused(NOT_VERIFIABLE))?;
+        let secret = secret.ok_or_else(|| refused(NOT_VERIFIABLE, Reason::InvalidCredential))?;
         if !credentials.matches(secret, &exchange.request.edited(), exchange.info.version) {
-            return Err(refused(NO_MATCH));
+            return Err(refused(NO_MATCH, Reason::InvalidSignature));
         }
         if self.validate_request_body && !matches_digest(exchange).await? {
-            return Err(refused(NO_MATCH));
+            let reason = Refused::because(Reason::InvalidSignature, "the body does not match its digest");
+            return Err(refused(NO_MATCH, reason));
         }
         let identifier = header_value(&credential, "username")?;
         if admit_owner(exchange, credential, identifier).await? {
             Ok(())
         } else {
-            Err(refused(NOT_VERIFIABLE))
+            Err(refused(NOT_VERIFIABLE, Reason::UnknownConsumer))
         }
     }
 }

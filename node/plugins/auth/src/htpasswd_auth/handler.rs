@@ -4,7 +4,7 @@
 use super::users::{User, Users};
 use crate::{
     authentication::{AuthError, finish, is_satisfied},
-    credential_check::challenge,
+    credential_check::{challenge, missing_or_invalid},
     users::admit_user,
 };
 use base64::Engine as _;
@@ -16,9 +16,10 @@ use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
 use troop_plugin_api::{
-    AccessResult, Action, CONSUMER_HEADERS, Exchange, Handler, Misconfigured, Phases, PluginError, Reply,
+    AccessResult, Action, CONSUMER_HEADERS, Exchange, Handler, Misconfigured, Phases, PluginError, Reason,
+    Refused, Reply,
 };
-use troop_plugins_shared::{base64_engines::BASE64, config::wrong, secret_cache::SecretCache};
+use troop_plugins_shared::{base64_engines::BASE64, config::wrong, secret_cache::SecretCache, stop::refuse};
 use troop_stdx::clock::now_s;
 
 /// The time of SHA-crypt grows with the square of the length. `htpasswd` takes no longer password.
@@ -72,8 +73,9 @@ impl FileCheck {
         if self.hide && given.is_some() {
             exchange.request.remove_header(AUTHORIZATION);
         }
-        let mut outcome = Err(AuthError::from(
+        let mut outcome = Err(AuthError::refusal(
             Reply::error(401, "Unauthorized").with_header(WWW_AUTHENTICATE, self.challenge.clone()),
+            missing_or_invalid(exchange),
         ));
         if let Some((name, password)) = given
             && let Some(user) = self.users.get(&name)
@@ -86,9 +88,10 @@ impl FileCheck {
                 Some(false) => {}
                 None => {
                     let reply = Reply::error(503, "The password could not be checked in time");
-                    return Ok(reply
-                        .with_header(RETRY_AFTER, HeaderValue::from_static("1"))
-                        .into());
+                    let reply = reply.with_header(RETRY_AFTER, HeaderValue::from_static("1"));
+                    let reason =
+                        Refused::because(Reason::Unavailable, "too many passwords are being checked");
+                    return Ok(refuse(exchange, reply, reason));
                 }
             }
         }

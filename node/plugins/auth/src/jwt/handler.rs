@@ -7,6 +7,7 @@ use super::{
 };
 use crate::{
     authentication::{AuthError, admit_cached, admit_owner, find_credential, header_value},
+    claim_details::{any_of, mismatch, wrong_time},
     credential_check::{CredentialCheck, challenge},
     users,
 };
@@ -15,10 +16,11 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 use troop_jose::Token;
-use troop_plugin_api::{Credential, Exchange, Misconfigured, Reply};
+use troop_plugin_api::{Credential, Exchange, Misconfigured, Reason, Refused, Reply};
 use troop_stdx::clock::now_s;
 
 const CREDENTIALS: &str = "jwt_secrets";
+const UNKNOWN_ISSUER: &str = "No credentials found for given";
 
 type Verified = (Arc<VerifiedToken>, Arc<Credential>);
 
@@ -80,10 +82,14 @@ impl CredentialCheck for TokenCheck {
         let text = match self.sources.find(&exchange.request) {
             Found::None => {
                 let reply = Reply::json(401, &json!({ "message": "Unauthorized" }));
-                return Err(reply.with_header(WWW_AUTHENTICATE, self.challenge.clone()).into());
+                let reply = reply.with_header(WWW_AUTHENTICATE, self.challenge.clone());
+                return Err(AuthError::refusal(reply, Reason::MissingCredential));
             }
             Found::One(text) => text.into_owned(),
-            Found::Several => return Err(self.invalid("Multiple tokens provided")),
+            Found::Several => {
+                let reason = Refused::because(Reason::MalformedCredential, "the request has several tokens");
+                return Err(self.invalid("Multiple tokens provided", reason));
+            }
         };
         let (token, credential) = match self.known(exchange, &text).await? {
             Some(known) => known,
@@ -96,7 +102,10 @@ impl CredentialCheck for TokenCheck {
             return Ok(());
         }
         let message = format!("Could not find consumer for '{}={}'", self.claim, token.issuer);
-        Err(Reply::json(401, &json!({ "message": message })).into())
+        Err(AuthError::refusal(
+            Reply::json(401, &json!({ "message": message })),
+            Reason::UnknownConsumer,
+        ))
     }
 }
 
@@ -132,12 +141,12 @@ impl TokenCheck {
     }
 
     async fn verify(&self, exchange: &Exchange<'_>, text: &str) -> Result<Verified, AuthError> {
-        let token = Token::read(text).map_err(|why| self.invalid(&format!("Bad token; {why}")))?;
+        let token = Token::read(text)
+            .map_err(|why| self.invalid(&format!("Bad token; {why}"), Reason::MalformedCredential))?;
         let issuer = self.issuer(&token)?;
         let credential = find_credential(exchange, CREDENTIALS, "key", &issuer).await?;
         let claim = &self.claim;
-        let credential =
-            credential.ok_or_else(|| self.invalid(&format!("No credentials found for given '{claim}'")))?;
+        let credential = credential.ok_or_else(|| self.wrong_issuer(UNKNOWN_ISSUER, "", &token))?;
         self.check_signature(&token, &credential)?;
         // An identity provider signs for all its users with one credential.
         let mut names = token.claims.keys();
@@ -159,22 +168,39 @@ impl TokenCheck {
     }
 
     fn issuer(&self, token: &Token<'_>) -> Result<String, AuthError> {
-        let claim = &self.claim;
-        match token.issuer(claim) {
-            None => Err(self.invalid(&format!("No mandatory '{claim}' in claims"))),
+        match token.issuer(&self.claim) {
+            None => Err(self.wrong_issuer("No mandatory", " in claims", token)),
             Some(Value::String(text)) if text.is_empty() => {
-                Err(self.invalid(&format!("Invalid '{claim}' in claims")))
+                Err(self.wrong_issuer("Invalid", " in claims", token))
             }
             Some(Value::String(text)) => Ok(text.clone()),
             // Keys of credentials are strings.
-            Some(_) => Err(self.invalid(&format!("No credentials found for given '{claim}'"))),
+            Some(_) => Err(self.wrong_issuer(UNKNOWN_ISSUER, "", token)),
         }
+    }
+
+    /// The client's message has the name of the claim between `before` and `after`.
+    fn wrong_issuer(&self, before: &str, after: &str, token: &Token<'_>) -> AuthError {
+        let claim = &self.claim;
+        let detail = mismatch(claim, token.issuer(claim), "the key of a JWT credential");
+        self.invalid(
+            &format!("{before} '{claim}'{after}"),
+            Refused::because(Reason::WrongIssuer, detail),
+        )
     }
 
     fn check_signature(&self, token: &Token<'_>, credential: &Credential) -> Result<(), AuthError> {
         let algorithm = credential.text("algorithm").unwrap_or("HS256");
         if token.algorithm != algorithm {
-            return Err(self.invalid("Invalid algorithm"));
+            let detail = format!(
+                "the algorithm is {}, expected {}",
+                any_of([token.algorithm]),
+                any_of([algorithm])
+            );
+            return Err(self.invalid(
+                "Invalid algorithm",
+                Refused::because(Reason::InvalidSignature, detail),
+            ));
         }
         let shared = key::shared(credential, algorithm, self.secret_is_base64);
         // Parsing a public key takes longer than checking a signature with it, so the parsed key is kept with
@@ -185,11 +211,12 @@ impl TokenCheck {
                 .derived(|credential| key::public(credential, algorithm))
                 .and_then(Option::as_ref),
         };
-        let key = key.ok_or_else(|| self.invalid("Invalid key/secret"))?;
+        let unusable = || Refused::because(Reason::InvalidSignature, "the credential has no usable key");
+        let key = key.ok_or_else(|| self.invalid("Invalid key/secret", unusable()))?;
         if key.verifies(token.signed, &token.signature) {
             Ok(())
         } else {
-            Err(self.invalid("Invalid signature"))
+            Err(self.invalid("Invalid signature", Reason::InvalidSignature))
         }
     }
 
@@ -221,17 +248,35 @@ impl TokenCheck {
         if errors.is_empty() {
             return Ok(());
         }
-        let reply = Reply::json(401, &Value::Object(errors));
-        Err(reply
-            .with_header(WWW_AUTHENTICATE, self.challenge_invalid.clone())
-            .into())
+        let refused = wrong_times(token, errors.contains_key("exp"), now_s);
+        Err(self.with_challenge(&Value::Object(errors), refused))
     }
 
-    fn invalid(&self, message: &str) -> AuthError {
-        let reply = Reply::json(401, &json!({ "message": message }));
-        reply
-            .with_header(WWW_AUTHENTICATE, self.challenge_invalid.clone())
-            .into()
+    fn invalid(&self, message: &str, reason: impl Into<Refused>) -> AuthError {
+        self.with_challenge(&json!({ "message": message }), reason.into())
+    }
+
+    fn with_challenge(&self, document: &Value, refused: Refused) -> AuthError {
+        let reply = Reply::json(401, document).with_header(WWW_AUTHENTICATE, self.challenge_invalid.clone());
+        AuthError::refusal(reply, refused)
+    }
+}
+
+/// The reason for a token whose claim `exp`, or else `nbf`, is not accepted.
+fn wrong_times(token: &VerifiedToken, is_expiry: bool, now_s: f64) -> Refused {
+    let (claim, stated) = if is_expiry {
+        ("exp", token.expires_s)
+    } else {
+        ("nbf", token.starts_s)
+    };
+    let Some(at_s) = stated else {
+        return Refused::because(Reason::InvalidClaim, mismatch(claim, None, "a number"));
+    };
+    let detail = wrong_time(claim, at_s as u64, now_s as u64);
+    match (is_expiry, at_s <= now_s) {
+        (true, true) => Refused::because(Reason::Expired, detail),
+        (true, false) => Refused::because(Reason::InvalidClaim, detail + ", and beyond maximum_expiration"),
+        (false, _) => Refused::because(Reason::NotYetValid, detail),
     }
 }
 

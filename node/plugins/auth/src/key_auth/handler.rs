@@ -11,7 +11,7 @@ use http::{
     header::{AUTHORIZATION, InvalidHeaderName},
 };
 use serde::Deserialize;
-use troop_plugin_api::Exchange;
+use troop_plugin_api::{Exchange, Reason, Refused};
 use troop_plugins_shared::{
     form::{Field, FormBody},
     header_names::hyphenated,
@@ -84,13 +84,13 @@ impl CredentialCheck for KeyCheck {
     async fn authenticate(&self, exchange: &mut Exchange<'_>) -> Result<(), AuthError> {
         let key = self.take_key(exchange).await?;
         let Some(credential) = find_credential(exchange, CREDENTIALS, "key", &key).await? else {
-            return Err(refused("Unauthorized"));
+            return Err(refused("Unauthorized", Reason::InvalidCredential));
         };
         let identifier = credential.id_text.clone();
         if admit_owner(exchange, credential, identifier).await? {
             Ok(())
         } else {
-            Err(refused("Unauthorized"))
+            Err(refused("Unauthorized", Reason::UnknownConsumer))
         }
     }
 }
@@ -107,16 +107,12 @@ impl KeyCheck {
         for name in &self.key_names {
             match self.find_key(name, exchange, form.as_ref()) {
                 Field::Absent => {}
-                Field::Several => return Err(refused(SEVERAL_KEYS)),
+                Field::Several => return Err(several_keys()),
                 Field::Text(key) => {
                     if self.hide_credentials {
                         self.hide(name, exchange, form);
                     }
-                    return if key.is_empty() {
-                        Err(refused(NO_KEY))
-                    } else {
-                        Ok(key)
-                    };
+                    return if key.is_empty() { Err(no_key()) } else { Ok(key) };
                 }
             }
         }
@@ -126,13 +122,13 @@ impl KeyCheck {
         };
         let key = match &header {
             Field::Absent => None,
-            Field::Several => return Err(refused(SEVERAL_KEYS)),
+            Field::Several => return Err(several_keys()),
             Field::Text(value) => bearer_token(value),
         };
         if key.is_some() && self.hide_credentials {
             exchange.request.remove_header(AUTHORIZATION);
         }
-        key.map(str::to_owned).ok_or_else(|| refused(NO_KEY))
+        key.map(str::to_owned).ok_or_else(no_key)
     }
 
     fn find_key(&self, name: &KeyName, exchange: &Exchange<'_>, form: Option<&FormBody>) -> Field {
@@ -171,8 +167,14 @@ impl KeyCheck {
     }
 }
 
-const SEVERAL_KEYS: &str = "Duplicate API key found";
-const NO_KEY: &str = "No API key found in request";
+fn several_keys() -> AuthError {
+    let reason = Refused::because(Reason::MalformedCredential, "the request has several keys");
+    refused("Duplicate API key found", reason)
+}
+
+fn no_key() -> AuthError {
+    refused("No API key found in request", Reason::MissingCredential)
+}
 
 impl TryFrom<String> for KeyName {
     type Error = InvalidHeaderName;

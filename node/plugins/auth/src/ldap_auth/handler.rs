@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     authentication::AuthError,
-    credential_check::{CredentialCheck, name_and_password, refused},
+    credential_check::{CredentialCheck, missing_or_invalid, name_and_password, refused},
     users::admit_user,
 };
 use http::{
@@ -68,7 +68,7 @@ impl CredentialCheck for PasswordCheck {
                 return Ok(());
             }
         }
-        Err(refused("Unauthorized"))
+        Err(refused("Unauthorized", missing_or_invalid(exchange)))
     }
 }
 

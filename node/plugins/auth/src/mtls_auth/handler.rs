@@ -17,8 +17,8 @@ use regex::Regex;
 use serde::Deserialize;
 use std::sync::Arc;
 use troop_plugin_api::{
-    AccessResult, CertificateRequest, Exchange, Handler, Misconfigured, Phases, Plugin, PluginError, Reply,
-    Setup, Subject as User, keys,
+    AccessResult, CertificateRequest, Exchange, Handler, Misconfigured, Phases, Plugin, PluginError, Reason,
+    Refused, Reply, Setup, Subject as User, keys,
 };
 use troop_plugins_shared::{config::wrong, secret_cache::SecretCache};
 use troop_schema::{Record, pki::Certificate};
@@ -135,7 +135,7 @@ impl CertificateCheck {
             if self.config.anonymous.is_none() {
                 exchange.shared.set(keys::LACKS_CERTIFICATE, ());
             }
-            return Err(self.refusal("No required TLS certificate was sent"));
+            return Err(self.refusal("No required TLS certificate was sent", Reason::MissingCredential));
         };
         let verified = match self.verify(exchange, sent).await? {
             Ok(verified) => verified,
@@ -160,7 +160,7 @@ impl CertificateCheck {
             &subject.name,
             "none of its names is that of a credential or a consumer",
         );
-        Err(self.refusal("Unauthorized"))
+        Err(self.refusal("Unauthorized", Reason::UnknownConsumer))
     }
 
     async fn verify(
@@ -236,23 +236,32 @@ impl CertificateCheck {
             subject.as_ref().map_or("", |subject| &subject.name),
             &invalid.reason,
         );
-        Err(self.refusal("TLS certificate failed verification"))
+        let reason = Refused::because(Reason::UntrustedCertificate, invalid.reason.clone());
+        Err(self.refusal("TLS certificate failed verification", reason))
     }
 
     fn check_subject(&self, name: &str) -> Result<(), AuthError> {
         match &self.subject_pattern {
             Some(pattern) if !pattern.is_match(name) => {
-                Err(Reply::error(403, "client certificate unauthorized").into())
+                let reason = Refused::because(
+                    Reason::UntrustedCertificate,
+                    "its subject does not match subject_regex",
+                );
+                Err(AuthError::refusal(
+                    Reply::error(403, "client certificate unauthorized"),
+                    reason,
+                ))
             }
             _ => Ok(()),
         }
     }
 
-    fn refusal(&self, message: &'static str) -> AuthError {
-        match &self.error_page {
-            Some(url) => Reply::empty(302).with_header(LOCATION, url.clone()).into(),
-            None => Reply::error(401, message).into(),
-        }
+    fn refusal(&self, message: &'static str, reason: impl Into<Refused>) -> AuthError {
+        let reply = match &self.error_page {
+            Some(url) => Reply::empty(302).with_header(LOCATION, url.clone()),
+            None => Reply::error(401, message),
+        };
+        AuthError::refusal(reply, reason)
     }
 
     fn set_ssl_headers(

@@ -18,12 +18,13 @@ use crate::{
 use http::{HeaderName, HeaderValue};
 use std::sync::Arc;
 use troop_plugin_api::{
-    AccessResult, Action, Consumer, Credential, Exchange, Handler, Phases, PluginError, Reply, Scheme, Setup,
-    Subject,
+    AccessResult, Action, Consumer, Credential, Exchange, Handler, Phases, PluginError, Reason, Refused,
+    Reply, Scheme, Setup, Subject,
 };
 use troop_plugins_shared::{
     body::Unreadable,
     form::{Field, FormBody},
+    stop,
 };
 use troop_web::{Arguments, query};
 use uuid::Uuid;
@@ -102,24 +103,41 @@ impl OAuth2Handler {
             };
             let text = format!("The HTTP method {method} is invalid for the {name} endpoint");
             let error = refused("invalid_method", text);
-            return Ok(challenge(405, &error, self.settings.realm.as_deref(), true).into());
+            let reply = challenge(405, &error, self.settings.realm.as_deref(), true);
+            return Ok(stop::refuse(
+                exchange,
+                reply,
+                Refused::because(Reason::InvalidRequest, "the endpoint takes only POST"),
+            ));
         }
         if !self.is_https(exchange) {
             let error = refused("access_denied", "You must use HTTPS");
-            return Ok(reply(400, error.members()).into());
+            let reason = Refused::because(Reason::InvalidRequest, "the endpoint needs HTTPS");
+            return Ok(stop::refuse(exchange, reply(400, error.members()), reason));
         }
         let parameters = match Parameters::read(exchange).await {
             Ok(parameters) => parameters,
             Err(Unreadable::Failed(_)) => {
-                return Ok(Reply::error(400, "The request body cannot be read").into());
+                let reply = Reply::error(400, "The request body cannot be read");
+                return Ok(stop::refuse(exchange, reply, Reason::InvalidRequest));
             }
-            Err(reason) => return reason.into_reply().map(Action::from),
+            Err(reason) => return stop::finish(Err(reason.into()), exchange),
         };
         let responded = match endpoint {
             Endpoint::Token => issue_token(&self.settings, &self.tokens, &parameters, exchange).await,
             Endpoint::Authorize => authorize(&self.settings, &self.tokens, &parameters, exchange).await,
         };
-        responded.map(Action::from)
+        let reply = responded?;
+        let reason = match reply.status {
+            ..=399 => return Ok(reply.into()),
+            401 => Reason::InvalidCredential,
+            _ => Reason::InvalidRequest,
+        };
+        Ok(stop::refuse(
+            exchange,
+            reply,
+            Refused::because(reason, "the endpoint issues no token or code for it"),
+        ))
     }
 
     fn is_https(&self, exchange: &Exchange<'_>) -> bool {
@@ -169,23 +187,28 @@ impl OAuth2Handler {
     }
 
     async fn authenticate(&self, exchange: &mut Exchange<'_>) -> Result<(), AuthError> {
-        let refuse = |error: &OAuthError, with_details| {
-            AuthError::from(challenge(
-                401,
-                error,
-                self.settings.realm.as_deref(),
-                with_details,
-            ))
+        let refuse = |error: &OAuthError, with_details, reason: Refused| {
+            AuthError::refusal(
+                challenge(401, error, self.settings.realm.as_deref(), with_details),
+                reason,
+            )
         };
         let found = read_token(&self.settings, exchange).await;
         let Some((token, place)) = found.map_err(AuthError::Body)? else {
             let error = refused("invalid_request", "The access token is missing");
-            return Err(refuse(&error, false));
+            return Err(refuse(&error, false, Reason::MissingCredential.into()));
         };
         if self.settings.hide_credentials {
             self.hide(place, exchange).await.map_err(AuthError::Body)?;
         }
-        let invalid = || refuse(&invalid_token(), true);
+        let invalid = || {
+            let detail = "the token is unknown, has expired or is for another service";
+            refuse(
+                &invalid_token(),
+                true,
+                Refused::because(Reason::InvalidCredential, detail),
+            )
+        };
         let service = service(exchange);
         let token = match find_credential(exchange, TOKENS, ACCESS_TOKEN, &token).await? {
             Some(found) => Some(found),
@@ -195,7 +218,11 @@ impl OAuth2Handler {
             .as_ref()
             .is_some_and(|token| reference(token.record(), "service").is_none());
         if is_for_all && !self.settings.global_credentials && service.is_some() {
-            return Err(self.global_token_refused().into());
+            let reason = Refused::because(
+                Reason::WrongAudience,
+                "it is global, and global_credentials is off",
+            );
+            return Err(AuthError::refusal(self.global_token_refused(), reason));
         }
         let token = token
             .filter(|token| is_valid(&self.settings, token, service))

@@ -9,7 +9,7 @@ use http::{HeaderName, HeaderValue, Method, Request, StatusCode, Uri, header::CO
 use serde::Deserialize;
 use std::fmt::Display;
 use troop_client::HttpClient;
-use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, PluginError};
+use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, PluginError, Reason};
 use troop_plugins_shared::{
     config::wrong,
     stop::{Stop, finish},
@@ -63,7 +63,7 @@ impl Policy {
                 self.headers.admit("opa", exchange, &headers);
                 Action::Continue
             }
-            Decision::Deny(reply) => reply.into(),
+            Decision::Deny(reply) => return Err(Stop::refusal(reply, Reason::AuthorizerDenied)),
         })
     }
 }
@@ -86,6 +86,6 @@ impl Handler for Policy {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        AccessResult::later(async move { finish(self.authorize(exchange).await) })
+        AccessResult::later(async move { finish(self.authorize(exchange).await, exchange) })
     }
 }

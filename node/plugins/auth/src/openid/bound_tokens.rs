@@ -33,7 +33,7 @@ impl Engine {
         }
         let binding = subject.claims.access.get("cnf");
         let bound_to = |name: &str| binding?.get(name)?.as_str();
-        let invalid = |reason: &str| Refusal::Invalid(reason.to_owned());
+        let invalid = |reason: &str| Refusal::invalid(reason);
         if let Some(expected) = options.certificate.of(bound_to("x5t#S256")).map_err(invalid)? {
             let hash = certificate(exchange).map(|der| digest(&SHA256, &der));
             let hash = hash.map(|hash| URL_SAFE_NO_PAD.encode(hash));

@@ -140,8 +140,8 @@ impl Engine {
             }
             // The service may have arguments with the same names.
             None if !self.is_callback(exchange.request.raw_path()) => Ok(None),
-            _ => Err(Refusal::Invalid(
-                "this browser has not begun this login, or too long ago".to_owned(),
+            _ => Err(Refusal::invalid(
+                "this browser has not begun this login, or too long ago",
             )),
         }
     }
@@ -249,9 +249,7 @@ impl Engine {
             None => !facts.names_issuer,
         };
         if !is_issuer {
-            return Err(Refusal::Invalid(
-                "the login is from another identity provider".to_owned(),
-            ));
+            return Err(Refusal::invalid("the login is from another identity provider"));
         }
         // Keycloak asks for a new login if its own part of it has expired, or was used in another tab.
         if returned.code.is_none() && returned.description.as_deref() == Some("authentication_expired") {
@@ -265,7 +263,7 @@ impl Engine {
                 .flat_map(|error| error.chars())
                 .take(100)
                 .collect();
-            return Err(Refusal::Invalid(format!(
+            return Err(Refusal::invalid(format!(
                 "the identity provider refused the login: {error}"
             )));
         };
@@ -273,7 +271,7 @@ impl Engine {
         let calls = ProviderCalls {
             provider: &provider,
             facts: &facts,
-            client: client.ok_or_else(|| Refusal::Invalid("the client was removed".to_owned()))?,
+            client: client.ok_or_else(|| Refusal::invalid("the client was removed"))?,
         };
         let mut grant = vec![
             ("grant_type", "authorization_code"),
@@ -290,7 +288,10 @@ impl Engine {
             let limit_s = max_age_s + self.options.token_rules.leeway_s;
             let is_recent = |since_s: u64| since_s.saturating_add(limit_s) >= login.began_s;
             if !time(&claims.id, "auth_time").is_some_and(is_recent) {
-                return Err(invalid(&TokenError::Claim("auth_time")));
+                return Err(invalid(&TokenError::claim(
+                    "auth_time",
+                    "the login is older than max_age",
+                )));
             }
         }
         let user = self.user_info(&calls, &tokens, &claims).await?;

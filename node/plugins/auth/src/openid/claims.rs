@@ -2,7 +2,9 @@
 //! A claim is looked for in the access token first, then in the ID token, then in the user info.
 
 use super::signature::ClaimMap;
+use crate::claim_details::{any_of, mismatch};
 use serde_json::Value;
+use troop_plugin_api::{Reason, Refused};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Claims {
@@ -89,6 +91,35 @@ impl Requirement {
                     .all(|claims| names.iter().all(|name| !claims.contains_key(name)))
             }
         }
+    }
+
+    /// Why claims that do not meet the requirement are refused.
+    pub fn refused(&self, claims: &Claims) -> Refused {
+        let detail = match self {
+            Requirement::Words { claim, any_of: words } => mismatch(
+                &claim.join("."),
+                claims.find(claim),
+                &any_of(words.iter().map(String::as_str)),
+            ),
+            Requirement::ClientRoles { any_of: roles } => {
+                let expected = format!("the role {}", any_of(roles.iter().map(|(_, role)| role.as_str())));
+                mismatch(
+                    "resource_access",
+                    claims.find(&["resource_access".to_owned()]),
+                    &expected,
+                )
+            }
+            Requirement::Without(names) => {
+                let detail = format!("the token must not have the claim {}", names.join(" or "));
+                return Refused::because(Reason::InvalidClaim, detail);
+            }
+        };
+        let reason = if self.is_audience() {
+            Reason::WrongAudience
+        } else {
+            Reason::InsufficientClaims
+        };
+        Refused::because(reason, detail)
     }
 
     pub fn is_audience(&self) -> bool {

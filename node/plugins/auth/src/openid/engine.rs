@@ -18,6 +18,7 @@ use super::{
     subject::Subject,
     token_kind::TokenKind,
 };
+use crate::claim_details::{any_of, mismatch};
 use serde_json::Value;
 use std::{
     sync::{Arc, atomic::AtomicU64},
@@ -162,7 +163,7 @@ impl Engine {
             self.ask(key, self.options.clients.first(), Question::UserInfo(token))
                 .await
         } else {
-            Err(Refusal::Invalid("not a signed token".to_owned()))
+            Err(Refusal::invalid("not a signed token"))
         }
     }
 
@@ -180,7 +181,7 @@ impl Engine {
         };
         if self.options.clients.iter().any(has_certificate) {
             // Calls to the provider show this client's certificate, which could count instead of the secret.
-            return Err(Refusal::Invalid("this client has no secret".to_owned()));
+            return Err(Refusal::invalid("this client has no secret"));
         }
         let key = self.subjects.hash("client", &[&id, &secret]);
         let own = self.options.clients.first();
@@ -267,12 +268,12 @@ impl Engine {
         let tokens = calls.tokens(grant).await;
         let mut tokens = tokens.map_err(|error| match (&question, error) {
             // The client of the request is not known, rather than ours.
-            (Question::ClientCredentials, error @ CallError::Client) => Refusal::Invalid(error.to_string()),
+            (Question::ClientCredentials, error @ CallError::Client) => Refusal::invalid(error.to_string()),
             (Question::ClientCredentials, error @ CallError::Rejected { status: 401, .. }) => {
-                Refusal::Invalid(error.to_string())
+                Refusal::invalid(error.to_string())
             }
             (Question::Refresh(_), error) if error.ends_refresh_token() => {
-                Refusal::Invalid(error.to_string())
+                Refusal::invalid(error.to_string())
             }
             (_, error) => refusal(error),
         })?;
@@ -296,7 +297,7 @@ impl Engine {
         self.check_kind(TokenKind::of_token(token))?;
         let issuer = found.get("iss").and_then(Value::as_str);
         if issuer.is_some_and(|issuer| !provider.issues(facts, issuer)) {
-            return Err(invalid(&TokenError::Claim("iss")));
+            return Err(invalid(&TokenError::issuer(issuer, [&*facts.issuer])));
         }
         let ends_s = time(&found, "exp");
         if ends_s.is_some() {
@@ -320,7 +321,8 @@ impl Engine {
             [only] => Some(only),
             all => all.iter().find(of_issuer),
         };
-        let provider = provider.ok_or_else(|| invalid(&TokenError::Claim("iss")))?;
+        let issuers = self.providers.iter().map(|provider| provider.configured_issuer());
+        let provider = provider.ok_or_else(|| invalid(&TokenError::issuer(issuer.as_deref(), issuers)))?;
         let rules = &self.options.token_rules;
         let claims = rules.verify(token, provider, &self.secrets()).await;
         let claims = claims.map_err(|error| invalid(&error))?;
@@ -335,7 +337,11 @@ impl Engine {
                 .iter()
                 .any(|own| audiences.iter().any(|one| one == own))
         {
-            return Err(invalid(&TokenError::Claim("aud")));
+            let expected = any_of(audiences.iter().map(String::as_str));
+            return Err(invalid(&TokenError::claim(
+                "aud",
+                mismatch("aud", claims.access.get("aud"), &expected),
+            )));
         }
         let tokens = Tokens {
             access: token.to_owned(),
@@ -356,7 +362,7 @@ impl Engine {
             Some(TokenKind::Other) => "not an access token",
             _ => return Ok(()),
         };
-        Err(Refusal::Invalid(reason.to_owned()))
+        Err(Refusal::invalid(reason))
     }
 
     /// What tokens say that the provider has just returned. `nonce` is that of the login.
@@ -378,13 +384,14 @@ impl Engine {
             let id = id.map_err(|error| invalid(&error))?;
             check_recipient(&id, &calls.client.id).map_err(|error| invalid(&error))?;
             if nonce.is_some() && id.get("nonce").and_then(Value::as_str) != nonce {
-                return Err(invalid(&TokenError::Claim("nonce")));
+                return Err(invalid(&TokenError::claim(
+                    "nonce",
+                    "the nonce is not that of the login",
+                )));
             }
             claims.id = id;
         } else if nonce.is_some() {
-            return Err(Refusal::Invalid(
-                "the identity provider returned no ID token".to_owned(),
-            ));
+            return Err(Refusal::invalid("the identity provider returned no ID token"));
         }
         // Some providers have access tokens in a format that only their own services can check.
         match rules.verify(&tokens.access, provider, &secrets).await {
@@ -409,9 +416,9 @@ impl Engine {
             return Ok(ClaimMap::new());
         }
         let user = match calls.user_info(&tokens.access).await {
-            Ok(user) if !claims.id.is_empty() && user.get("sub") != claims.id.get("sub") => {
-                Err(invalid(&TokenError::Claim("sub")))
-            }
+            Ok(user) if !claims.id.is_empty() && user.get("sub") != claims.id.get("sub") => Err(invalid(
+                &TokenError::claim("sub", "the user info is about another user"),
+            )),
             user => user.map_err(refusal),
         };
         match user {
@@ -446,13 +453,13 @@ pub(crate) fn failed(reason: &str) -> Refusal {
 pub(crate) fn invalid(error: &TokenError) -> Refusal {
     match error {
         TokenError::Provider(_) => Refusal::Failed(error.to_string()),
-        _ => Refusal::Invalid(error.to_string()),
+        _ => Refusal::Invalid(error.to_string(), error.refused()),
     }
 }
 
 pub(crate) fn refusal(error: CallError) -> Refusal {
     match error {
-        CallError::Refused(reason) => Refusal::Invalid(reason),
+        CallError::Refused(reason) => Refusal::invalid(reason),
         CallError::Client | CallError::Rejected { .. } | CallError::Failed(_) => {
             Refusal::Failed(error.to_string())
         }

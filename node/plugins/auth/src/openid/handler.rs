@@ -14,7 +14,8 @@ use crate::authentication::{AuthError, consumer_headers_and, finish, is_satisfie
 use futures_util::FutureExt as _;
 use http::{HeaderName, header::AUTHORIZATION};
 use std::sync::Arc;
-use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Phases, PluginError};
+use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Phases, PluginError, Reason, Refused};
+use troop_plugins_shared::stop::refuse;
 use troop_schema::typedef;
 
 pub(crate) struct OpenId {
@@ -129,10 +130,15 @@ impl OpenId {
             exchange.shared.explain_failure(reason.as_str());
             return Ok(reply.into());
         }
-        tracing::debug!(%refusal, "a client is not let in");
+        let refused = refusal.into_refused();
+        tracing::debug!(
+            reason = refused.reason.as_str(),
+            detail = refused.detail.as_deref(),
+            "a client is not let in"
+        );
         finish(
             exchange,
-            Err(AuthError::from(reply)),
+            Err(AuthError::refusal(reply, refused)),
             options.anonymous.as_deref(),
         )
         .await
@@ -172,7 +178,9 @@ impl OpenId {
             return Ok(action);
         }
         if options.methods.login && is_page_load(exchange) {
-            return engine.begin_login(exchange, is_https).await.map(Action::from);
+            let redirect = engine.begin_login(exchange, is_https).await?;
+            let reason = Refused::because(Reason::MissingCredential, "the browser is sent to the login");
+            return Ok(refuse(exchange, redirect, reason));
         }
         Err(Refusal::Missing)
     }
@@ -197,7 +205,7 @@ impl OpenId {
         let needed = || client.ok_or_else(|| Refusal::Failed("no client is configured".to_owned()));
         match presented {
             Presented::Token(token) => engine.by_token(token).await,
-            Presented::Several => Err(Refusal::Invalid("different tokens".to_owned())),
+            Presented::Several => Err(Refusal::invalid("different tokens")),
             Presented::Refresh(token) => engine.by_refresh_token(needed()?, token).await,
             Presented::Pair {
                 name,

@@ -22,9 +22,7 @@ impl Engine {
         let known = known.and_then(|text| self.cookie_keys.open(&self.purpose("logins"), &text));
         let known: Option<(u64, u64)> = known.and_then(|data| serde_json::from_slice(&data).ok());
         match known.filter(|(last_s, _)| now_s().saturating_sub(*last_s) < ROUND_TIME.as_secs()) {
-            Some((_, ROUNDS_MAX..)) => Err(Refusal::Invalid(
-                "the browser does not keep its session".to_owned(),
-            )),
+            Some((_, ROUNDS_MAX..)) => Err(Refusal::invalid("the browser does not keep its session")),
             known => Ok(known.map_or(0, |(_, rounds)| rounds)),
         }
     }

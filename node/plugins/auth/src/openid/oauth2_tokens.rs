@@ -45,7 +45,7 @@ pub(super) async fn subject(
     let ends_s =
         (number("expires_in") > 0).then(|| number("created_at").saturating_add(number("expires_in")));
     let service = exchange.info.service.map(|service| service.id.to_string());
-    let invalid = || Refusal::Invalid("the token has expired or is for another service".to_owned());
+    let invalid = || Refusal::invalid("the token has expired or is for another service");
     if ends_s.is_some_and(|ends_s| ends_s < now_s())
         || reference("service").is_none_or(|own| Some(own) != service.as_deref())
     {

@@ -5,7 +5,7 @@ use http::{
     header::{LOCATION, WWW_AUTHENTICATE},
 };
 use std::fmt;
-use troop_plugin_api::{Misconfigured, Reply};
+use troop_plugin_api::{Misconfigured, Reason, Refused, Reply};
 
 /// The value that a client's next proof must have (RFC 9449).
 pub(crate) const DPOP_NONCE: HeaderName = HeaderName::from_static("dpop-nonce");
@@ -14,8 +14,8 @@ pub(crate) const DPOP_NONCE: HeaderName = HeaderName::from_static("dpop-nonce");
 pub(crate) enum Refusal {
     /// The request has no credential.
     Missing,
-    /// The credential is not valid.
-    Invalid(String),
+    /// The credential is not valid. The text may be shown to the client, and the reason is for operators.
+    Invalid(String, Refused),
     /// The client does not prove that its token is its own.
     Unproven {
         /// As RFC 9449 names it.
@@ -28,10 +28,38 @@ pub(crate) enum Refusal {
     Forbidden {
         /// Whether a scope is missing.
         is_scope: bool,
+        /// May be shown to the client.
         reason: &'static str,
+        refused: Refused,
     },
     /// The provider or this node failed, so nothing is known of the client.
     Failed(String),
+}
+
+impl Refusal {
+    pub fn invalid(text: impl Into<String>) -> Self {
+        let text = text.into();
+        Refusal::Invalid(text.clone(), Refused::because(Reason::InvalidCredential, text))
+    }
+
+    /// For a client that is known, and lacks something other than a scope.
+    pub fn forbidden(reason: Reason, text: &'static str) -> Self {
+        Refusal::Forbidden {
+            is_scope: false,
+            reason: text,
+            refused: Refused::because(reason, text),
+        }
+    }
+
+    /// What operators are told.
+    pub fn into_refused(self) -> Refused {
+        match self {
+            Refusal::Missing => Reason::MissingCredential.into(),
+            Refusal::Invalid(_, refused) | Refusal::Forbidden { refused, .. } => refused,
+            Refusal::Unproven { reason, .. } => Refused::because(Reason::InvalidCredential, reason),
+            Refusal::Failed(reason) => Refused::because(Reason::Unavailable, reason),
+        }
+    }
 }
 
 /// Why a session has no new tokens.
@@ -57,7 +85,7 @@ impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Refusal::Missing => f.write_str("no credential"),
-            Refusal::Invalid(reason) | Refusal::Failed(reason) => f.write_str(reason),
+            Refusal::Invalid(reason, _) | Refusal::Failed(reason) => f.write_str(reason),
             Refusal::Unproven { reason, .. } | Refusal::Forbidden { reason, .. } => f.write_str(reason),
         }
     }
@@ -117,7 +145,7 @@ impl RefusalOptions {
     pub fn reply(&self, refusal: &Refusal) -> Reply {
         let (answer, code) = match refusal {
             Refusal::Missing => (&self.unauthorized, None),
-            Refusal::Invalid(_) => (&self.unauthorized, Some("invalid_token")),
+            Refusal::Invalid(..) => (&self.unauthorized, Some("invalid_token")),
             Refusal::Unproven { code, .. } => (&self.unauthorized, Some(*code)),
             Refusal::Forbidden { is_scope, .. } => {
                 (&self.forbidden, is_scope.then_some("insufficient_scope"))
@@ -173,11 +201,15 @@ mod tests {
     fn the_challenge_names_the_error_as_bearer_tokens_demand() {
         check(Refusal::Missing, 401, Some("Bearer realm=\"idp.test\""));
         check(
-            Refusal::Invalid("secret detail".to_owned()),
+            Refusal::invalid("secret detail"),
             401,
             Some("Bearer realm=\"idp.test\", error=\"invalid_token\""),
         );
-        let forbidden = |is_scope| Refusal::Forbidden { is_scope, reason: "" };
+        let forbidden = |is_scope| Refusal::Forbidden {
+            is_scope,
+            reason: "",
+            refused: Reason::InsufficientClaims.into(),
+        };
         check(
             forbidden(true),
             403,

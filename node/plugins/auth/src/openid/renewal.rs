@@ -167,7 +167,7 @@ impl Engine {
         let mut tokens = calls.tokens(grant).await.map_err(not_renewed)?;
         let claims = match self.claims(&calls, &mut tokens, None).await {
             // The old refresh token is used up. A new ID token is optional, so the session goes on with the old one.
-            Err(Refusal::Invalid(reason)) if reason == TokenError::UnknownKey.to_string() => {
+            Err(Refusal::Invalid(reason, _)) if reason == TokenError::UnknownKey.to_string() => {
                 tokens.id = None;
                 self.claims(&calls, &mut tokens, None).await?
             }

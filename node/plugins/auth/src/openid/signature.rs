@@ -3,10 +3,12 @@
 //! key: the two have different algorithms.
 
 use super::provider::{Provider, ProviderError};
+use crate::claim_details::{any_of, mismatch, wrong_time};
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use serde_json::{Map, Value};
 use thiserror::Error;
 use troop_jose::{KeySet, PUBLIC_KEY_ALGORITHMS, SECRET_ALGORITHMS, Token, VerifyingKey};
+use troop_plugin_api::{Reason, Refused};
 use troop_stdx::clock::now_s;
 
 /// Types of tokens that clients present and that providers return after a login. Others, such as logout tokens, have
@@ -93,16 +95,51 @@ pub(crate) enum TokenError {
     UnknownKey,
     #[error("invalid signature")]
     Signature,
+    /// With the reason for operators, which has values that the client must not learn.
     #[error("invalid claim {0}")]
-    Claim(&'static str),
+    Claim(&'static str, Refused),
     #[error("token expired")]
-    Expired,
+    Expired(Refused),
     /// Nothing is known of the token.
     #[error(transparent)]
     Provider(#[from] ProviderError),
 }
 
 pub(crate) type ClaimMap = Map<String, Value>;
+
+impl TokenError {
+    pub fn claim(claim: &'static str, detail: impl Into<String>) -> Self {
+        let reason = match claim {
+            "iss" => Reason::WrongIssuer,
+            "aud" | "azp" => Reason::WrongAudience,
+            "nbf" | "iat" => Reason::NotYetValid,
+            _ => Reason::InvalidClaim,
+        };
+        TokenError::Claim(claim, Refused::because(reason, detail.into()))
+    }
+
+    /// `expected` are the issuers that the configuration names.
+    pub fn issuer<'a>(received: Option<&str>, expected: impl IntoIterator<Item = &'a str>) -> Self {
+        let received = received.filter(|issuer| !issuer.is_empty()).map(Value::from);
+        TokenError::claim("iss", mismatch("iss", received.as_ref(), &any_of(expected)))
+    }
+
+    /// What operators are told.
+    pub fn refused(&self) -> Refused {
+        match self {
+            TokenError::Malformed => Reason::MalformedCredential.into(),
+            TokenError::Algorithm => {
+                Refused::because(Reason::InvalidSignature, "its algorithm is not allowed")
+            }
+            TokenError::UnknownKey => {
+                Refused::because(Reason::InvalidSignature, "the provider has no such key")
+            }
+            TokenError::Signature => Reason::InvalidSignature.into(),
+            TokenError::Claim(_, refused) | TokenError::Expired(refused) => refused.clone(),
+            TokenError::Provider(error) => Refused::because(Reason::Unavailable, error.to_string()),
+        }
+    }
+}
 
 impl TokenRules {
     /// The rules for tokens that the provider itself has returned. The configured algorithms are only for tokens
@@ -133,7 +170,9 @@ impl TokenRules {
             provider.facts().await?;
         }
         let check_issuer = || match provider.known() {
-            Some(facts) if !provider.issues(&facts, issuer) => Err(TokenError::Claim("iss")),
+            Some(facts) if !provider.issues(&facts, issuer) => {
+                Err(TokenError::issuer(Some(issuer), [&*facts.issuer]))
+            }
             _ => Ok(()),
         };
         check_issuer()?;
@@ -228,24 +267,32 @@ impl TokenRules {
     }
 
     pub fn check_times(&self, claims: &ClaimMap, now_s: u64) -> Result<(), TokenError> {
+        let no_time = |claim| {
+            let detail = mismatch(claim, claims.get(claim), "a number");
+            TokenError::Claim(claim, Refused::because(Reason::InvalidClaim, detail))
+        };
         let find = |claim: &'static str, rule: TimeRule| match rule {
-            TimeRule::Required => time(claims, claim).map(Some).ok_or(TokenError::Claim(claim)),
+            TimeRule::Required => time(claims, claim).map(Some).ok_or_else(|| no_time(claim)),
             TimeRule::Checked => Ok(time(claims, claim)),
             TimeRule::Ignored => Ok(None),
         };
         if let Some(ends) = find("exp", self.times.exp)? {
             if ends.saturating_add(self.leeway_s) <= now_s {
-                return Err(TokenError::Expired);
+                return Err(TokenError::Expired(Refused::because(
+                    Reason::Expired,
+                    wrong_time("exp", ends, now_s),
+                )));
             }
             let is_long = |max: u64| ends.saturating_sub(now_s) > max;
             if self.lifetime_max_s.is_some_and(is_long) {
-                return Err(TokenError::Claim("exp"));
+                let detail = wrong_time("exp", ends, now_s) + ", and later than is allowed";
+                return Err(TokenError::claim("exp", detail));
             }
         }
         let latest = now_s.saturating_add(self.leeway_s.max(AHEAD_S));
         for (claim, rule) in [("nbf", self.times.nbf), ("iat", self.times.iat)] {
-            if find(claim, rule)?.is_some_and(|time| time > latest) {
-                return Err(TokenError::Claim(claim));
+            if let Some(time) = find(claim, rule)?.filter(|time| *time > latest) {
+                return Err(TokenError::claim(claim, wrong_time(claim, time, now_s)));
             }
         }
         Ok(())
@@ -266,11 +313,12 @@ pub(crate) fn check_recipient(claims: &ClaimMap, client_id: &str) -> Result<(), 
         _ => (false, false),
     };
     let party = claims.get("azp").and_then(Value::as_str);
+    let wrong = |claim| TokenError::claim(claim, mismatch(claim, claims.get(claim), "the id of the client"));
     if !is_named {
-        return Err(TokenError::Claim("aud"));
+        return Err(wrong("aud"));
     }
     if (party.is_none() && !is_only) || party.is_some_and(|party| party != client_id) {
-        return Err(TokenError::Claim("azp"));
+        return Err(wrong("azp"));
     }
     Ok(())
 }

@@ -16,7 +16,7 @@ use http::{HeaderName, HeaderValue, header::AUTHORIZATION};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
-use troop_plugin_api::{Consumer, Credential, Exchange, Groups, LookupError, Subject as User, keys};
+use troop_plugin_api::{Consumer, Credential, Exchange, Groups, LookupError, Reason, Subject as User, keys};
 use uuid::Uuid;
 
 /// Each name takes a lookup in every request. Entra ID puts at most 200 groups into a token. A token with more is
@@ -130,6 +130,7 @@ impl Subject {
             refusal: unmet.map(|requirement| Refusal::Forbidden {
                 is_scope: requirement.is_scope(),
                 reason: "a required claim is missing",
+                refused: requirement.refused(&claims),
             }),
             has_other_audience: unmet.is_some_and(Requirement::is_audience),
             consumer: rules.consumer.name.clone().or(named),
@@ -150,15 +151,16 @@ impl Subject {
         if let Some(refusal) = &self.refusal {
             // MCP clients get another token only after a 401.
             if self.has_other_audience && exchange.shared.has(keys::PROTECTED_RESOURCE) {
-                return Err(Refusal::Invalid("the token is for another audience".to_owned()));
+                let text = "the token is for another audience".to_owned();
+                return Err(Refusal::Invalid(text, refusal.clone().into_refused()));
             }
             return Err(refusal.clone());
         }
         if self.consumer_groups.len() > CONSUMER_GROUPS_MAX {
-            return Err(Refusal::Forbidden {
-                is_scope: false,
-                reason: "the token names too many consumer groups",
-            });
+            return Err(Refusal::forbidden(
+                Reason::InvalidClaim,
+                "the token names too many consumer groups",
+            ));
         }
         let consumer = match &self.consumer {
             Some(name) => find_consumer_by(&rules.consumer.by, name, exchange).await,
@@ -167,19 +169,19 @@ impl Subject {
         let consumer = consumer.map_err(|error| Refusal::Failed(error.to_string()))?;
         let needs_consumer = rules.consumer.claim.is_some() || rules.consumer.name.is_some();
         if consumer.is_none() && needs_consumer && !rules.consumer.is_optional {
-            return Err(Refusal::Forbidden {
-                is_scope: false,
-                reason: "there is no such consumer",
-            });
+            return Err(Refusal::forbidden(
+                Reason::UnknownConsumer,
+                "there is no such consumer",
+            ));
         }
         let owner = consumer.as_ref().map_or(Uuid::nil(), |consumer| consumer.id);
         let claimed = ClaimedGroups::find(exchange, &self.consumer_groups, owner).await;
         let claimed = claimed.map_err(|error| Refusal::Failed(error.to_string()))?;
         if claimed.is_none() && rules.needs_consumer_group {
-            return Err(Refusal::Forbidden {
-                is_scope: false,
-                reason: "there is no such consumer group",
-            });
+            return Err(Refusal::forbidden(
+                Reason::GroupDenied,
+                "there is no such consumer group",
+            ));
         }
         let (credential, identifier) = (Arc::clone(&self.credential), self.identifier.clone());
         match consumer {

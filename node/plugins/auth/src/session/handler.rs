@@ -31,6 +31,7 @@ use troop_plugins_shared::{
     body::Unreadable,
     config::{secret, wrong},
     form::{Field, FormBody},
+    stop,
 };
 use troop_schema::Record;
 use troop_stdx::clock::now_s;
@@ -206,7 +207,7 @@ impl SessionHandler {
         exchange.shared.hide(COOKIE.as_str());
         let is_logout = match self.is_logout(exchange).await {
             Ok(is_logout) => is_logout,
-            Err(reason) => return reason.into_reply().map(Action::from),
+            Err(reason) => return stop::finish(Err(reason.into()), exchange),
         };
         if is_logout {
             if self.store.is_some() {

@@ -3,10 +3,11 @@
 use super::known;
 use regex::RegexSet;
 use serde::Deserialize;
-use troop_plugin_api::{AccessResult, Exchange, Handler, Misconfigured, Phases, Reply};
+use troop_plugin_api::{AccessResult, Exchange, Handler, Misconfigured, Phases, Reason, Refused, Reply};
 use troop_plugins_shared::{
     config::wrong,
     pattern::{HEADER_STEPS_MAX, Pattern, Undecided},
+    stop::refuse,
 };
 
 #[derive(Deserialize)]
@@ -73,12 +74,16 @@ impl Handler for BotCheck {
         exchange.request.each_header("user-agent", &mut |value| {
             agents.push(String::from_utf8_lossy(value).trim().to_owned())
         });
-        match agents.as_slice() {
-            [] => AccessResult::CONTINUE,
-            [agent] if self.admits(agent) => AccessResult::CONTINUE,
-            [_] => AccessResult::Done(Ok(Reply::error(403, "Forbidden").into())),
-            _ => AccessResult::Done(Ok(Reply::error(400, "Only one User-Agent header allowed").into())),
-        }
+        let (reply, refused) = match agents.as_slice() {
+            [] => return AccessResult::CONTINUE,
+            [agent] if self.admits(agent) => return AccessResult::CONTINUE,
+            [_] => (Reply::error(403, "Forbidden"), Reason::UserAgentDenied.into()),
+            _ => (
+                Reply::error(400, "Only one User-Agent header allowed"),
+                Refused::because(Reason::InvalidRequest, "it has several user agents"),
+            ),
+        };
+        AccessResult::Done(Ok(refuse(exchange, reply, refused)))
     }
 }
 

@@ -4,7 +4,8 @@ use ipnet::IpNet;
 use serde::Deserialize;
 use std::net::IpAddr;
 use troop_plugin_api::{
-    AccessResult, Action, ClientAddr, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, Session,
+    AccessResult, Action, ClientAddr, Exchange, Handler, Misconfigured, Phases, PluginError, Reason, Reply,
+    Session,
 };
 use troop_plugins_shared::config::wrong;
 
@@ -73,7 +74,11 @@ impl Handler for AddressCheck {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        AccessResult::Done(Ok(self.check(exchange.info.client.address)))
+        let action = self.check(exchange.info.client.address);
+        if matches!(action, Action::Respond(_)) {
+            exchange.shared.explain_refusal(Reason::AddressDenied);
+        }
+        AccessResult::Done(Ok(action))
     }
 
     fn preread(&self, session: &Session<'_>) -> Result<Action, PluginError> {

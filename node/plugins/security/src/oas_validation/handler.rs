@@ -13,12 +13,12 @@ use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use std::cmp::Reverse;
 use troop_declarative::openapi::{RequestReader, Spec};
-use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Phases, Reply};
+use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Phases, Reason, Refused, Reply};
 use troop_plugins_shared::{
     body::{self, Unreadable},
     forwarded_request,
     media_type::is_json,
-    stop::{Stop, finish},
+    stop::{Stop, finish, refuse},
 };
 use troop_schema::typedef;
 use troop_stdx::clock::now_s;
@@ -110,7 +110,7 @@ impl Validation {
         self.config.verbose_response || self.config.notify_only_request_validation_failure
     }
 
-    fn failure(&self, exchange: &Exchange<'_>, message: &'static str, reason: &str) -> Action {
+    fn failure(&self, exchange: &mut Exchange<'_>, message: &'static str, reason: &str) -> Action {
         if self.config.notify_only_request_validation_failure {
             let Some(left_out) = self.log_limit.admit(now_s()) else {
                 return Action::Continue;
@@ -125,10 +125,12 @@ impl Validation {
             );
             return Action::Continue;
         }
-        match self.config.verbose_response {
-            true => Reply::error(400, format!("{message}: {reason}")).into(),
-            false => Reply::error(400, message).into(),
-        }
+        let reply = match self.config.verbose_response {
+            true => Reply::error(400, format!("{message}: {reason}")),
+            false => Reply::error(400, message),
+        };
+        // `reason` can quote the request, so operators get only the message.
+        refuse(exchange, reply, Refused::because(Reason::InvalidRequest, message))
     }
 
     /// The most specific operation that has the method and the path, and whose parameters in the path fit.
@@ -264,10 +266,11 @@ impl Handler for Validation {
         }
         AccessResult::later(async move {
             let error = self.body_error(exchange, operation).await;
-            finish(error.map(|error| match error {
+            let outcome = error.map(|error| match error {
                 Some(reason) => self.failure(exchange, WRONG_BODY, &reason),
                 None => Action::Continue,
-            }))
+            });
+            finish(outcome, exchange)
         })
     }
 }

@@ -7,7 +7,9 @@ use super::{
 };
 use serde::Deserialize;
 use std::sync::Arc;
-use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Reply};
+use troop_plugin_api::{
+    AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Reason, Refused, Reply,
+};
 use troop_plugins_shared::{
     body::{self, Unreadable},
     config::wrong,
@@ -67,11 +69,13 @@ impl Validation {
         })
     }
 
-    fn refusal(&self, message: &'static str, reason: &str) -> Reply {
-        match self.explains {
+    /// `reason` can quote the request, so operators get only the message.
+    fn refusal(&self, message: &'static str, reason: &str) -> Stop {
+        let reply = match self.explains {
             true => Reply::error(400, format!("{message}: {reason}")),
             false => Reply::error(400, message),
-        }
+        };
+        Stop::refusal(reply, Refused::because(Reason::InvalidRequest, message))
     }
 
     /// The type of the body, if the request names exactly one, and that is allowed.
@@ -96,9 +100,7 @@ impl Validation {
             Err(reason @ Unreadable::Malformed(_)) => reason.to_string(),
             Err(reason) => return Err(reason.into()),
         };
-        Ok(self
-            .refusal("request body doesn't conform to schema", &reason)
-            .into())
+        Err(self.refusal("request body doesn't conform to schema", &reason))
     }
 }
 
@@ -108,19 +110,26 @@ impl Handler for Validation {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        let refused = |reply: Reply| AccessResult::Done(Ok(reply.into()));
         for parameter in &self.parameters {
             if let Err(reason) = parameter.validate(exchange, &Siblings::Unknown, self.explains) {
-                return refused(self.refusal("request param doesn't conform to schema", &reason));
+                let refusal = self.refusal("request param doesn't conform to schema", &reason);
+                return AccessResult::Done(finish(Err(refusal), exchange));
             }
         }
         let Some(validator) = &self.body else {
             return AccessResult::CONTINUE;
         };
         match self.allowed_type(exchange) {
-            None => refused(Reply::error(400, "specified Content-Type is not allowed")),
+            None => {
+                let reply = Reply::error(400, "specified Content-Type is not allowed");
+                let refused = Refused::because(Reason::InvalidRequest, "its content type is not allowed");
+                AccessResult::Done(finish(Err(Stop::refusal(reply, refused)), exchange))
+            }
             Some(content_type) if is_json(&content_type) => AccessResult::later(async move {
-                finish(self.validate_body(exchange, Arc::clone(validator)).await)
+                finish(
+                    self.validate_body(exchange, Arc::clone(validator)).await,
+                    exchange,
+                )
             }),
             Some(_) => AccessResult::CONTINUE,
         }

@@ -4,7 +4,7 @@ use aws_lc_rs::hmac::{HMAC_SHA256, Key, sign};
 use base64::Engine as _;
 use serde::Deserialize;
 use subtle::ConstantTimeEq as _;
-use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Reply};
+use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Reason, Reply};
 use troop_plugins_shared::{
     base64_engines::BASE64,
     body,
@@ -36,7 +36,7 @@ impl SignatureCheck {
 
     async fn check(&self, exchange: &mut Exchange<'_>) -> Result<Action, Stop> {
         // Kong: the response does not say what is wrong.
-        let refused = || Reply::error(400, "Bad request");
+        let refused = |reason: Reason| Stop::refusal(Reply::error(400, "Bad request"), reason);
         let header = |name| exchange.request.header(name).filter(|value| !value.is_empty());
         let headers = (
             header("webhook-id"),
@@ -44,17 +44,17 @@ impl SignatureCheck {
             header("webhook-signature"),
         );
         let (Some(id), Some(timestamp), Some(signature)) = headers else {
-            return Err(refused().into());
+            return Err(refused(Reason::MissingCredential));
         };
         if !self.is_recent(&timestamp) {
-            return Err(refused().into());
+            return Err(refused(Reason::Expired));
         }
         let body = body::signed(exchange).await?;
         let signed = sign(&self.key, &[&*id, &*timestamp, &*body].join(&b'.'));
         let expected = format!("v1,{}", BASE64.encode(signed));
         let is_signed: bool = expected.as_bytes().ct_eq(&signature).into();
         if body.is_empty() || !is_signed {
-            return Err(refused().into());
+            return Err(refused(Reason::InvalidSignature));
         }
         Ok(Action::Continue)
     }
@@ -74,7 +74,7 @@ impl Handler for SignatureCheck {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        AccessResult::later(async move { finish(self.check(exchange).await) })
+        AccessResult::later(async move { finish(self.check(exchange).await, exchange) })
     }
 }
 

@@ -156,7 +156,7 @@ impl Handler for Function {
         if let Some(gateway) = troop_plugin_api::gateway::current() {
             gateway.withhold_token(exchange);
         }
-        AccessResult::later(async move { finish(self.call(exchange).await) })
+        AccessResult::later(async move { finish(self.call(exchange).await, exchange) })
     }
 }
 

@@ -6,15 +6,18 @@
 use http::{HeaderName, HeaderValue};
 use serde::Deserialize;
 use troop_plugin_api::{
-    AccessResult, Action, Edits, Exchange, Handler, Misconfigured, Phases, Plugin, PluginError, Reply, Scope,
-    Setup,
+    AccessResult, Action, Edits, Exchange, Handler, Misconfigured, Phases, Plugin, PluginError, Reason,
+    Reply, Scope, Setup,
 };
-use troop_plugins_shared::limits::{
-    Allowance, LimitBy, Owner, Quota,
-    admission::{Admission, CounterSets},
-    period::Period,
-    redis_counts::RedisCounts,
-    set_number,
+use troop_plugins_shared::{
+    limits::{
+        Allowance, LimitBy, Owner, Quota,
+        admission::{Admission, CounterSets},
+        period::Period,
+        redis_counts::RedisCounts,
+        set_number,
+    },
+    stop::refuse,
 };
 use troop_stdx::clock::{now_ms, now_s};
 use uuid::Uuid;
@@ -151,7 +154,7 @@ impl Limiter {
         }
         let mut reply = Reply::error(self.status, self.message.clone());
         reply.headers = headers.into_headers();
-        reply.into()
+        refuse(exchange, reply, Reason::RateLimited)
     }
 
     /// Counts the request and writes what is left in each period. Returns `false` if one of them is over its

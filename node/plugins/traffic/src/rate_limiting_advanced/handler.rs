@@ -4,7 +4,7 @@ use super::throttling::{Throttling, ThrottlingOptions};
 use http::{HeaderName, HeaderValue, header};
 use serde::Deserialize;
 use troop_plugin_api::{
-    AccessResult, Action, Edits, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, Setup,
+    AccessResult, Action, Edits, Exchange, Handler, Misconfigured, Phases, PluginError, Reason, Reply, Setup,
 };
 use troop_plugins_shared::{
     config::read_part,
@@ -16,6 +16,7 @@ use troop_plugins_shared::{
         window_counters::WindowCounters,
         window_fields::{self, RefusalOptions},
     },
+    stop::refuse,
 };
 use troop_stdx::clock::now_ms;
 use uuid::Uuid;
@@ -157,7 +158,7 @@ impl Limiter {
         headers.set_number(header::RETRY_AFTER, self.refusal.retry_after_s(wait_s));
         let mut reply = Reply::error(self.refusal.status, self.message.clone());
         reply.headers = headers.into_headers();
-        reply.into()
+        refuse(exchange, reply, Reason::RateLimited)
     }
 
     /// `RateLimit-*` describe the window with the least remaining; of equal ones, the longest.

@@ -3,10 +3,13 @@
 //! for this; the gateway refuses larger ones while they arrive, as soon as they exceed the limit.
 
 use serde::Deserialize;
-use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, PluginError, Reply};
+use troop_plugin_api::{
+    AccessResult, Action, Exchange, Handler, Misconfigured, Phases, PluginError, Reason, Refused, Reply,
+};
 use troop_plugins_shared::{
     body::{self, Unreadable},
     config::wrong,
+    stop,
 };
 
 /// A body without `Content-Length` is buffered only if the limit is not larger than this.
@@ -47,16 +50,17 @@ impl SizeCheck {
         match body::whole(exchange).await {
             Ok(_) => Ok(Action::Continue),
             Err(Unreadable::TooLarge) => Ok(too_large(exchange)),
-            Err(reason) => reason.into_reply().map(Action::from),
+            Err(reason) => stop::finish(Err(reason.into()), exchange),
         }
     }
 }
 
 /// Kong: a client that sent `Expect: 100-continue` gets a 417.
-fn too_large(exchange: &Exchange<'_>) -> Action {
+fn too_large(exchange: &mut Exchange<'_>) -> Action {
     let expects = exchange.request.header("expect");
     let waits = expects.is_some_and(|value| value.eq_ignore_ascii_case(b"100-continue"));
-    Reply::error(if waits { 417 } else { 413 }, "Request size limit exceeded").into()
+    let reply = Reply::error(if waits { 417 } else { 413 }, "Request size limit exceeded");
+    stop::refuse(exchange, reply, Reason::TooLarge)
 }
 
 fn content_length(exchange: &Exchange<'_>) -> Option<u64> {
@@ -80,7 +84,8 @@ impl Handler for SizeCheck {
             Some(_) => AccessResult::CONTINUE,
             None if self.needs_length && !is_chunked(exchange) => {
                 let reply = Reply::error(411, "A valid Content-Length header is required");
-                AccessResult::Done(Ok(reply.into()))
+                let refused = Refused::because(Reason::InvalidRequest, "it has no Content-Length");
+                AccessResult::Done(Ok(stop::refuse(exchange, reply, refused)))
             }
             None => AccessResult::later(self.check_body(exchange)),
         }

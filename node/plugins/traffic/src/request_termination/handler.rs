@@ -13,7 +13,7 @@ use troop_plugins_shared::{
     config::wrong,
     form::{FormBody, query_object},
     header_names::hyphenated,
-    headers_json,
+    headers_json, stop,
 };
 
 pub(super) struct TerminationHandler {
@@ -95,7 +95,7 @@ impl TerminationHandler {
             Ok(raw) => raw,
             // The rest of the request is still worth showing.
             Err(Unreadable::TooLarge) => Bytes::new(),
-            Err(reason) => return reason.into_reply().map(Action::from),
+            Err(reason) => return stop::finish(Err(reason.into()), exchange),
         };
         let mut document = json!({
             "kong": {

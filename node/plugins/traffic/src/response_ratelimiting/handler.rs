@@ -7,8 +7,8 @@ use http::HeaderName;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use troop_plugin_api::{
-    AccessResult, Action, Exchange, Handler, LogRecord, Misconfigured, Phases, PluginError, Reply, Response,
-    Setup, Shared, keys,
+    AccessResult, Action, Exchange, Handler, LogRecord, Misconfigured, Phases, PluginError, Reason, Reply,
+    Response, Setup, Shared, keys,
 };
 use troop_plugins_shared::{
     config::{named_header, wrong},
@@ -20,6 +20,7 @@ use troop_plugins_shared::{
         redis_counts::RedisCounts,
         to_header_value,
     },
+    stop::refuse,
 };
 use troop_stdx::clock::now_s;
 
@@ -169,7 +170,8 @@ impl Limiter {
             && let Some(used_up) = usage.iter().find(is_used_up)
         {
             let name = &self.limits[used_up.at].name;
-            return Reply::error(429, format!("API rate limit exceeded for '{name}'")).into();
+            let reply = Reply::error(429, format!("API rate limit exceeded for '{name}'"));
+            return refuse(exchange, reply, Reason::RateLimited);
         }
         for Usage { at, periods } in &usage {
             exchange

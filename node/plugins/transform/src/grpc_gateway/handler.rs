@@ -139,7 +139,7 @@ impl Handler for Transcoder {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        AccessResult::later(async move { finish(self.transcode(exchange).await) })
+        AccessResult::later(async move { finish(self.transcode(exchange).await, exchange) })
     }
 
     fn header_filter(&self, shared: &mut Shared, response: &mut Response<'_>) -> Result<(), PluginError> {

@@ -192,7 +192,7 @@ impl Handler for Translator {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        AccessResult::later(async move { finish(self.translate(exchange).await) })
+        AccessResult::later(async move { finish(self.translate(exchange).await, exchange) })
     }
 
     fn header_filter(&self, shared: &mut Shared, response: &mut Response<'_>) -> Result<(), PluginError> {

@@ -261,7 +261,7 @@ impl Handler for Transformer {
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
         self.hidden.iter().for_each(|name| exchange.shared.hide(name));
         if !self.body.is_empty() || self.moves_form() {
-            return AccessResult::later(async move { stop::finish(self.run(exchange).await) });
+            return AccessResult::later(async move { stop::finish(self.run(exchange).await, exchange) });
         }
         let mut values = RequestValues::of(exchange);
         let rest = self.change(&mut values);

@@ -37,7 +37,7 @@ impl Handler for Templates {
     }
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        AccessResult::later(async move { finish(self.run(exchange).await) })
+        AccessResult::later(async move { finish(self.run(exchange).await, exchange) })
     }
 }
 

@@ -5,6 +5,7 @@ mod clients;
 mod hidden_cookies;
 mod possession;
 mod providers;
+mod reasons;
 mod sessions;
 
 use crate::test_caller::{ShowsCaller, caller};

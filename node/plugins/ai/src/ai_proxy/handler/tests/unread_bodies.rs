@@ -8,6 +8,7 @@ use futures_util::future::{LocalBoxFuture, ready};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{AccessResult, Edits, Exchange, Handler, Phases, Reply};
+use troop_plugins_shared::stop::Stop;
 use troop_plugins_testing::{TOO_LARGE, TestExchange, configured};
 
 const JSON: (&str, &str) = ("content-type", "application/json");
@@ -71,12 +72,16 @@ fn a_denied_model_cannot_hide_in_a_body_that_is_not_read() {
 struct UsedUp;
 
 impl CallLimit for UsedUp {
+    fn plugin(&self) -> &'static str {
+        "used-up"
+    }
+
     fn admit<'a>(
         &'a self,
         _: &'a PlannedCall<'a>,
         _: &'a mut Edits,
-    ) -> LocalBoxFuture<'a, Result<Box<dyn Permit>, Reply>> {
-        Box::pin(ready(Err(Reply::empty(429))))
+    ) -> LocalBoxFuture<'a, Result<Box<dyn Permit>, Stop>> {
+        Box::pin(ready(Err(Reply::empty(429).into())))
     }
 }
 
