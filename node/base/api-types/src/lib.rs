@@ -17,6 +17,7 @@ pub mod impact;
 pub mod import;
 pub mod lists;
 pub mod members;
+pub mod network;
 pub mod plugins;
 pub mod reason;
 pub mod routing;

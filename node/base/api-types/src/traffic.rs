@@ -1,9 +1,9 @@
-//! `/troop/traffic/services`, `/routes` and `/targets`: what became of the requests of the last hour, in the whole
-//! cluster. A request counts when the head of its response is known.
+//! `/troop/traffic/services`, `/routes`, `/targets`, `/consumers` and `/clients`: what became of the requests of the
+//! last hour, in the whole cluster. A request counts when the head of its response is known.
 
-use crate::{cluster::NodeId, reason::Reason, signals::Signals};
+use crate::{cluster::NodeId, network::Network, reason::Reason, signals::Signals};
 use serde::{Deserialize, Serialize};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use uuid::Uuid;
 
 /// How far back nodes keep their counts.
@@ -43,6 +43,17 @@ pub enum TrafficGroup {
     Routes,
     /// The addresses to which requests were sent. Each attempt counts, also one that was retried.
     Targets,
+    /// The consumers with the most requests.
+    Consumers,
+    /// The client addresses with the most requests and sessions.
+    Clients,
+}
+
+impl TrafficGroup {
+    /// Callers are too many to be counted exactly, so their reports have fewer figures.
+    pub fn is_of_callers(self) -> bool {
+        matches!(self, TrafficGroup::Consumers | TrafficGroup::Clients)
+    }
 }
 
 /// Which requests a report is about. Nodes send it to each other, so fields may be added but never renamed.
@@ -52,10 +63,14 @@ pub struct TrafficQuery {
     pub group: TrafficGroup,
     /// Only requests for these services. `None`: all.
     pub services: Option<Vec<Uuid>>,
-    /// Only requests of these routes. For [`TrafficGroup::Routes`].
+    /// Only requests of these routes. For [`TrafficGroup::Routes`], and for callers.
     pub routes: Option<Vec<Uuid>>,
     /// Only attempts at these addresses. For [`TrafficGroup::Targets`].
     pub addresses: Option<Vec<SocketAddr>>,
+    /// For [`TrafficGroup::Consumers`].
+    pub consumer: Option<Uuid>,
+    /// For [`TrafficGroup::Clients`].
+    pub client: Option<Network>,
     /// Seconds back from now.
     pub window_s: u64,
     /// Asks for a series with a point for each such interval.
@@ -87,7 +102,7 @@ pub struct TrafficReport {
     pub total: TrafficStats,
     /// Requests that got no route, whatever services and routes the query selects. They are no part of `total`.
     pub unrouted: TrafficStats,
-    /// Those with traffic: the most 5xx first, then the most requests.
+    /// Those with traffic: the most 5xx first, then the most requests. Callers are sorted by their requests alone.
     pub rows: Vec<TrafficRow>,
     /// Rows that are not listed.
     pub more: u64,
@@ -95,6 +110,9 @@ pub struct TrafficReport {
     pub series: Vec<TrafficPoint>,
     /// Some nodes have dropped rows with few requests to stay within their limits: rows may count too little.
     pub is_trimmed: bool,
+    /// In a report of callers: any caller, listed or not, may have had up to this many more requests than it shows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub undercount_max: Option<u64>,
     /// Nodes whose requests are counted.
     pub nodes: Vec<CountedNode>,
     /// Nodes whose requests are not, or not up to now.
@@ -110,6 +128,13 @@ pub struct TrafficRow {
     pub address: Option<SocketAddr>,
     /// The target of an upstream that has this address now, as `host:port`.
     pub target: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consumer: Option<TrafficEntity>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client: Option<IpAddr>,
+    /// In a row of a caller: why one of its latest requests was refused.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_refusal: Option<String>,
     #[serde(flatten)]
     pub stats: TrafficStats,
 }
@@ -128,6 +153,9 @@ pub struct TrafficStats {
     pub requests: u64,
     pub status_4xx: u64,
     pub status_5xx: u64,
+    /// In a report of callers: the requests that troop or a plugin has refused.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub refused: Option<u64>,
     /// Until the head of the response. `None` without requests.
     pub p50_ms: Option<f64>,
     pub p99_ms: Option<f64>,

@@ -73,6 +73,13 @@ impl Cause {
     pub fn as_str(self) -> &'static str {
         self.row().0
     }
+
+    pub(crate) fn text(self) -> &'static str {
+        match self {
+            Cause::PluginResponse => "a plugin responds",
+            _ => self.row().3,
+        }
+    }
 }
 
 /// A plugin as the cause of a response.
@@ -148,6 +155,15 @@ impl ErrorKind {
         let line = reason.lines().next().unwrap_or_default();
         self.detail = Some(line.chars().take(DETAIL_MAX_CHARS).collect::<String>().into());
         self
+    }
+
+    /// Whether troop or a plugin has decided against the request, as opposed to having failed.
+    pub fn is_refusal(&self) -> bool {
+        let is_own = !matches!(
+            self.cause,
+            Cause::UpstreamStatus | Cause::ClientClosed | Cause::PluginFailed
+        );
+        self.reason.is_some() || (is_own && (400..500).contains(&self.status))
     }
 
     pub(crate) fn is_server_error(&self) -> bool {

@@ -53,6 +53,7 @@ impl Counts {
             requests: self.requests,
             status_4xx: self.errors.total() - status_5xx,
             status_5xx,
+            refused: None,
             p50_ms: self.latencies.quantile_ms(0.5),
             p99_ms: self.latencies.quantile_ms(0.99),
             errors,

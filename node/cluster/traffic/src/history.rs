@@ -73,8 +73,7 @@ impl History {
     /// Merges slices that have become old enough, and drops those that are too old.
     pub fn age(&mut self, now_s: u64) {
         for mut slice in self.take_slices() {
-            // A slice from the future was counted before the clock was set back.
-            if slice.start + WINDOW_MAX_S + 2 * 60 < now_s || slice.start > now_s + 60 {
+            if is_expired(slice.start, now_s) {
                 continue;
             }
             slice.start = merged_start(slice.start, now_s).unwrap_or(slice.start);
@@ -131,8 +130,13 @@ impl History {
     }
 }
 
+/// A slice from the future was counted before the clock was set back.
+pub(crate) fn is_expired(start: u64, now_s: u64) -> bool {
+    start + WINDOW_MAX_S + 2 * 60 < now_s || start > now_s + 60
+}
+
 /// The start of the widest slice into which one with this start may be merged now.
-fn merged_start(start: u64, now_s: u64) -> Option<u64> {
+pub(crate) fn merged_start(start: u64, now_s: u64) -> Option<u64> {
     RESOLUTIONS_S.windows(2).rev().find_map(|pair| {
         let ((finer_window, finer), (_, width)) = (pair[0], pair[1]);
         let merged = start - start % width;

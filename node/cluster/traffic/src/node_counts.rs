@@ -4,16 +4,21 @@
 //! question goes to the members only. Both messages are JSON: fields may be added but never renamed.
 
 use crate::{
+    answer::Answer,
+    callers::{CallerHistory, CallerSlice},
     history::{HISTORY_MAX_BYTES, History},
     own_past::OwnPast,
     own_routes::{OwnRoutes, RouteGroups, group_of},
-    question::{Answer, Question},
+    question::Question,
     slice::Slice,
     tally::Tally,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use troop_api_types::{cluster::NodeId, traffic::is_own_past};
+use troop_api_types::{
+    cluster::NodeId,
+    traffic::{TrafficGroup, is_own_past},
+};
 
 /// What waits on an edge for the next delivery. As JSON it fits in a message of 4 MiB.
 const OUTBOX_MAX_BYTES: usize = 1 << 20;
@@ -32,6 +37,11 @@ pub struct NodeCounts {
     own_past: OwnPast,
     /// Of an edge, from its first delivery on.
     outbox: Option<History>,
+    callers: CallerHistory,
+    /// The callers that go with `outbox`.
+    undelivered_callers: CallerSlice,
+    /// The kinds of callers that this node counts.
+    caller_groups: Vec<TrafficGroup>,
     delivered_at: u64,
     edges: BTreeMap<NodeId, Edge>,
     /// When counts were last lost on their way from a worker.
@@ -44,6 +54,8 @@ struct Edge {
     heard_at: u64,
     /// `None` from a release that counts no signals.
     routes: Option<RouteGroups>,
+    /// The kinds of callers that it counts. Release 0.3.0 counts none, and passes none on.
+    caller_groups: Vec<TrafficGroup>,
 }
 
 /// From an edge to the node that it follows.
@@ -57,6 +69,8 @@ pub struct Delivery {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     own_pasts: Vec<Slice>,
     routes: BTreeMap<NodeId, RouteGroups>,
+    callers: CallerSlice,
+    caller_groups: BTreeMap<NodeId, Vec<TrafficGroup>>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -70,6 +84,10 @@ pub struct NodeAnswer {
     pub requests: Option<u64>,
     /// The same for its edges.
     pub edge_requests: Vec<(NodeId, u64)>,
+    /// Whether the question is about a kind of callers that the node itself does not count.
+    pub lacks_callers: bool,
+    /// The edges for which the same holds.
+    pub edges_without_callers: Vec<NodeId>,
 }
 
 impl Delivery {
@@ -86,13 +104,24 @@ impl NodeCounts {
             own_routes: OwnRoutes::default(),
             own_past: OwnPast::default(),
             outbox: None,
+            callers: CallerHistory::default(),
+            undelivered_callers: CallerSlice::default(),
+            caller_groups: vec![TrafficGroup::Consumers, TrafficGroup::Clients],
             delivered_at: 0,
             edges: BTreeMap::new(),
             lost_at: None,
         }
     }
 
+    /// For a node whose workers count no client addresses.
+    #[must_use]
+    pub fn without_clients(mut self) -> Self {
+        self.caller_groups.retain(|group| *group != TrafficGroup::Clients);
+        self
+    }
+
     pub fn add_tallies(&mut self, tallies: &[Tally], now_s: u64) {
+        self.add_callers(&CallerSlice::of(tallies), now_s);
         self.own_routes.add_tallies(tallies);
         let pasts = self.own_past.add_tallies(tallies, now_s);
         for history in self.histories() {
@@ -106,6 +135,7 @@ impl NodeCounts {
     pub fn add_delivery(&mut self, delivery: &Delivery, now_s: u64) {
         self.histories()
             .for_each(|history| history.add_slices(delivery.all_slices(), now_s));
+        self.add_callers(&delivery.callers, now_s);
         for &(id, since) in &delivery.edges {
             let (heard_at, routes) = (now_s, delivery.routes.get(&id).cloned());
             self.edges.insert(
@@ -114,6 +144,7 @@ impl NodeCounts {
                     since,
                     heard_at,
                     routes,
+                    caller_groups: delivery.caller_groups.get(&id).cloned().unwrap_or_default(),
                 },
             );
         }
@@ -126,13 +157,20 @@ impl NodeCounts {
     /// To be called every second.
     pub fn age(&mut self, now_s: u64) {
         self.own_routes.age(now_s);
+        self.callers.age(now_s);
         self.histories().for_each(|history| history.age(now_s));
         self.edges
             .retain(|_, edge| edge.heard_at.abs_diff(now_s) <= LEASE_S);
     }
 
     pub fn answer(&self, question: &Question) -> NodeAnswer {
-        let mut answer = question.answer(&self.history);
+        let group = question.query.group;
+        let lacks = |counted: &[TrafficGroup]| group.is_of_callers() && !counted.contains(&group);
+        let lacking = self.edges.iter().filter(|(_, edge)| lacks(&edge.caller_groups));
+        let mut answer = match group.is_of_callers() {
+            true => Answer::of_callers(self.callers.answer(question)),
+            false => Answer::of_entities(question, &self.history),
+        };
         answer.is_trimmed |= self.lost_at.is_some_and(|at| at >= question.from);
         let routes = question.query.routes.as_ref();
         let selected: Option<BTreeSet<u16>> = routes.map(|routes| routes.iter().map(group_of).collect());
@@ -148,6 +186,8 @@ impl NodeCounts {
                 .edge_routes()
                 .map(|(id, groups)| (id, requests(groups)))
                 .collect(),
+            lacks_callers: lacks(&self.caller_groups),
+            edges_without_callers: lacking.map(|(id, _)| *id).collect(),
             since: self.since,
             edges: self.edges().collect(),
             answer,
@@ -171,11 +211,17 @@ impl NodeCounts {
                 .entry(id)
                 .or_insert_with(|| if has_room { groups.clone() } else { Vec::new() });
         }
+        let of_edges = self
+            .edges
+            .iter()
+            .map(|(id, edge)| (*id, edge.caller_groups.clone()));
         Some(Delivery {
             edges,
             slices,
             own_pasts,
             routes,
+            caller_groups: of_edges.chain([(me, self.caller_groups.clone())]).collect(),
+            callers: std::mem::take(&mut self.undelivered_callers),
         })
     }
 
@@ -183,6 +229,14 @@ impl NodeCounts {
     pub fn put_back(&mut self, delivery: &Delivery, now_s: u64) {
         if let Some(outbox) = &mut self.outbox {
             outbox.add_slices(delivery.all_slices(), now_s);
+            self.undelivered_callers.add_all(&delivery.callers);
+        }
+    }
+
+    fn add_callers(&mut self, callers: &CallerSlice, now_s: u64) {
+        self.callers.add(callers, now_s);
+        if self.outbox.is_some() {
+            self.undelivered_callers.add_all(callers);
         }
     }
 
@@ -204,7 +258,7 @@ impl NodeCounts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{question::report, tally::Routing};
+    use crate::{answer::report, tally::Routing};
     use troop_api_types::traffic::{TrafficGroup, TrafficQuery, own_past_of};
 
     #[test]

@@ -2,6 +2,7 @@
 //! addition.
 
 use crate::{
+    caller::{Caller, CallerCounts},
     cause::ErrorKind,
     counts::{Counts, Errors},
     latency::{CLASSES, Latencies},
@@ -27,6 +28,8 @@ pub struct Tally {
     /// `None` for requests that were sent nowhere, or whose attempts all failed.
     pub backend: Option<SocketAddr>,
     pub signals: Signals,
+    /// The worker adds them when it hands the tally over.
+    pub callers: Vec<(Caller, CallerCounts)>,
     classes: [u32; CLASSES],
     pub(crate) errors: Errors,
     /// They count for the backend only. Their requests have a response from elsewhere.
@@ -39,6 +42,7 @@ impl Tally {
             routing,
             backend,
             signals: Signals::default(),
+            callers: Vec::new(),
             classes: [0; CLASSES],
             errors: Errors::default(),
             failed_attempts: Errors::default(),

@@ -2,8 +2,9 @@
 
 use super::*;
 use crate::{
+    answer::{Answer, report},
     cause::{Cause, ErrorKind},
-    question::{Question, report},
+    question::Question,
     tally::Routing,
 };
 use troop_api_types::{
@@ -41,7 +42,7 @@ fn routes(window_s: u64) -> TrafficQuery {
 fn ask(histories: &[&History], query: TrafficQuery, now_s: u64) -> TrafficReport {
     let question = Question::new(query, now_s);
     let answers = histories.iter().map(|history| {
-        let sent = serde_json::to_vec(&question.answer(history)).expect("JSON");
+        let sent = serde_json::to_vec(&Answer::of_entities(&question, history)).expect("JSON");
         assert!(sent.len() < 4 << 20, "{}", sent.len());
         serde_json::from_slice(&sent).expect("an answer")
     });

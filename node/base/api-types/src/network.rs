@@ -1,0 +1,85 @@
+//! One IP address or a network, as operators write it.
+
+use ipnet::{IpNet, Ipv4Net};
+use serde::{Deserialize, Serialize};
+use std::{fmt, net::IpAddr, str::FromStr};
+
+/// The prefix of IPv6 addresses that stand for IPv4 addresses has this many bits.
+const MAPPED_PREFIX: u8 = 96;
+
+/// Always in its normal form: without host bits, and as IPv4 if it is IPv4 written as IPv6.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Network(IpNet);
+
+impl Network {
+    pub fn contains(self, address: IpAddr) -> bool {
+        self.0.contains(&address.to_canonical())
+    }
+
+    /// Its first and its last address.
+    pub fn bounds(self) -> (IpAddr, IpAddr) {
+        (self.0.network(), self.0.broadcast())
+    }
+}
+
+impl FromStr for Network {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let net = text.parse::<IpAddr>().map(IpNet::from).or_else(|_| text.parse());
+        let net = net
+            .map_err(|_| "expected an IP address or a network, such as 203.0.113.0/24")?
+            .trunc();
+        let mapped = match (net, net.network().to_canonical()) {
+            (IpNet::V6(own), IpAddr::V4(first)) => Ipv4Net::new(first, own.prefix_len() - MAPPED_PREFIX).ok(),
+            _ => None,
+        };
+        Ok(Network(mapped.map_or(net, IpNet::V4)))
+    }
+}
+
+impl fmt::Display for Network {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0.prefix_len() == self.0.max_prefix_len() {
+            true => self.0.addr().fmt(f),
+            false => self.0.fmt(f),
+        }
+    }
+}
+
+impl TryFrom<String> for Network {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        text.parse()
+    }
+}
+
+impl From<Network> for String {
+    fn from(network: Network) -> Self {
+        network.to_string()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_network_has_one_spelling() {
+        for (text, normal) in [
+            ("10.1.2.3/32", "10.1.2.3"),
+            ("10.1.2.3/8", "10.0.0.0/8"),
+            ("::ffff:10.1.2.3", "10.1.2.3"),
+            ("::ffff:10.1.2.3/120", "10.1.2.0/24"),
+            ("::ffff:10.1.2.3/95", "::fffe:0:0/95"),
+            ("2001:DB8:0::1/64", "2001:db8::/64"),
+        ] {
+            assert_eq!(text.parse::<Network>().unwrap().to_string(), normal);
+        }
+        for text in ["", "anna", "10.1.2", "10.1.2.3/33", "10.1.2.3:80", " 10.1.2.3"] {
+            assert!(text.parse::<Network>().is_err(), "{text}");
+        }
+    }
+}

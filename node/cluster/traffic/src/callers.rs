@@ -1,0 +1,9 @@
+//! Who sends the requests: consumers and client addresses. Clients can have any number of addresses, so only the heaviest
+//! callers are kept, together with a bound on the error of their counts.
+
+mod history;
+mod summary;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use history::{CallerAnswer, CallerHistory, CallerSlice, report};

@@ -1,0 +1,267 @@
+//! The callers of the last hour, in slices that are merged as they age, like those of the other counts.
+//!
+//! A slice has a summary for all requests and one for each route. So a caller that spreads its requests over many routes is
+//! found, and a flood at one route does not hide the callers of another.
+
+use super::summary::Summary;
+use crate::{
+    caller::{Caller, CallerCounts},
+    history::{is_expired, merged_start},
+    question::Question,
+    tally::Tally,
+};
+use serde::{Deserialize, Serialize};
+use std::{cmp::Reverse, collections::BTreeMap};
+use troop_api_types::traffic::{
+    TrafficEntity, TrafficGroup, TrafficPoint, TrafficQuery, TrafficReport, TrafficRow,
+};
+use uuid::Uuid;
+
+/// The callers of a summary for all routes. Their counts lack at most 0.2 % of all requests.
+pub(super) const CALLERS_MAX: usize = 500;
+/// The callers of one route. Their counts lack at most 0.5 % of its requests.
+const ROUTE_CALLERS_MAX: usize = 200;
+const ROUTE_CALLERS_MIN: usize = 2;
+/// The callers of all routes of a slice together. With 64 bytes each and 140 slices, the history stays below 48 MiB.
+pub(super) const ROUTE_ENTRIES_MAX: usize = 4_096;
+/// A summary itself takes as much memory as this many callers.
+const SUMMARY_ENTRIES: usize = 2;
+/// While a question adds up summaries, the sum is compacted at this size. That adds little to the error.
+const SUM_MAX: usize = 16_000;
+
+/// Whose requests a summary counts. The route and its service are `None` in the summary for all requests.
+type Scope = (TrafficGroup, Option<(Uuid, Uuid)>);
+
+#[derive(Debug, Default)]
+pub(crate) struct CallerHistory {
+    /// By their start, in seconds since 1970.
+    slices: BTreeMap<u64, CallerSlice>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(from = "SentSlice", into = "SentSlice")]
+pub(crate) struct CallerSlice {
+    summaries: BTreeMap<Scope, Summary>,
+    /// The requests of the routes whose summaries were dropped at the limit.
+    dropped: u64,
+}
+
+/// JSON has no keys that are tuples.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct SentSlice {
+    summaries: Vec<(Scope, Summary)>,
+    dropped: u64,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct CallerAnswer {
+    summary: Summary,
+    series: Vec<CallerCounts>,
+    pub is_trimmed: bool,
+}
+
+impl CallerHistory {
+    pub fn add(&mut self, slice: &CallerSlice, now_s: u64) {
+        if !slice.is_empty() {
+            self.slices.entry(now_s).or_default().add_all(slice);
+        }
+    }
+
+    pub fn age(&mut self, now_s: u64) {
+        for (start, slice) in std::mem::take(&mut self.slices) {
+            if is_expired(start, now_s) {
+                continue;
+            }
+            let merged = self
+                .slices
+                .entry(merged_start(start, now_s).unwrap_or(start))
+                .or_default();
+            match merged.is_empty() {
+                true => *merged = slice,
+                false => merged.add_all(&slice),
+            }
+        }
+    }
+
+    pub fn answer(&self, question: &Question) -> CallerAnswer {
+        let query = &question.query;
+        let is_of_all_routes = query.routes.is_none() && query.services.is_none();
+        let selects = question.route_filter();
+        let mut answer = CallerAnswer {
+            series: vec![CallerCounts::default(); question.points().count()],
+            ..CallerAnswer::default()
+        };
+        for (start, slice) in self.slices.iter().filter(|(start, _)| question.has_time(**start)) {
+            if !is_of_all_routes && slice.dropped > 0 {
+                answer.summary.undercount_max += slice.dropped;
+                answer.is_trimmed = true;
+            }
+            for ((group, routed), summary) in &slice.summaries {
+                let is_selected = match routed {
+                    None => is_of_all_routes,
+                    Some((route, service)) => !is_of_all_routes && selects(route, service),
+                };
+                if *group == query.group && is_selected {
+                    answer.add(summary, query, question.point_of(*start));
+                }
+            }
+        }
+        answer.summary.compact(4 * CALLERS_MAX);
+        answer
+    }
+
+    #[cfg(test)]
+    pub(super) fn entries(&self) -> usize {
+        let summaries = self.slices.values().flat_map(|slice| slice.summaries.values());
+        summaries.map(|summary| summary.callers().len()).sum()
+    }
+}
+
+impl CallerAnswer {
+    fn add(&mut self, summary: &Summary, query: &TrafficQuery, point: Option<usize>) {
+        let is_wanted = |caller| match caller {
+            Caller::Client(address) => query.client.is_none_or(|network| network.contains(address)),
+            Caller::Consumer(id) => query.consumer.is_none_or(|wanted| wanted == id),
+        };
+        let part = (query.client.is_some() || query.consumer.is_some()).then(|| summary.filtered(is_wanted));
+        let part = part.as_ref().unwrap_or(summary);
+        self.summary.add_all(part);
+        if self.summary.callers().len() > 2 * SUM_MAX {
+            self.summary.compact(SUM_MAX);
+        }
+        if let Some(counts) = point.and_then(|point| self.series.get_mut(point)) {
+            counts.add(&part.total);
+        }
+    }
+}
+
+impl CallerSlice {
+    /// It is not compacted, because it is only made to be added to other slices.
+    pub fn of(tallies: &[Tally]) -> Self {
+        let mut slice = CallerSlice::default();
+        for tally in tallies {
+            let routed = Some((tally.routing.route, tally.routing.service));
+            for (caller, counts) in &tally.callers {
+                for scope in [None, routed] {
+                    let summary = slice.summaries.entry((caller.group(), scope)).or_default();
+                    summary.add(*caller, counts);
+                }
+            }
+        }
+        slice
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.summaries.is_empty()
+    }
+
+    pub fn add_all(&mut self, later: &CallerSlice) {
+        self.dropped += later.dropped;
+        for (scope, summary) in &later.summaries {
+            let sum = self.summaries.entry(*scope).or_default();
+            sum.add_all(summary);
+            sum.compact(scope.1.map_or(CALLERS_MAX, |_| ROUTE_CALLERS_MAX));
+        }
+        if self.route_entries() > ROUTE_ENTRIES_MAX {
+            self.share_by_requests();
+        }
+        while self.route_entries() > ROUTE_ENTRIES_MAX {
+            self.drop_quiet_routes();
+        }
+    }
+
+    fn of_routes(&self) -> impl Iterator<Item = (&Scope, &Summary)> {
+        self.summaries.iter().filter(|(scope, _)| scope.1.is_some())
+    }
+
+    fn route_entries(&self) -> usize {
+        self.of_routes()
+            .map(|(_, summary)| summary.callers().len() + SUMMARY_ENTRIES)
+            .sum()
+    }
+
+    /// Each route keeps callers in proportion to its requests, so the busiest routes stay the most exact.
+    fn share_by_requests(&mut self) {
+        let all: u64 = self.of_routes().map(|(_, summary)| summary.total.requests).sum();
+        for (_, summary) in self.summaries.iter_mut().filter(|(scope, _)| scope.1.is_some()) {
+            let share = summary.total.requests * (ROUTE_ENTRIES_MAX as u64 / 2) / all.max(1);
+            summary.compact((share as usize).clamp(ROUTE_CALLERS_MIN, ROUTE_CALLERS_MAX));
+        }
+    }
+
+    fn drop_quiet_routes(&mut self) {
+        let mut ranked: Vec<_> = self
+            .of_routes()
+            .map(|(scope, own)| (own.total.requests, *scope))
+            .collect();
+        ranked.sort_unstable();
+        for (requests, scope) in &ranked[..ranked.len().div_ceil(4)] {
+            self.summaries.remove(scope);
+            self.dropped += requests;
+        }
+    }
+}
+
+impl From<SentSlice> for CallerSlice {
+    fn from(SentSlice { summaries, dropped }: SentSlice) -> Self {
+        let summaries = summaries.into_iter().collect();
+        CallerSlice { summaries, dropped }
+    }
+}
+
+impl From<CallerSlice> for SentSlice {
+    fn from(CallerSlice { summaries, dropped }: CallerSlice) -> Self {
+        let summaries = summaries.into_iter().collect();
+        SentSlice { summaries, dropped }
+    }
+}
+
+/// Adds up the answers of all nodes. The report has no names, and no lists of nodes.
+pub(crate) fn report<'a>(
+    question: &Question,
+    answers: impl Iterator<Item = &'a CallerAnswer>,
+) -> TrafficReport {
+    let mut sum = Summary::default();
+    let mut series: Vec<_> = question
+        .points()
+        .map(|at| (at, CallerCounts::default()))
+        .collect();
+    for answer in answers {
+        sum.add_all(&answer.summary);
+        for ((_, counts), own) in series.iter_mut().zip(&answer.series) {
+            counts.add(own);
+        }
+    }
+    sum.compact(usize::MAX);
+    let mut rows: Vec<_> = sum.callers().map(row).collect();
+    rows.sort_by_key(|row| Reverse(row.stats.requests));
+    let point = |(at, counts): (u64, CallerCounts)| TrafficPoint {
+        at,
+        stats: counts.shown(),
+    };
+    TrafficReport {
+        total: sum.total.shown(),
+        rows,
+        series: series.into_iter().map(point).collect(),
+        undercount_max: Some(sum.undercount_max),
+        ..TrafficReport::default()
+    }
+}
+
+fn row((caller, counts): (Caller, &CallerCounts)) -> TrafficRow {
+    let last_refusal = counts
+        .last_refusal
+        .map(|(cause, reason)| reason.map_or(cause.text(), |own| own.text()));
+    let mut row = TrafficRow {
+        last_refusal: last_refusal.map(str::to_owned),
+        stats: counts.shown(),
+        ..TrafficRow::default()
+    };
+    match caller {
+        Caller::Client(address) => row.client = Some(address),
+        Caller::Consumer(id) => row.consumer = Some(TrafficEntity { id, name: None }),
+    }
+    row
+}
