@@ -48,6 +48,7 @@ pub fn gateway_options(
         sends_request_id: settings.headers_upstream.request_id,
         allows_debug_header: settings.allow_debug_header,
         samples_requests: settings.request_sample,
+        counts_clients: settings.count_client_addresses,
         charset: charset(&settings.response_charset),
         compression: compression(settings),
         body_files: settings.body_files_max_size.limit().map(|_| body_files(settings)),

@@ -480,6 +480,9 @@ settings! {
         /// configuration change would affect real traffic. The sample contains methods, hosts, paths and header
         /// names. It does not contain query strings, header values, bodies or client addresses.
         request_sample: bool = "on";
+        /// Counts the requests of the busiest client addresses in memory, for `troop top --by clients`. With `off`, the
+        /// node counts no addresses, and `troop tail` does not show them.
+        count_client_addresses: bool = "on";
         /// Makes `ai-mcp-proxy` behave as in older releases during an
         /// [upgrade](../operate/upgrade-steps.md#from-91f41cf-to-020). While this setting is on, the plugin accepts
         /// any origin by default and forwards clients' tokens to the APIs that its tools call. The plugin also does

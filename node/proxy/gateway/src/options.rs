@@ -46,6 +46,8 @@ pub struct GatewayOptions {
     pub allows_debug_header: bool,
     /// Whether a sample of recent requests is kept.
     pub samples_requests: bool,
+    /// Whether traffic reports and `tail` have the addresses of clients.
+    pub counts_clients: bool,
     /// Named in the `Content-Type` of texts that have none.
     pub charset: Charset,
     /// Of responses; `None` turns it off.
@@ -343,6 +345,7 @@ impl Default for GatewayOptions {
             sends_request_id: true,
             allows_debug_header: false,
             samples_requests: true,
+            counts_clients: true,
             charset: Charset::Utf8,
             compression: None,
             error_pages: ErrorPages::default(),

@@ -15,6 +15,7 @@ use std::{
     sync::{Arc, atomic::AtomicBool},
 };
 use troop_telemetry::trace::SentRequest;
+use uuid::Uuid;
 
 /// The name of a value in [`Shared`](crate::Shared), together with the type of that value.
 pub struct Key<T>(&'static str, PhantomData<fn() -> T>);
@@ -84,6 +85,9 @@ pub const SENT_REQUESTS: Key<Vec<SentRequest>> = Key::new("sent requests");
 pub const FAILED_HEADERS: Key<HeaderMap> = Key::new("failed response headers");
 /// A handler of `fail_over` sets this to find errors in the body of a response with 200.
 pub const BODY_CHECK: Key<BodyCheck> = Key::new("body check");
+/// A handler sets this when it refuses a credential that is proven to be this consumer's, such as an expired token with a
+/// valid signature. The request then counts as that consumer's in traffic reports and `troop tail`.
+pub const REFUSED_CONSUMER: Key<Uuid> = Key::new("refused consumer");
 /// The identities that later handlers have replaced or withdrawn.
 pub(crate) const EARLIER_IDENTITIES: Key<Vec<Identity>> = Key::new("earlier identities");
 pub(crate) const CONSUMER_GROUPS: Key<Arc<ConsumerGroups>> = Key::new("consumer groups");

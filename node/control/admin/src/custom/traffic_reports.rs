@@ -1,5 +1,5 @@
-//! `GET /troop/traffic/services`, `/routes` and `/targets`: the requests of the last hour in the whole cluster. A role
-//! that is limited to some entities gets only what concerns its services.
+//! `GET /troop/traffic/services`, `/routes`, `/targets`, `/consumers` and `/clients`: the requests of the last hour in the
+//! whole cluster. A role that is limited to some entities gets only what concerns its services.
 //!
 //! Without a name in the query, they need no quorum: traffic matters most when something is broken.
 
@@ -13,10 +13,17 @@ use crate::{
 };
 use http::StatusCode;
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, net::SocketAddr, ops::RangeInclusive};
-use troop_api_types::traffic::{
-    TrafficEntity, TrafficGroup, TrafficQuery, TrafficReport, TrafficStats, WINDOW_MAX_S,
-    message_without_details, resolution_s,
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    ops::RangeInclusive,
+};
+use troop_api_types::{
+    network::Network,
+    traffic::{
+        TrafficEntity, TrafficGroup, TrafficQuery, TrafficReport, TrafficStats, WINDOW_MAX_S,
+        message_without_details, resolution_s,
+    },
 };
 use troop_catalog::{Found, Selector};
 use troop_stdx::clock::now_ms;
@@ -31,11 +38,19 @@ macro_rules! parameters {
             Parameter::integer("window", "Seconds back from now, at most 3600; the default is 300"),
             Parameter::integer("step", "Adds a series with a point for each interval of so many seconds"),
             Parameter::integer("size", "Rows at most, up to 1000; the default is 100"),
-            Parameter::integer("before_revision", "Only requests that were routed with an earlier revision"),
-            Parameter::integer("since_revision", "Only requests that were routed with this revision or a later one"),
         ]
     };
 }
+
+const ROUTE: Parameter = Parameter::non_empty_text("route", "Only the route with this name or id");
+const BEFORE: Parameter = Parameter::integer(
+    "before_revision",
+    "Only requests that were routed with an earlier revision",
+);
+const SINCE: Parameter = Parameter::integer(
+    "since_revision",
+    "Only requests that were routed with this revision or a later one",
+);
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     EndpointDef::get(
@@ -45,7 +60,7 @@ pub(super) const ENDPOINTS: &[EndpointDef] = &[
     )
     .summary("Requests, errors and response times of each service, on all nodes")
     .errors(&[404])
-    .parameters(parameters!()),
+    .parameters(parameters!(BEFORE, SINCE)),
     EndpointDef::get(
         "/troop/traffic/routes",
         Needs::AnyRole,
@@ -53,10 +68,7 @@ pub(super) const ENDPOINTS: &[EndpointDef] = &[
     )
     .summary("Requests, errors and response times of each route, on all nodes")
     .errors(&[404])
-    .parameters(parameters!(Parameter::non_empty_text(
-        "route",
-        "Only the route with this name or id"
-    ))),
+    .parameters(parameters!(ROUTE, BEFORE, SINCE)),
     EndpointDef::get(
         "/troop/traffic/targets",
         Needs::AnyRole,
@@ -64,10 +76,36 @@ pub(super) const ENDPOINTS: &[EndpointDef] = &[
     )
     .summary("Attempts, errors and response times of each address of a backend, on all nodes")
     .errors(&[404])
-    .parameters(parameters!(Parameter::non_empty_text(
-        "upstream",
-        "Only the addresses that the upstream with this name or id has now"
-    ))),
+    .parameters(parameters!(
+        Parameter::non_empty_text(
+            "upstream",
+            "Only the addresses that the upstream with this name or id has now"
+        ),
+        BEFORE,
+        SINCE
+    )),
+    EndpointDef::get(
+        "/troop/traffic/consumers",
+        Needs::AnyRole,
+        handler!(traffic, TrafficGroup::Consumers),
+    )
+    .summary("Requests, errors and refusals of the busiest consumers, on all nodes")
+    .errors(&[404])
+    .parameters(parameters!(
+        ROUTE,
+        Parameter::non_empty_text("consumer", "Only the consumer with this name or id")
+    )),
+    EndpointDef::get(
+        "/troop/traffic/clients",
+        Needs::AnyRole,
+        handler!(traffic, TrafficGroup::Clients),
+    )
+    .summary("Requests, errors and refusals of the busiest client addresses, on all nodes")
+    .errors(&[404])
+    .parameters(parameters!(
+        ROUTE,
+        Parameter::non_empty_text("client", "Only this address or network")
+    )),
 ];
 
 const WINDOW_DEFAULT_S: u64 = 300;
@@ -81,7 +119,13 @@ async fn traffic(api: &ApiContext, request: &ApiRequest, group: TrafficGroup) ->
     let mut is_trimmed = false;
     if is_limited && query.services.is_none() {
         let all = TrafficQuery {
-            group: TrafficGroup::Services,
+            // Sessions of TCP and UDP have callers too, and only the rows of routes show their services.
+            group: if group.is_of_callers() {
+                TrafficGroup::Routes
+            } else {
+                TrafficGroup::Services
+            },
+            with_signals: group.is_of_callers(),
             step_s: None,
             ..query.clone()
         };
@@ -114,11 +158,15 @@ async fn query(
             "invalid option (step: expected a multiple of {resolution} for a window of {window_s} seconds)"
         )));
     }
-    for (name, own) in [
-        ("route", TrafficGroup::Routes),
-        ("upstream", TrafficGroup::Targets),
+    for (name, is_taken) in [
+        ("route", group == TrafficGroup::Routes || group.is_of_callers()),
+        ("upstream", group == TrafficGroup::Targets),
+        ("consumer", group == TrafficGroup::Consumers),
+        ("client", group == TrafficGroup::Clients),
+        ("before_revision", !group.is_of_callers()),
+        ("since_revision", !group.is_of_callers()),
     ] {
-        if group != own && request.query.get(name).is_some() {
+        if !is_taken && request.query.get(name).is_some() {
             return Err(ApiError::bad(format!(
                 "invalid option ({name}: this endpoint does not take it)"
             )));
@@ -132,6 +180,8 @@ async fn query(
             .map(|id| vec![id]),
         routes: named(api, request, "route", "routes").await?.map(|id| vec![id]),
         addresses: upstream.map(|id| targets(api, id).into_keys().collect()),
+        consumer: named(api, request, "consumer", "consumers").await?,
+        client: client(request)?,
         window_s,
         step_s,
         before_revision: number(request, "before_revision", 0..=u64::MAX)?,
@@ -140,7 +190,17 @@ async fn query(
     })
 }
 
-fn number(request: &ApiRequest, name: &str, range: RangeInclusive<u64>) -> Result<Option<u64>, ApiError> {
+/// The address or network in the argument `client`.
+pub(super) fn client(request: &ApiRequest) -> Result<Option<Network>, ApiError> {
+    let network = request.query.get("client").map(str::parse).transpose();
+    network.map_err(|reason| ApiError::bad(format!("invalid option (client: {reason})")))
+}
+
+pub(super) fn number(
+    request: &ApiRequest,
+    name: &str,
+    range: RangeInclusive<u64>,
+) -> Result<Option<u64>, ApiError> {
     let parse = |text: &str| {
         let number = text.parse().ok().filter(|number| range.contains(number));
         let (min, max) = (range.start(), range.end());
@@ -202,14 +262,23 @@ pub(super) fn find(
     Ok(api.catalog.find(view, entity, &Selector::Id(id), now_ms())?)
 }
 
+/// The name of a route or a service, or else the user name or the custom id of a consumer.
+pub(super) fn name_of(found: &Found) -> Option<String> {
+    let mut names = ["name", "username", "custom_id"].into_iter();
+    names
+        .find_map(|field| found.record.get(field)?.as_str())
+        .map(str::to_owned)
+}
+
 fn visible_services(
     api: &ApiContext,
     view: &dyn ReadView,
     all: &TrafficReport,
 ) -> Result<Vec<Uuid>, ApiError> {
     let mut visible = Vec::new();
-    for service in all.rows.iter().filter_map(|row| row.service.as_ref()) {
-        visible.extend(find(api, view, "services", service.id)?.map(|found| found.id));
+    let services = all.rows.iter().filter_map(|row| Some(row.service.as_ref()?.id));
+    for service in services.collect::<BTreeSet<_>>() {
+        visible.extend(find(api, view, "services", service)?.map(|found| found.id));
     }
     Ok(visible)
 }
@@ -220,12 +289,13 @@ fn add_names(api: &ApiContext, view: &dyn ReadView, report: &mut TrafficReport) 
     let add_name = |entity: &str, named: &mut Option<TrafficEntity>| -> Result<Option<Found>, ApiError> {
         let Some(named) = named else { return Ok(None) };
         let found = find(api, view, entity, named.id)?;
-        named.name = found.as_ref().and_then(|found| text(found, "name"));
+        named.name = found.as_ref().and_then(name_of);
         Ok(found)
     };
     let mut targets_of_host = BTreeMap::new();
     for row in &mut report.rows {
         add_name("routes", &mut row.route)?;
+        add_name("consumers", &mut row.consumer)?;
         let host = add_name("services", &mut row.service)?.and_then(|service| text(&service, "host"));
         let Some((host, address)) = host.zip(row.address) else {
             continue;

@@ -25,6 +25,7 @@ use crate::{
 use arc_swap::{ArcSwap, Cache};
 use std::{
     cell::{Cell, RefCell},
+    net::IpAddr,
     ops::Deref,
     rc::Rc,
     sync::{
@@ -43,7 +44,7 @@ use troop_http::{
 };
 use troop_impact::{RecentRequests, Sampler};
 use troop_runtime::coarse_ms;
-use troop_stdx::{budget::Budget, clock::now_us, descriptors};
+use troop_stdx::{ClientAddr, budget::Budget, clock::now_us, descriptors};
 
 /// `Sun, 06 Nov 1994 08:49:37 GMT`
 const DATE_LENGTH: usize = 29;
@@ -242,6 +243,15 @@ impl Worker {
             self.logs_requests.set(logger.is_some() || self.is_tailed.get());
             self.access_loggers.replace(loggers);
         }
+    }
+
+    /// The address by which a client is counted. `None` for a unix socket, or if addresses are not counted.
+    #[inline]
+    pub fn counted_address(&self, client: ClientAddr) -> Option<IpAddr> {
+        client
+            .ip()
+            .filter(|_| self.options.counts_clients)
+            .map(|address| address.to_canonical())
     }
 
     /// Whether the next request gets a line in the access log.

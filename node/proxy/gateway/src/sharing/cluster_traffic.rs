@@ -1,5 +1,5 @@
-//! Traffic by service, route and target in the whole cluster: edges hand their counts to the node that they follow, and
-//! a query adds up those of all members.
+//! Traffic by service, route, target and caller in the whole cluster: edges hand their counts to the node that they
+//! follow, and a query adds up those of all members.
 
 use crate::observe::traffic::collector::TrafficCollector;
 use std::{
@@ -45,7 +45,10 @@ fn add_up(
         answers.remove(&id);
     }
     let (mut since, mut requests) = (BTreeMap::new(), BTreeMap::<u64, u64>::new());
+    let mut without_callers = Vec::new();
     for (id, answer) in &answers {
+        without_callers.extend(answer.lacks_callers.then_some(*id));
+        without_callers.extend(&answer.edges_without_callers);
         since.insert(*id, answer.since);
         since.extend(answer.edges.iter().copied());
         requests.extend(answer.requests.map(|count| (*id, count)));
@@ -54,7 +57,8 @@ fn add_up(
     let answers: Vec<_> = answers.into_values().map(|node| node.answer).collect();
     let mut report = report(question, &answers);
     for MemberStatus { id, name, role, .. } in nodes {
-        if let Some(&since) = since.get(&id) {
+        let lacks_callers = without_callers.contains(&id);
+        if let Some(&since) = since.get(&id).filter(|_| !lacks_callers) {
             report.nodes.push(CountedNode {
                 id,
                 name,
@@ -65,9 +69,12 @@ fn add_up(
             continue;
         }
         let reason = match role {
+            _ if lacks_callers => {
+                "does not count such callers: count_client_addresses is off, or its release is older"
+            }
             MemberRole::Edge => "has not sent its counts to a member that responds",
             _ if replies.iter().any(|reply| reply.node == id && reply.is_refused) => {
-                "runs a release that does not count traffic, or is starting"
+                "runs a release that does not count this traffic, or is starting"
             }
             _ => "does not respond",
         };
@@ -163,7 +170,7 @@ mod tests {
         assert_eq!(
             reasons,
             [
-                "runs a release that does not count traffic, or is starting",
+                "runs a release that does not count this traffic, or is starting",
                 "does not respond"
             ]
         );

@@ -20,6 +20,7 @@ use troop_http::{ConnectionTimer, HeaderOverlay, HeaderTable, ProxyError, Refusa
 use troop_plugin_api::{Action, Client, Phases, Reply, Scope, Session, Shared, UpstreamFailure};
 use troop_router::{ConnectionInfo, Protocols, UNSPECIFIED_ADDRESS};
 use troop_stdx::ClientAddr;
+use troop_traffic::{Caller, Cause, ErrorKind, Routing};
 
 /// What a stream on a port of `proxy_listen` can be. One on `stream_listen` can always be something else too.
 pub(crate) const OF_INGRESS: Protocols = Protocols {
@@ -116,6 +117,16 @@ pub(crate) struct RoutedSession {
     pub shared: Shared,
 }
 
+impl RoutedSession {
+    pub fn routing(&self, config: &CompiledConfig) -> Routing {
+        Routing {
+            route: self.route.id,
+            service: self.route.service.as_ref().map(|own| own.id).unwrap_or_default(),
+            ..config.routing()
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SessionBytes {
     pub received: u64,
@@ -177,8 +188,28 @@ impl StreamSession {
         })
     }
 
-    /// Runs the plugins of the preread phase. Returns the service if none rejects the session.
-    pub async fn run_preread(&self, routed: &RoutedSession) -> Result<Arc<Service>, StreamError> {
+    /// Runs the plugins of the preread phase, and counts the session for its client. Returns the service if no plugin
+    /// rejects the session.
+    pub async fn run_preread(
+        &self,
+        config: &CompiledConfig,
+        routed: &RoutedSession,
+    ) -> Result<Arc<Service>, StreamError> {
+        let admitted = self.run_plugins(routed).await;
+        let kind = match &admitted {
+            Err(error @ StreamError::Rejected(_)) => ErrorKind::new(error.status(), Cause::PluginResponse),
+            Err(error) => ErrorKind::new(error.status(), Cause::Other),
+            Ok(_) => ErrorKind::new(200, Cause::UpstreamStatus),
+        };
+        let (worker, routing) = (&self.worker, routed.routing(config));
+        let callers = [worker.counted_address(self.client).map(Caller::Client), None];
+        worker
+            .traffic
+            .count_request((&routing, &None), callers, |_| {}, |counts| counts.count(&kind));
+        admitted
+    }
+
+    async fn run_plugins(&self, routed: &RoutedSession) -> Result<Arc<Service>, StreamError> {
         if routed.chain.is_contended() && !Box::pin(routed.chain.admit()).await {
             return Err(self.refused(Refusal::RouteShed));
         }

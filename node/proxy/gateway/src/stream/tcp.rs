@@ -153,17 +153,15 @@ async fn run_session(
     }
     let mut session_end = SessionEnd::default();
     let routed = session.route(&config, protocols);
-    let mut routing = config.routing();
-    if let Ok(RoutedSession { route, .. }) = &routed {
-        routing.route = route.id;
-        routing.service = route.service.as_ref().map(|own| own.id).unwrap_or_default();
-    }
+    let routing = routed
+        .as_ref()
+        .map_or_else(|_| config.routing(), |own| own.routing(&config));
     session.timer.request.begin(&routing);
     let alpn = routed.as_ref().ok().and_then(|routed| routed.route.alpn.clone());
     let tls = tls.map(|acceptor| acceptor.with_alpn(alpn));
     let mut answered = None;
     let outcome = match &routed {
-        Ok(routed) => match session.run_preread(routed).await {
+        Ok(routed) => match session.run_preread(&config, routed).await {
             Ok(service) => relay(&session, &config, routed, &service, stream, tls, &mut session_end).await,
             Err(reason) => {
                 let tls = tls.filter(|_| routed.protocols.tls);

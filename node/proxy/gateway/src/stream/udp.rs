@@ -211,7 +211,7 @@ async fn relay(
     mut datagrams: Receiver<Bytes>,
     session_end: &mut SessionEnd,
 ) -> Result<(), StreamError> {
-    let service = session.run_preread(routed).await?;
+    let service = session.run_preread(config, routed).await?;
     let worker = &*session.worker;
     make_room(worker, || worker.admission.has_room_for(Holder::of(&service))).await;
     let mut share = session.admit(&service).await?;

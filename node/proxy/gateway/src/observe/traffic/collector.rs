@@ -19,7 +19,7 @@ use troop_stdx::clock::now_s;
 use troop_traffic::{Failures, NodeCounts, ResponseCounts, ServiceFacts, ServiceTotals, Tally};
 use uuid::Uuid;
 
-/// For each worker. It sends two a second, and one more for each thousand routes that had a request.
+/// For each worker. It sends two a second, and one more for each thousand routes or few thousand callers.
 const BATCHES_MAX: usize = 16;
 /// An edge whose delivery is refused keeps it for the next one.
 const DELIVERIES_MAX: usize = 64;
@@ -46,12 +46,18 @@ impl TrafficCollector {
     pub(crate) fn start(
         config: &Arc<ArcSwap<CompiledConfig>>,
         workers: usize,
+        counts_clients: bool,
         tasks: &TaskSet,
     ) -> (Arc<Self>, TallySender) {
         let (batches, from_workers) = mpsc::channel(BATCHES_MAX * workers);
         let (deliveries, from_edges) = mpsc::channel(DELIVERIES_MAX);
+        let counts = NodeCounts::new(now_s());
         let collector = Arc::new(TrafficCollector {
-            counts: Mutex::new(NodeCounts::new(now_s())),
+            counts: Mutex::new(if counts_clients {
+                counts
+            } else {
+                counts.without_clients()
+            }),
             totals: Mutex::default(),
             failing: ArcSwap::default(),
             upstream_problems: ArcSwap::default(),

@@ -1,6 +1,8 @@
 //! The tallies of one worker: one for each route and backend that had a request since the table was last emptied, so
-//! its size does not depend on the configuration. A full table is handed over early.
+//! its size does not depend on the configuration. Callers are counted for each tally.
+//! A full table is handed over early.
 
+use foldhash::HashMap;
 use std::{
     cell::RefCell,
     net::SocketAddr,
@@ -11,12 +13,14 @@ use std::{
 };
 use tokio::sync::mpsc;
 use troop_api_types::signals::Signal;
-use troop_traffic::{Routing, Tally, Wait};
+use troop_traffic::{Caller, CallerCounts, Routing, Tally, Wait};
 
 const SLOT_BITS: u32 = 11;
 const SLOTS: usize = 1 << SLOT_BITS;
 /// Half of the slots, so that a search ends after one or two. They take half a megabyte.
 const TALLIES_MAX: usize = SLOTS / 2;
+/// Pairs of a tally and a caller. Their map takes a third of a megabyte.
+const CALLERS_MAX: usize = 3_500;
 /// Greater than any index.
 const FREE: u16 = u16::MAX;
 /// Ticks of a worker between two handovers.
@@ -36,6 +40,8 @@ struct Table {
     /// Open addressing. A slot has an index into `tallies`.
     slots: [u16; SLOTS],
     tallies: Vec<Tally>,
+    /// By the index of their tally.
+    callers: HashMap<(u16, Caller), CallerCounts>,
     ticks: u8,
     sender: Option<TallySender>,
 }
@@ -46,6 +52,7 @@ impl TrafficTable {
         TrafficTable(RefCell::new(Table {
             slots: [FREE; SLOTS],
             tallies: Vec::new(),
+            callers: HashMap::default(),
             ticks: 0,
             sender,
         }))
@@ -53,15 +60,31 @@ impl TrafficTable {
 
     #[inline]
     pub fn count(&self, routing: &Routing, backend: &Option<SocketAddr>, count: impl FnOnce(&mut Tally)) {
+        count(self.0.borrow_mut().find(routing, backend).1);
+    }
+
+    /// Counts a request for its route and backend, and for its client address and its consumer.
+    #[inline]
+    pub fn count_request(
+        &self,
+        (routing, backend): (&Routing, &Option<SocketAddr>),
+        callers: [Option<Caller>; 2],
+        count: impl FnOnce(&mut Tally),
+        count_caller: impl Fn(&mut CallerCounts),
+    ) {
         let table = &mut *self.0.borrow_mut();
-        let mut slot = first_slot(routing, backend);
-        while let Some(tally) = table.tallies.get_mut(usize::from(table.slots[slot])) {
-            if tally.routing == *routing && tally.backend == *backend {
-                return count(tally);
-            }
-            slot = (slot + 1) % SLOTS;
+        let (index, tally) = table.find(routing, backend);
+        count(tally);
+        let [client, consumer] = callers;
+        if let Some(client) = client {
+            count_caller(table.counts_of(index, client));
         }
-        count(table.insert(slot, routing, backend));
+        if let Some(consumer) = consumer {
+            count_caller(table.counts_of(index, consumer));
+        }
+        if table.callers.len() >= CALLERS_MAX {
+            table.hand_over();
+        }
     }
 
     #[cold]
@@ -87,19 +110,42 @@ impl TrafficTable {
 }
 
 impl Table {
+    /// The tally with its index. It is added if it is missing.
+    #[inline(always)]
+    fn find(&mut self, routing: &Routing, backend: &Option<SocketAddr>) -> (u16, &mut Tally) {
+        let mut slot = first_slot(routing, backend);
+        let index = loop {
+            let index = self.slots[slot];
+            match self.tallies.get(usize::from(index)) {
+                Some(tally) if tally.routing == *routing && tally.backend == *backend => break index,
+                Some(_) => slot = (slot + 1) % SLOTS,
+                None => break self.insert(slot, routing, backend),
+            }
+        };
+        (index, &mut self.tallies[usize::from(index)])
+    }
+
+    fn counts_of(&mut self, tally: u16, caller: Caller) -> &mut CallerCounts {
+        self.callers.entry((tally, caller)).or_default()
+    }
+
     #[cold]
-    fn insert(&mut self, mut slot: usize, routing: &Routing, backend: &Option<SocketAddr>) -> &mut Tally {
+    fn insert(&mut self, mut slot: usize, routing: &Routing, backend: &Option<SocketAddr>) -> u16 {
         if self.tallies.len() == TALLIES_MAX {
             self.hand_over();
             slot = first_slot(routing, backend);
         }
-        let index = self.tallies.len();
-        self.slots[slot] = index as u16;
+        let index = self.tallies.len() as u16;
+        self.slots[slot] = index;
         self.tallies.push(Tally::new(*routing, *backend));
-        &mut self.tallies[index]
+        index
     }
 
+    #[cold]
     fn hand_over(&mut self) {
+        for ((index, caller), counts) in self.callers.drain() {
+            self.tallies[usize::from(index)].callers.push((caller, counts));
+        }
         let next = Vec::with_capacity(self.tallies.len());
         let batch = std::mem::replace(&mut self.tallies, next);
         self.slots.fill(FREE);

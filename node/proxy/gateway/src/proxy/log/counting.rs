@@ -1,12 +1,14 @@
-//! Counts a request for its service, route and backend when the head of its response is known.
-//! A request without an error costs a search in the worker's table and one addition.
+//! Counts a request for its service, route, backend and callers when the head of its response is known.
+//! A request without an error costs one search for its route, one for each caller, and an addition for each.
 
 use crate::proxy::RequestState;
 use http::StatusCode;
 use std::time::Duration;
 use troop_api_types::signals::Signal;
 use troop_http::{ClientRequest, KnownHeader};
-use troop_traffic::{Cause, ErrorKind, latency};
+use troop_plugin_api::keys;
+use troop_traffic::{Caller, CallerCounts, Cause, ErrorKind, Tally, latency};
+use uuid::Uuid;
 
 impl RequestState<'_> {
     #[inline]
@@ -20,8 +22,31 @@ impl RequestState<'_> {
             return self.count_with_errors(status, class);
         }
         let backend = self.attempt_log.current_backend();
-        let traffic = &worker.traffic;
-        traffic.count(&self.routing, &backend, |tally| tally.count_response(class));
+        let (place, callers) = ((&self.routing, &backend), self.callers(self.consumer()));
+        worker.traffic.count_request(
+            place,
+            callers,
+            |tally| tally.count_response(class),
+            CallerCounts::count_success,
+        );
+    }
+
+    #[inline]
+    pub fn consumer(&self) -> Option<Uuid> {
+        let id = self.identity.as_ref()?.consumer.id;
+        (!id.is_nil()).then_some(id)
+    }
+
+    /// A consumer whose own credential was refused, for example an expired token, is still the caller.
+    pub fn consumer_or_refused(&self) -> Option<Uuid> {
+        self.consumer()
+            .or_else(|| self.shared.value(keys::REFUSED_CONSUMER).copied())
+    }
+
+    #[inline]
+    fn callers(&self, consumer: Option<Uuid>) -> [Option<Caller>; 2] {
+        let client = self.client.worker.counted_address(self.address);
+        [client.map(Caller::Client), consumer.map(Caller::Consumer)]
     }
 
     /// Counts whether a request with the header `Upgrade` has got its WebSocket. Errors have counts of their own, unless
@@ -75,15 +100,25 @@ impl RequestState<'_> {
             Cause::NoAddress | Cause::NoTarget | Cause::ConnectionsShort
         );
         let backend = self.attempt_log.current_backend().filter(|_| !has_none);
+        let count = |tally: &mut Tally| match kind.status {
+            ..300 | 304 => tally.count_response(class),
+            300..400 => {
+                tally.count_response(class);
+                tally.signals.count(Signal::Redirect);
+            }
+            _ => tally.count_error(class, kind),
+        };
+        // A refusal can be a redirect, which is no error.
+        let of_caller = self
+            .cause
+            .as_deref()
+            .filter(|own| own.is_refusal())
+            .unwrap_or(kind);
+        let callers = self.callers(self.consumer_or_refused());
         worker
             .traffic
-            .count(&routing, &backend, |tally| match kind.status {
-                ..300 | 304 => tally.count_response(class),
-                300..400 => {
-                    tally.count_response(class);
-                    tally.signals.count(Signal::Redirect);
-                }
-                _ => tally.count_error(class, kind),
+            .count_request((&routing, &backend), callers, count, |counts| {
+                counts.count(of_caller)
             });
     }
 }
