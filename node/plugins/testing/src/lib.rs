@@ -80,6 +80,8 @@ pub struct TestResult {
     pub action: Result<Option<Reply>, PluginError>,
     /// Why the handler says that it refuses the request.
     pub reason: Option<Refused>,
+    /// The consumer whose credential the handler has refused.
+    pub refused_consumer: Option<Uuid>,
     /// Header changes for the upstream; `None` for removed ones.
     pub edits: Vec<(String, Option<String>)>,
     pub query: Option<String>,
@@ -258,6 +260,7 @@ impl TestExchange {
                 Action::Respond(reply) => Some(*reply),
             }),
             reason: shared.explained_refusal().cloned(),
+            refused_consumer: shared.value(troop_plugin_api::keys::REFUSED_CONSUMER).copied(),
             edits: request_edits.headers.take().into_iter().map(edit).collect(),
             query: request_edits.query,
             path: request_edits.path,

@@ -16,7 +16,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 use troop_jose::Token;
-use troop_plugin_api::{Credential, Exchange, Misconfigured, Reason, Refused, Reply};
+use troop_plugin_api::{Credential, Exchange, Misconfigured, Reason, Refused, Reply, keys};
 use troop_stdx::clock::now_s;
 
 const CREDENTIALS: &str = "jwt_secrets";
@@ -95,7 +95,10 @@ impl CredentialCheck for TokenCheck {
             Some(known) => known,
             None => self.verify(exchange, &text).await?,
         };
-        self.check_claims(&token, now_s() as f64)?;
+        if let Err(refusal) = self.check_claims(&token, now_s() as f64) {
+            exchange.shared.set(keys::REFUSED_CONSUMER, credential.consumer);
+            return Err(refusal);
+        }
         let identifier = header_value(&credential, "key")?;
         if admit_owner(exchange, credential, identifier).await? {
             token.publish(exchange);

@@ -2,18 +2,20 @@
 //! is nothing. The first credential that is found decides.
 
 use super::{
+    claims::Claims,
     engine::{Engine, Outcome},
     logout::LogoutOptions,
     oauth2_tokens,
     presented::{Presented, SECRETS},
     refusal::Refusal,
     request_facts::{is_https, is_page_load},
-    subject::{Subject, SubjectRules},
+    subject::{Subject, SubjectRules, name_refused_consumer},
 };
 use crate::authentication::{AuthError, consumer_headers_and, finish, is_satisfied};
 use futures_util::FutureExt as _;
 use http::{HeaderName, header::AUTHORIZATION};
 use std::sync::Arc;
+use troop_jose::unverified_claims;
 use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Phases, PluginError, Reason, Refused};
 use troop_plugins_shared::stop::refuse;
 use troop_schema::typedef;
@@ -188,7 +190,7 @@ impl OpenId {
     async fn identify(
         &self,
         presented: Presented,
-        exchange: &Exchange<'_>,
+        exchange: &mut Exchange<'_>,
     ) -> Result<(Arc<Subject>, &SubjectRules), Refusal> {
         if let (Some(rules), Presented::Token(token)) = (&self.oauth2_rules, &presented)
             && self.engine.cached(token).is_none_or(|outcome| outcome.is_err())
@@ -199,12 +201,12 @@ impl OpenId {
         Ok((self.ask(presented, exchange).await?, &self.engine.options.subject))
     }
 
-    async fn ask(&self, presented: Presented, exchange: &Exchange<'_>) -> Outcome {
+    async fn ask(&self, presented: Presented, exchange: &mut Exchange<'_>) -> Outcome {
         let engine = &self.engine;
         let client = engine.client_of(exchange).map(|(_, client)| client);
         let needed = || client.ok_or_else(|| Refusal::Failed("no client is configured".to_owned()));
         match presented {
-            Presented::Token(token) => engine.by_token(token).await,
+            Presented::Token(token) => self.by_token(token, exchange).await,
             Presented::Several => Err(Refusal::invalid("different tokens")),
             Presented::Refresh(token) => engine.by_refresh_token(needed()?, token).await,
             Presented::Pair {
@@ -214,6 +216,25 @@ impl OpenId {
             } => engine.by_password(needed()?, name, secret).await,
             Presented::Pair { name, secret, .. } => engine.by_client_credentials(name, secret).await,
         }
+    }
+
+    async fn by_token(&self, token: String, exchange: &mut Exchange<'_>) -> Outcome {
+        let outcome = self.engine.by_token(token.clone()).await;
+        // Times and audiences are checked only after the signature, or after the provider has confirmed the token.
+        if let Err(Refusal::Invalid(_, refused)) = &outcome
+            && matches!(
+                refused.reason,
+                Reason::Expired | Reason::NotYetValid | Reason::WrongAudience
+            )
+            && let Some(access) = unverified_claims(&token)
+        {
+            let claims = Claims {
+                access,
+                ..Claims::default()
+            };
+            name_refused_consumer(&self.engine.options.subject.consumer, &claims, exchange).await;
+        }
+        outcome
     }
 }
 

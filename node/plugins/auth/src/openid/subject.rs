@@ -149,6 +149,7 @@ impl Subject {
     /// Lets the request through, or says why not. Changes the exchange only after all lookups.
     pub async fn admit(&self, rules: &SubjectRules, exchange: &mut Exchange<'_>) -> Result<(), Refusal> {
         if let Some(refusal) = &self.refusal {
+            name_refused_consumer(&rules.consumer, &self.claims, exchange).await;
             // MCP clients get another token only after a 401.
             if self.has_other_audience && exchange.shared.has(keys::PROTECTED_RESOURCE) {
                 let text = "the token is for another audience".to_owned();
@@ -226,6 +227,26 @@ fn credential(issuer: &str, identifier: &str, claims: &Claims) -> Credential {
     let record = json!({ "sub": identifier, "username": username });
     let record: Map<String, Value> = record.as_object().cloned().unwrap_or_default();
     Credential::new(id, Uuid::nil(), record)
+}
+
+/// Lets a refused request count as that of the consumer whom its token names. The provider must have vouched for `claims`.
+pub(crate) async fn name_refused_consumer(
+    rules: &ConsumerRules,
+    claims: &Claims,
+    exchange: &mut Exchange<'_>,
+) {
+    let named = rules
+        .claim
+        .as_ref()
+        .and_then(|path| claims.find(path))
+        .map(header_text);
+    let Some(name) = rules.name.clone().or(named) else {
+        return;
+    };
+    // The request is refused in any case, so a lookup that fails only leaves it without a consumer.
+    if let Ok(Some(consumer)) = find_consumer_by(&rules.by, &name, exchange).await {
+        exchange.shared.set(keys::REFUSED_CONSUMER, consumer.id);
+    }
 }
 
 pub(crate) async fn find_consumer_by(

@@ -74,3 +74,26 @@ async fn an_anonymous_client_leaves_no_reason_for_a_later_plugin() {
     let result = with_token("x".to_owned()).run_waiting(&*handler).await;
     assert_eq!((result.refused(), result.reason), (None, None));
 }
+
+#[tokio::test]
+async fn a_refused_token_counts_for_its_consumer_only_if_the_provider_has_signed_it() {
+    let provider = TestProvider::start().await;
+    let handler = plugin(
+        &provider,
+        json!({"audience_required": ["shop"], "consumer_claim": ["sub"]}),
+    );
+    let expired = provider.token(json!({"aud": "shop", "exp": now_s() - 600}));
+    let other_audience = provider.token(json!({"aud": "blog"}));
+    let (signed, _) = expired.rsplit_once('.').expect("a signature");
+    let (_, other_signature) = other_audience.rsplit_once('.').expect("a signature");
+    let forged = format!("{signed}.{other_signature}");
+    for (token, is_named) in [(expired, true), (other_audience, true), (forged, false)] {
+        let request = with_token(token);
+        let result = request.run_waiting(&*handler).await;
+        assert!(result.refused().is_some());
+        assert_eq!(
+            result.refused_consumer,
+            is_named.then_some(request.consumers[0].id)
+        );
+    }
+}
