@@ -121,6 +121,9 @@ pub(crate) enum Command {
         /// How to group the traffic statistics.
         #[arg(long, value_enum, default_value = "services")]
         by: TopRows,
+        /// Count only the requests of the route with this name or id. It needs `--by routes`, `consumers` or `clients`.
+        #[arg(long)]
+        route: Option<String>,
         /// The period that the traffic statistics cover, at most 1h.
         #[arg(long, value_name = "TIME", default_value = "10s", value_parser = window)]
         window: Duration,
@@ -284,6 +287,10 @@ pub(crate) enum TopRows {
     Routes,
     /// Show one row per upstream server address, and count each retry as a separate request.
     Targets,
+    /// Show the consumers with the most requests.
+    Consumers,
+    /// Show the client addresses with the most requests and sessions.
+    Clients,
 }
 
 fn window(text: &str) -> Result<Duration, String> {

@@ -32,7 +32,7 @@ const KEY_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) fn run(
     once: bool,
     interval: Duration,
-    selection: Selection,
+    selection: &Selection,
     target: &Target,
     output: &mut dyn Write,
 ) -> Result<(), CommandError> {
@@ -53,7 +53,7 @@ pub(super) fn run(
 }
 
 /// Without a selection, only of the nodes.
-fn sample(selection: Option<Selection>, target: &Target) -> Result<Sample, CommandError> {
+fn sample(selection: Option<&Selection>, target: &Target) -> Result<Sample, CommandError> {
     let status = match target.get("/troop/status") {
         // A role that is limited to some entities sees their traffic, but not the nodes.
         Err(CommandError::Refused { status: 403, .. }) => {
@@ -88,10 +88,10 @@ fn sample(selection: Option<Selection>, target: &Target) -> Result<Sample, Comma
 fn live(
     first: Sample,
     interval: Duration,
-    selection: Selection,
+    selection: &Selection,
     target: &Target,
 ) -> Result<(), CommandError> {
-    let samples = follow(interval, selection, target);
+    let samples = follow(interval, selection.clone(), target);
     // Not the output of the command, which would escape the movements of the cursor.
     let mut terminal = std::io::stdout();
     let mut screen = Screen::open(&mut terminal)?;
@@ -155,7 +155,7 @@ fn follow(
     thread::spawn(move || {
         loop {
             thread::sleep(interval);
-            if sender.send(sample(Some(selection), &target)).is_err() {
+            if sender.send(sample(Some(&selection), &target)).is_err() {
                 return;
             }
         }

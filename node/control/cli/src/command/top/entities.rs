@@ -1,7 +1,9 @@
-//! The second table of `top`: the services, routes or targets of the whole cluster, those with the most 5xx first.
+//! The second table of `top`: the services, routes or targets of the whole cluster, those with the most 5xx first, or its
+//! heaviest callers.
 
 use std::time::Duration;
 
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use troop_api_types::traffic::{TrafficEntity, TrafficReport, TrafficRow, TrafficStats};
 
@@ -19,10 +21,31 @@ const FIGURES: [Column; 6] = [
     ("MOST ERRORS", "error"),
 ];
 
-#[derive(Clone, Copy)]
+const CALLER_FIGURES: [Column; 6] = [
+    ("REQ/S", "rate"),
+    ("SHARE %", "share"),
+    ("4XX %", "4xx"),
+    ("5XX %", "5xx"),
+    ("REFUSED %", "refused"),
+    ("LAST REFUSAL", "refusal"),
+];
+
+#[derive(Clone)]
 pub(crate) struct Selection {
-    pub(crate) by: TopRows,
-    pub(crate) window: Duration,
+    by: TopRows,
+    route: Option<String>,
+    window: Duration,
+}
+
+impl Selection {
+    pub(crate) fn new(by: TopRows, route: Option<String>, window: Duration) -> Result<Self, CommandError> {
+        if route.is_some() && matches!(by, TopRows::Services | TopRows::Targets) {
+            return Err(CommandError::Usage(
+                "--route needs --by routes, consumers or clients".to_owned(),
+            ));
+        }
+        Ok(Selection { by, route, window })
+    }
 }
 
 #[derive(Clone)]
@@ -32,12 +55,24 @@ pub(super) struct Entities {
 }
 
 impl Entities {
-    /// `None` from an older node.
-    pub(super) fn ask(selection: Selection, target: &Target) -> Result<Option<Self>, CommandError> {
-        let Selection { by, window } = selection;
-        let path = format!("/troop/traffic/{}?window={}", layout(by).0, window.as_secs());
+    /// `None` from a node that is too old to count by service.
+    pub(super) fn ask(selection: &Selection, target: &Target) -> Result<Option<Self>, CommandError> {
+        let Selection {
+            by,
+            ref route,
+            window,
+        } = *selection;
+        let mut path = format!("/troop/traffic/{}?window={}", layout(by).0, window.as_secs());
+        if let Some(route) = route {
+            path += &format!(
+                "&consistency=local&route={}",
+                utf8_percent_encode(route, NON_ALPHANUMERIC)
+            );
+        }
         let report = match target.get(&path) {
-            Err(CommandError::Refused { status: 404, .. }) => return Ok(None),
+            Err(CommandError::Refused { status: 404, .. }) if route.is_none() && !is_of_callers(by) => {
+                return Ok(None);
+            }
             document => target.parse(&document?)?,
         };
         Ok(Some(Entities { by, report }))
@@ -66,7 +101,12 @@ impl Entities {
         }
         let all = rows.len().saturating_add(report.more as usize);
         let shown = fitting(all, room - 3).min(rows.len());
-        let text = heading + &render_within(width, &[names, &FIGURES].concat(), &rows[..shown]);
+        let figures = if is_of_callers(self.by) {
+            &CALLER_FIGURES
+        } else {
+            &FIGURES
+        };
+        let text = heading + &render_within(width, &[names, figures].concat(), &rows[..shown]);
         match all - shown {
             0 => text,
             more => format!("{text}… and {more} more {word}\n"),
@@ -88,10 +128,10 @@ impl Entities {
             [node] => format!(", without {}, which {}", node.name, node.reason),
             [first, others @ ..] => format!(", without {} and {} more nodes", first.name, others.len()),
         };
-        let trimmed = if self.report.is_trimmed {
-            "; quiet ones may have more requests than shown"
-        } else {
-            ""
+        let trimmed = match self.report.undercount_max {
+            Some(requests @ 1..) => format!("; each may have up to {requests} more requests than shown"),
+            _ if self.report.is_trimmed => "; quiet ones may have more requests than shown".to_owned(),
+            _ => String::new(),
         };
         format!("{}{trimmed}", troop_stdx::escaped(&missing))
     }
@@ -106,6 +146,9 @@ impl Entities {
         );
         cells["route"] = json!(row.route.as_ref().map(name));
         cells["address"] = json!(row.address);
+        cells["consumer"] = json!(row.consumer.as_ref().map(name));
+        cells["client"] = json!(row.client);
+        cells["refusal"] = json!(row.last_refusal);
         cells
     }
 
@@ -113,6 +156,8 @@ impl Entities {
         let percent = |count: u64| rounded(100.0 * count as f64 / stats.requests.max(1) as f64);
         json!({
             "rate": rounded(stats.requests as f64 / self.seconds() as f64),
+            "share": rounded(100.0 * stats.requests as f64 / self.report.total.requests.max(1) as f64),
+            "refused": stats.refused.map(percent),
             "4xx": percent(stats.status_4xx),
             "5xx": percent(stats.status_5xx),
             "p50": stats.p50_ms.map(rounded),
@@ -128,7 +173,13 @@ fn layout(by: TopRows) -> (&'static str, &'static [Column]) {
         TopRows::Services => ("services", &[("SERVICE", "service")]),
         TopRows::Routes => ("routes", &[("ROUTE", "route"), ("SERVICE", "service")]),
         TopRows::Targets => ("targets", &[("ADDRESS", "address"), ("SERVICE", "service")]),
+        TopRows::Consumers => ("consumers", &[("CONSUMER", "consumer")]),
+        TopRows::Clients => ("clients", &[("CLIENT", "client")]),
     }
+}
+
+fn is_of_callers(by: TopRows) -> bool {
+    matches!(by, TopRows::Consumers | TopRows::Clients)
 }
 
 #[cfg(test)]
@@ -162,5 +213,31 @@ mod tests {
             "… and 6 more services",
         ];
         assert_eq!(text.lines().map(words).collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn a_table_of_callers_has_their_refusals_and_the_error_of_its_counts() {
+        let report = json!({
+            "from": 90, "until": 100, "total": {"requests": 800}, "undercount_max": 3,
+            "rows": [{
+                "consumer": {"name": "a\u{1b}[2J"}, "requests": 200, "status_4xx": 100, "refused": 50,
+                "last_refusal": "the credential has expired",
+            }],
+        });
+        let entities = Entities {
+            by: TopRows::Consumers,
+            report: serde_json::from_value(report).unwrap(),
+        };
+        let text = entities.text(None, 9);
+        let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(
+            words.contains("each may have up to 3 more requests than shown"),
+            "{text}"
+        );
+        assert!(
+            words.ends_with("[2J 20 25 50 0 25 the credential has expired"),
+            "{text}"
+        );
+        assert!(!text.contains('\u{1b}'));
     }
 }
