@@ -7,7 +7,7 @@ use crate::{
     custom::{
         history::reading,
         row::{EndpointDef, Parameter, handler},
-        traffic_reports::{find, named},
+        traffic_reports::{client, find, name_of, named, number},
     },
     endpoint::ApiRequest,
     error::{ApiError, ApiResult},
@@ -32,6 +32,12 @@ pub(super) const ENDPOINTS: &[EndpointDef] =
             Parameter::non_empty_text("route", "Only requests for the route with this name or id"),
             Parameter::non_empty_text("service", "Only requests for the service with this name or id"),
             Parameter::non_empty_text("status", "Only these statuses, such as 404,5xx"),
+            Parameter::non_empty_text("consumer", "Only requests of the consumer with this name or id"),
+            Parameter::non_empty_text("client", "Only requests from this address or network"),
+            Parameter::integer(
+                "slower_than",
+                "Only requests whose response took more than so many milliseconds",
+            ),
         ])];
 
 /// The filter is sent to every node at each call.
@@ -50,20 +56,18 @@ async fn tail(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         own.extend(route.map(|_| Uuid::nil()));
         services = Some(own);
     }
-    // With the role in it, no other role can fetch the lines.
-    let key = json!([
-        api.role.name,
-        request.query.get("watch"),
-        route,
-        service,
-        statuses
-    ]);
-    let watch = Uuid::new_v5(&Uuid::nil(), key.to_string().as_bytes());
     let filter = TailFilter {
         route,
-        services,
+        services: None,
         statuses,
+        consumer: named(api, request, "consumer", "consumers").await?,
+        client: client(request)?,
+        slower_than_ms: number(request, "slower_than", 0..=u32::MAX.into())?.map(|ms| ms as u32),
     };
+    // With the role in it, no other role can fetch the lines. The watch goes on when the role's services change.
+    let key = json!([api.role.name, request.query.get("watch"), service, filter]);
+    let watch = Uuid::new_v5(&Uuid::nil(), key.to_string().as_bytes());
+    let filter = TailFilter { services, ..filter };
     let mut report = api.cluster.tail(watch, filter.clone()).await;
     if is_limited {
         limit(&filter, &mut report);
@@ -98,7 +102,7 @@ fn limit(filter: &TailFilter, report: &mut TailReport) {
             if let Some((cause, plugin)) = line.cause.as_deref().zip(line.plugin.as_deref()) {
                 line.message = message_without_details(cause, plugin, line.reason).or(line.message.take());
             }
-            filter.matches(id(line.route.as_ref()), id(line.service.as_ref()), line.status)
+            filter.has_route(id(line.route.as_ref()), id(line.service.as_ref()))
         });
     }
 }
@@ -106,14 +110,17 @@ fn limit(filter: &TailFilter, report: &mut TailReport) {
 fn add_names(api: &ApiContext, view: &dyn ReadView, report: &mut TailReport) -> Result<(), ApiError> {
     let mut names = BTreeMap::<(&str, Uuid), Option<String>>::new();
     for line in report.nodes.iter_mut().flat_map(|node| &mut node.requests) {
-        for (kind, entity) in [("routes", &mut line.route), ("services", &mut line.service)] {
+        for (kind, entity) in [
+            ("routes", &mut line.route),
+            ("services", &mut line.service),
+            ("consumers", &mut line.consumer),
+        ] {
             let Some(entity) = entity else { continue };
             entity.name = match names.entry((kind, entity.id)) {
                 Entry::Occupied(known) => known.get().clone(),
                 Entry::Vacant(place) => {
                     let found = find(api, view, kind, entity.id)?;
-                    let name = found.and_then(|found| found.record.get("name")?.as_str().map(str::to_owned));
-                    place.insert(name).clone()
+                    place.insert(found.as_ref().and_then(name_of)).clone()
                 }
             };
         }

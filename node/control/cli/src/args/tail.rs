@@ -1,8 +1,10 @@
 //! The arguments of `troop tail`.
 
 use std::num::NonZeroUsize;
+use std::time::Duration;
 
 use clap::Args;
+use troop_api_types::network::Network;
 use troop_api_types::tail::parse_statuses;
 
 use crate::target_args::Target;
@@ -18,6 +20,15 @@ pub(crate) struct TailArgs {
     /// Show only requests with these response statuses, such as `404,5xx`.
     #[arg(long, value_parser = statuses)]
     pub(crate) status: Option<String>,
+    /// Show only requests of the consumer with this name or id, including those whose token has expired.
+    #[arg(long)]
+    pub(crate) consumer: Option<String>,
+    /// Show only requests from this address or network.
+    #[arg(long, value_name = "ADDRESS")]
+    pub(crate) client: Option<Network>,
+    /// Show only requests whose response began later than this, such as `500ms`.
+    #[arg(long, value_name = "TIME", value_parser = troop_stdx::parse_duration)]
+    pub(crate) slower_than: Option<Duration>,
     /// Exit after this number of requests.
     #[arg(long)]
     pub(crate) count: Option<NonZeroUsize>,

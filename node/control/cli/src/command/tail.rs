@@ -9,7 +9,7 @@ use std::time::Duration;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::json;
 use troop_api_types::tail::{TailReport, TailedRequest};
-use troop_api_types::traffic::MissingNode;
+use troop_api_types::traffic::{MissingNode, TrafficEntity};
 use troop_stdx::escaped;
 
 use crate::args::{Output, TailArgs};
@@ -37,6 +37,12 @@ fn follow(args: &TailArgs, output: &mut dyn Write, errors: &mut dyn Write) -> Re
         ("route", &args.route),
         ("service", &args.service),
         ("status", &args.status),
+        ("consumer", &args.consumer),
+        ("client", &args.client.map(|network| network.to_string())),
+        (
+            "slower_than",
+            &args.slower_than.map(|time| time.as_millis().to_string()),
+        ),
     ] {
         if let Some(value) = value {
             path += &format!("&{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC));
@@ -46,6 +52,11 @@ fn follow(args: &TailArgs, output: &mut dyn Write, errors: &mut dyn Write) -> Re
     let mut left = args.count.map_or(usize::MAX, NonZeroUsize::get);
     loop {
         let report: TailReport = target.parse(&target.get(&path)?)?;
+        let has_details = args.consumer.is_some() || args.client.is_some() || args.slower_than.is_some();
+        if has_details && report.nodes.iter().any(|node| !node.filters_details) {
+            let message = "the node runs a release that cannot filter by consumer, client or duration";
+            return Err(CommandError::Usage(message.to_owned()));
+        }
         for note in gaps.notes(&report) {
             writeln!(errors, "{note}")?;
         }
@@ -84,11 +95,17 @@ fn text(node: &str, request: &TailedRequest) -> String {
     let url = format!("{host}{}", request.path.as_deref().unwrap_or_default()).replace(' ', "%20");
     let mut line =
         format!("{hour:02}:{minute:02}:{second:02}Z {node} {status} {method} {url} {duration_ms}ms");
-    if let Some(route) = &request.route {
-        line += &format!(
-            " route={}",
-            route.name.clone().unwrap_or_else(|| route.id.to_string())
-        );
+    if let Some(upstream_ms) = request.upstream_ms {
+        line += &format!(" upstream={upstream_ms}ms");
+    }
+    if let Some(client) = request.client {
+        line += &format!(" client={client}");
+    }
+    for (field, entity) in [("consumer", &request.consumer), ("route", &request.route)] {
+        if let Some(TrafficEntity { id, name }) = entity {
+            let name = name.clone().unwrap_or_else(|| id.to_string());
+            line += &format!(" {field}={}", name.replace(' ', "%20"));
+        }
     }
     if let Some(target) = request.target {
         line += &format!(" target={target}");
@@ -168,6 +185,7 @@ mod tests {
     fn the_text_of_a_client_stays_one_field_without_control_characters() {
         let request = TailedRequest {
             host: "a\n\u{1b}[2J route=b".to_owned(),
+            consumer: serde_json::from_value(json!({"name": "c\n\u{1b}[2J route=d"})).ok(),
             ..TailedRequest::default()
         };
         let line = text("a", &request);

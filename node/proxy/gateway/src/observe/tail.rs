@@ -12,9 +12,8 @@ use std::{
     time::{Duration, Instant},
 };
 use tokio::sync::mpsc;
-use troop_api_types::tail::{TailFilter, TailedNode, TailedRequest};
+use troop_api_types::tail::{OfferedRequest, TailFilter, TailedNode, TailedRequest};
 use troop_stdx::clock::now_ms;
-use troop_traffic::Routing;
 use uuid::Uuid;
 
 /// Each request is compared with all of them.
@@ -69,9 +68,10 @@ impl Tail {
             return Vec::new();
         }
         let queue = queues.entry(watch.id).or_insert_with(|| Queue::new(now));
+        let has_changed = is_new || queue.sender.watch != *watch;
+        queue.sender.watch.clone_from(watch);
         let nodes = queue.fetch(me, now);
-        if is_new || queue.sender.watch != *watch {
-            queue.sender.watch = watch.clone();
+        if has_changed {
             self.publish(&queues);
         }
         nodes
@@ -105,14 +105,10 @@ impl Tail {
     }
 
     /// Calls `line` only for a watch that wants the request and has room.
-    pub(crate) fn offer(&self, routing: &Routing, status: u16, line: impl Fn() -> TailedRequest) {
+    pub(crate) fn offer(&self, request: &OfferedRequest, line: impl Fn() -> TailedRequest) {
         let senders = self.senders.load();
         for sender in senders.iter() {
-            if !sender
-                .watch
-                .filter
-                .matches(routing.route, routing.service, status)
-            {
+            if !sender.watch.filter.matches(request) {
                 continue;
             }
             if let Ok(room) = sender.lines.try_reserve() {
@@ -159,6 +155,7 @@ impl Queue {
             name: String::new(),
             since_ms: self.since_ms,
             matched: self.fetched + self.sender.dropped.load(Relaxed),
+            filters_details: self.sender.watch.filter.has_details(),
             requests,
         }];
         self.edges.retain(|_, (at, edge)| {
@@ -184,6 +181,7 @@ impl Queue {
         // A delivery may arrive twice, or after a later one.
         if edge.since_ms != kept.since_ms || edge.matched > kept.matched {
             (kept.id, kept.since_ms, kept.matched) = (edge.id, edge.since_ms, edge.matched);
+            kept.filters_details = edge.filters_details;
             kept.requests
                 .extend(edge.requests.into_iter().take(EDGE_LINES_MAX - held));
         }
@@ -206,7 +204,7 @@ mod tests {
     fn requests_beyond_the_queue_are_only_counted() {
         let (tail, now) = (Tail::default(), Instant::now());
         fetch(&tail, now);
-        (0..250).for_each(|_| tail.offer(&Routing::default(), 200, TailedRequest::default));
+        (0..250).for_each(|_| tail.offer(&OfferedRequest::default(), TailedRequest::default));
         assert_eq!(fetch(&tail, now), [(1, 250, LINES_MAX)]);
         assert_eq!(fetch(&tail, now), [(1, 250, 0)]);
     }

@@ -591,8 +591,18 @@ impl RequestState<'_> {
         parts: &ResponseParts,
         head_at: Instant,
     ) -> Option<Box<ExchangeLog>> {
+        let (gateway_ms, upstream_ms) = match parts.origin {
+            ResponseOrigin::Upstream {
+                gateway_ms,
+                upstream_ms,
+                ..
+            } => (gateway_ms, Some(upstream_ms)),
+            ResponseOrigin::Gateway { gateway_ms } | ResponseOrigin::Cache { gateway_ms } => {
+                (gateway_ms, None)
+            }
+        };
         if self.client.worker.is_tailed.get() {
-            self.offer_to_tail(request, parts.status.as_u16());
+            self.offer_to_tail(request, parts.status.as_u16(), upstream_ms);
         }
         let logs = self.chain.has(Phases::LOG);
         let is_logged = self.client.worker.should_log_next();
@@ -606,16 +616,6 @@ impl RequestState<'_> {
         if self.cause.is_some() || !self.attempt_log.failures.is_empty() {
             self.keep_causes();
         }
-        let (gateway_ms, upstream_ms) = match parts.origin {
-            ResponseOrigin::Upstream {
-                gateway_ms,
-                upstream_ms,
-                ..
-            } => (gateway_ms, Some(upstream_ms)),
-            ResponseOrigin::Gateway { gateway_ms } | ResponseOrigin::Cache { gateway_ms } => {
-                (gateway_ms, None)
-            }
-        };
         let (route, service) = self
             .matched
             .take()

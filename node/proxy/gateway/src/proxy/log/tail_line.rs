@@ -1,7 +1,10 @@
 //! What `troop tail` shows of a request. Query, headers and body may have credentials, so they are never copied.
 
 use crate::proxy::{RequestState, log::exchange_log::millis_since};
-use troop_api_types::{tail::TailedRequest, traffic::TrafficEntity};
+use troop_api_types::{
+    tail::{OfferedRequest, TailedRequest},
+    traffic::TrafficEntity,
+};
 use troop_http::{ClientRequest, KnownHeader};
 use troop_stdx::clock::now_ms;
 use troop_traffic::{Cause, ErrorKind};
@@ -13,14 +16,27 @@ const TEXT_MAX_BYTES: usize = 200;
 impl RequestState<'_> {
     #[cold]
     #[inline(never)]
-    pub fn offer_to_tail(&self, request: &ClientRequest, status: u16) {
-        // An error has the status of HTTP, also if the client gets one of gRPC.
-        let status = self.error().map_or(status, |kind| kind.status);
-        let tail = &self.client.worker.tail;
-        tail.offer(&self.routing, status, || self.tail_line(request, status));
+    pub fn offer_to_tail(&self, request: &ClientRequest, status: u16, upstream_ms: Option<u32>) {
+        let offered = OfferedRequest {
+            route: self.routing.route,
+            service: self.routing.service,
+            // An error has the status of HTTP, also if the client gets one of gRPC.
+            status: self.error().map_or(status, |kind| kind.status),
+            consumer: self.consumer_or_refused(),
+            client: self.address.ip(),
+            duration_ms: millis_since(self.started),
+        };
+        let line = || self.tail_line(request, &offered, upstream_ms);
+        self.client.worker.tail.offer(&offered, line);
     }
 
-    fn tail_line(&self, request: &ClientRequest, status: u16) -> TailedRequest {
+    fn tail_line(
+        &self,
+        request: &ClientRequest,
+        offered: &OfferedRequest,
+        upstream_ms: Option<u32>,
+    ) -> TailedRequest {
+        let status = offered.status;
         let entity = |id: Uuid| (!id.is_nil()).then_some(TrafficEntity { id, name: None });
         let authority = match request.target_host() {
             "" => request.headers.get(KnownHeader::Host).unwrap_or_default(),
@@ -46,9 +62,12 @@ impl RequestState<'_> {
                 .filter(|path| shows_path && path.starts_with(b"/"))
                 .map(shortened),
             status,
-            duration_ms: millis_since(self.started),
-            route: entity(self.routing.route),
-            service: entity(self.routing.service),
+            duration_ms: offered.duration_ms,
+            upstream_ms,
+            route: entity(offered.route),
+            service: entity(offered.service),
+            consumer: offered.consumer.and_then(entity),
+            client: self.client.worker.counted_address(self.address),
             target: self.attempt_log.current_backend().or(last_failed),
             cause: error.as_ref().map(|error| error.cause.clone()),
             plugin: error.as_ref().and_then(|error| error.plugin.clone()),
