@@ -2,10 +2,7 @@
 
 use crate::bundled;
 use serde_json::{Value, json};
-use troop_schema::{
-    Entity, Field, Kind, Registry, WriteContext,
-    feature_level::{level_5_needed_by, level_6_needed_by, needed_by},
-};
+use troop_schema::{Entity, Field, Kind, Registry, WriteContext, feature_level::need_of};
 
 /// A body with a field at its default, and the same body without that field.
 struct Case {
@@ -69,13 +66,7 @@ fn level(registry: &Registry, entity: &Entity, body: &Value) -> u32 {
     let mut context = WriteContext::new(1_000, &mut random);
     let body = body.as_object().cloned().unwrap();
     let record = registry.new_record(entity, body, &mut context).unwrap();
-    let (name, plugins) = (entity.name(), registry.descriptors());
-    let needs = [
-        needed_by(name, &record, plugins, false),
-        level_5_needed_by(name, &record, plugins, false),
-        level_6_needed_by(name, &record),
-    ];
-    3 + needs.iter().map(|need| u32::from(need.is_some())).sum::<u32>()
+    need_of(entity.name(), &record, registry.descriptors(), false).map_or(3, |(level, _)| level)
 }
 
 #[test]

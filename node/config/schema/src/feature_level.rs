@@ -1,6 +1,6 @@
 //! The records that need feature level 4, 5 or 6, because nodes of earlier versions would ignore or misread them.
 //!
-//! To protect something new, add it to [`level_6_needed_by`]: the other lists are those of released levels.
+//! To protect something new, add it to `level_6_needed_by`: the other lists are those of released levels.
 //! A plugin's level is in its descriptor. The catalog marks records that need a level, and the cluster keeps it while any exists.
 //! A field counts whenever it is stored. So make it `unlisted` and declare its default, which is then never stored.
 
@@ -69,21 +69,38 @@ const VALUES: &[(&str, &str, &str)] = &[
 /// The end of host names that stand for endpoints. Earlier versions would look them up in DNS.
 pub const ENDPOINTS_DOMAIN: &str = ".svc.troop.internal";
 
-/// What in this record needs level 6, in words.
-pub fn level_6_needed_by(entity: &str, record: &Record) -> Option<String> {
+/// The highest level that a record needs, and what in it needs that level, in words. `None` if every version understands
+/// the record.
+///
+/// `is_scripted` says that the plugin of the record is one in Lua, which earlier versions run under any name.
+pub fn need_of(
+    entity: &str,
+    record: &Record,
+    plugins: &Descriptors,
+    is_scripted: bool,
+) -> Option<(u32, String)> {
+    let at = |level| move |what| (level, what);
+    level_6_needed_by(entity, record)
+        .map(at(6))
+        .or_else(|| level_5_needed_by(entity, record, plugins, is_scripted).map(at(5)))
+        .or_else(|| level_4_needed_by(entity, record, plugins, is_scripted).map(at(4)))
+}
+
+/// The words of [`need_of`].
+pub fn needed_by(entity: &str, record: &Record, plugins: &Descriptors, is_scripted: bool) -> Option<String> {
+    need_of(entity, record, plugins, is_scripted).map(|(_, what)| what)
+}
+
+fn level_6_needed_by(entity: &str, record: &Record) -> Option<String> {
     field_with_value(LEVEL_6_FIELDS, entity, record)
 }
 
-/// What in this record needs at least level 5, in words. The arguments are those of [`needed_by`].
-pub fn level_5_needed_by(
+fn level_5_needed_by(
     entity: &str,
     record: &Record,
     plugins: &Descriptors,
     is_scripted: bool,
 ) -> Option<String> {
-    if let Some(what) = level_6_needed_by(entity, record) {
-        return Some(what);
-    }
     if entity == "plugins" && !is_scripted && plugins.of_instance(record).level == Some(5) {
         return Some(format!("the plugin {}", value_at(record, "name").as_str()?));
     }
@@ -114,13 +131,12 @@ fn field_with_value(fields: &[(&str, &str)], entity: &str, record: &Record) -> O
     Some(format!("{path} of {entity}"))
 }
 
-/// What in this record needs at least level 4, in words; `None` if earlier versions understand all of it.
-///
-/// `is_scripted`: the plugin of the record is one in Lua, which they run under any name.
-pub fn needed_by(entity: &str, record: &Record, plugins: &Descriptors, is_scripted: bool) -> Option<String> {
-    if let Some(what) = level_5_needed_by(entity, record, plugins, is_scripted) {
-        return Some(what);
-    }
+fn level_4_needed_by(
+    entity: &str,
+    record: &Record,
+    plugins: &Descriptors,
+    is_scripted: bool,
+) -> Option<String> {
     let name = value_at(record, "name").as_str().unwrap_or_default();
     match entity {
         _ if ENTITIES.contains(&entity) => return Some(format!("the entity {entity}")),

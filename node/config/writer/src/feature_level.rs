@@ -1,4 +1,4 @@
-//! Keeps the feature level at 4, 5 or 6 while a record needs it ([`level_marks`]), whoever writes that record.
+//! Keeps the feature level at 4 or above while a record needs it ([`level_marks`]), whoever writes that record.
 //!
 //! The entry that writes the first such record raises the level, so an older node stops before it. Later ones are
 //! guarded by the level, and the entry that lowers it ensures that no such record is left.
@@ -12,9 +12,7 @@ use troop_schema::{Descriptors, feature_level::needed_by};
 use troop_stdx::clock::now_ms;
 use troop_store::{
     Key, Op, ProposeError, ReadView, Revision, Txn, ViewError, WritableStore,
-    feature_level::{
-        self, AUTOMATIC_LEVEL, CLAIMS_LEVEL, FeatureLevel, PROTECTION_LEVEL, level_guard, read_level,
-    },
+    feature_level::{self, AUTOMATIC_LEVEL, CLAIMS_LEVEL, FeatureLevel, level_guard, read_level},
     read, stage,
     store::wait_applied,
 };
@@ -134,25 +132,22 @@ impl Levels<'_> {
     /// `None` if the level is low, or something needs it.
     fn lowering(&self, view: &dyn ReadView) -> Result<Option<Txn>, CatalogError> {
         let now = read_level(view)?;
-        let is_marked = level_marks::any(view)?;
-        let is_needed = match now.level {
-            CLAIMS_LEVEL => is_marked,
-            PROTECTION_LEVEL => level_marks::any_of_level_5(view)?,
-            level_marks::LEVEL_6 => level_marks::any_of_level_6(view)?,
-            _ => true,
-        };
-        if is_needed {
+        if !level_marks::LEVELS.contains(&now.level) || level_marks::any(view, now.level)? {
             return Ok(None);
         }
         let (for_plugins, same_plugins) = PluginCode::any_needs_level(view, self.plugins)?;
         let mut rights = roles(view)?.into_iter().filter_map(|(_, rights)| rights);
-        let (level, unmarked) = if level_marks::any_of_level_5(view)? {
-            (PROTECTION_LEVEL, level_marks::none_of_level_6())
-        } else if is_marked || for_plugins || rights.any(|rights| rights.owns_something()) {
-            (CLAIMS_LEVEL, level_marks::none_of_level_5())
+        let needs_claims = for_plugins || rights.any(|rights| rights.owns_something());
+        let mut level = if needs_claims {
+            CLAIMS_LEVEL
         } else {
-            (AUTOMATIC_LEVEL, level_marks::none())
+            AUTOMATIC_LEVEL
         };
+        for lower in CLAIMS_LEVEL..now.level {
+            if level_marks::any(view, lower)? {
+                level = lower;
+            }
+        }
         if level == now.level {
             return Ok(None);
         }
@@ -160,7 +155,7 @@ impl Levels<'_> {
             request: self.request_ids.next(),
             guards: vec![level_guard(view)?, same_plugins],
             ops: vec![FeatureLevel { level, ..now }.put()],
-            ensures: vec![unmarked],
+            ensures: vec![level_marks::none(level + 1)],
             stamped_at_ms: now_ms(),
             actor: "feature level".to_owned(),
         }))
@@ -244,10 +239,22 @@ mod tests {
     #[tokio::test]
     async fn the_level_is_high_from_the_first_mark_to_the_last() {
         let (store, [one, other]) = (store(&[], &[]), [1, 2].map(Uuid::from_u128));
-        assert_eq!(write(&store, level_marks::put("a", one)).await, Ok(4));
-        assert_eq!(write(&store, level_marks::put("b", other)).await, Ok(4));
-        assert_eq!(write(&store, level_marks::delete("a", one)).await, Ok(4));
-        assert_eq!(write(&store, level_marks::delete("b", other)).await, Ok(3));
+        assert_eq!(
+            write(&store, level_marks::put(CLAIMS_LEVEL, "a", one)).await,
+            Ok(4)
+        );
+        assert_eq!(
+            write(&store, level_marks::put(CLAIMS_LEVEL, "b", other)).await,
+            Ok(4)
+        );
+        assert_eq!(
+            write(&store, level_marks::delete(CLAIMS_LEVEL, "a", one)).await,
+            Ok(4)
+        );
+        assert_eq!(
+            write(&store, level_marks::delete(CLAIMS_LEVEL, "b", other)).await,
+            Ok(3)
+        );
     }
 
     #[tokio::test]
@@ -264,9 +271,9 @@ mod tests {
             (store(&["n2"], &[]), "needs feature level 4: upgrade n2 first"),
             (store(&[], &["n3"]), "they do not respond: n3"),
         ] {
-            let refused = write(&store, level_marks::put("a", Uuid::nil())).await;
+            let refused = write(&store, level_marks::put(CLAIMS_LEVEL, "a", Uuid::nil())).await;
             assert!(refused.unwrap_err().to_string().ends_with(expected));
-            assert!(!read(&*store, level_marks::any).unwrap());
+            assert!(!read(&*store, |view| level_marks::any(view, CLAIMS_LEVEL)).unwrap());
         }
     }
 }

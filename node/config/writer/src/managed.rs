@@ -5,7 +5,7 @@
 use crate::error::ChangeError;
 use troop_catalog::{decode, label, level_marks};
 use troop_schema::{Entity, Record, Registry, managed};
-use troop_store::{Key, Op, ReadView, ViewError};
+use troop_store::{Key, Op, ReadView, ViewError, feature_level::CLAIMS_LEVEL};
 use uuid::Uuid;
 
 const KIND: &str = "kubernetes";
@@ -22,14 +22,17 @@ pub fn has_controller(view: &dyn ReadView) -> Result<bool, ViewError> {
 /// Stores the controller's state. Older nodes would not protect its entities, so this needs feature level 4.
 pub fn put_state(state: Vec<u8>) -> [Op; 2] {
     let (key, value) = (state_key(), state.into());
-    [Op::Put { key, value }, level_marks::put(KIND, Uuid::nil())]
+    [
+        Op::Put { key, value },
+        level_marks::put(CLAIMS_LEVEL, KIND, Uuid::nil()),
+    ]
 }
 
 /// Makes the entities of the controller ordinary ones.
 pub fn release() -> [Op; 2] {
     [
         Op::Delete { key: state_key() },
-        level_marks::delete(KIND, Uuid::nil()),
+        level_marks::delete(CLAIMS_LEVEL, KIND, Uuid::nil()),
     ]
 }
 

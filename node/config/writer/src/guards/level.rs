@@ -8,23 +8,26 @@ use std::time::Duration;
 use troop_catalog::{Conditions, level_marks};
 use troop_store::{
     Ensure, FailedCondition, Op, Outcome, ReadView, ViewError,
-    feature_level::{FeatureLevel, PROTECTION_LEVEL, read_level},
+    feature_level::{CLAIMS_LEVEL, FeatureLevel, KNOWN_LEVEL, PROTECTION_LEVEL, read_level},
 };
 use uuid::Uuid;
 
 const KIND: &str = "guard";
 
 pub(super) fn mark() -> Op {
-    level_marks::put(KIND, Uuid::nil())
+    level_marks::put(CLAIMS_LEVEL, KIND, Uuid::nil())
 }
 
 pub(super) fn rollout_marks(place: u16) -> impl Iterator<Item = Op> {
-    let of_level_6 = (place > 0).then(|| level_marks::key_of_level_6(KIND, Uuid::nil()));
-    let keys = [level_marks::key_of_level_5(KIND, Uuid::nil())].into_iter();
-    keys.chain(of_level_6).map(|key| Op::Put {
-        key,
-        value: Vec::new().into(),
-    })
+    let highest = PROTECTION_LEVEL + u32::from(place > 0);
+    (PROTECTION_LEVEL..=highest).map(|level| level_marks::put(level, KIND, Uuid::nil()))
+}
+
+/// Deletes the marks of guards from this level on.
+fn unmark(from: u32) -> Vec<Op> {
+    (from..=KNOWN_LEVEL)
+        .map(|level| level_marks::delete(level, KIND, Uuid::nil()))
+        .collect()
 }
 
 /// Raises the level for a roll-out whose change needs more than roll-outs do. Older nodes would try the change without
@@ -38,9 +41,7 @@ pub(super) fn raise_for(view: &dyn ReadView, change: &[Op]) -> Result<Option<Op>
 
 /// Lets the cluster lower its level, unless a guard is pending.
 pub async fn release_level(store: &ConfigStore, actor: &str, within: Duration) -> Result<(), ChangeError> {
-    let keys = [level_marks::key_of_level_5, level_marks::key_of_level_6].map(|key| key(KIND, Uuid::nil()));
-    let mut ops = vec![level_marks::delete(KIND, Uuid::nil())];
-    ops.extend(keys.map(|key| Op::Delete { key }));
+    let ops = unmark(CLAIMS_LEVEL);
     let conditions = Conditions {
         guards: Vec::new(),
         ensures: vec![Ensure::PrefixEmpty(pending_prefix())],
@@ -54,7 +55,7 @@ pub async fn release_level(store: &ConfigStore, actor: &str, within: Duration) -
     }
 }
 
-/// Lets the cluster leave level 5 or 6, unless a roll-out is pending or a record needs that level.
+/// Lets the cluster leave level 5 or a higher one, unless a roll-out is pending or a record needs that level.
 pub async fn leave_level(
     store: &ConfigStore,
     level: u32,
@@ -62,17 +63,10 @@ pub async fn leave_level(
     within: Duration,
 ) -> Result<(), ChangeError> {
     // The level also stays after a roll-out that needed it was aborted. Deleting any mark lowers it.
-    let mut keys = vec![level_marks::key_of_level_6(KIND, Uuid::nil())];
-    let unmarked = if level == PROTECTION_LEVEL {
-        keys.push(level_marks::key_of_level_5(KIND, Uuid::nil()));
-        level_marks::none_of_level_5()
-    } else {
-        level_marks::none_of_level_6()
-    };
-    let ops = keys.into_iter().map(|key| Op::Delete { key }).collect();
+    let ops = unmark(level);
     let conditions = Conditions {
         guards: Vec::new(),
-        ensures: vec![Ensure::PrefixEmpty(parts_prefix()), unmarked],
+        ensures: vec![Ensure::PrefixEmpty(parts_prefix()), level_marks::none(level)],
     };
     let text = match store.write_rows(actor, conditions, ops, within).await? {
         Outcome::Applied(_) => return Ok(()),

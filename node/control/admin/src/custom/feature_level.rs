@@ -123,10 +123,10 @@ fn set_level(
     now: FeatureLevel,
     is_needed: bool,
 ) -> Result<FeatureLevel, ApiError> {
-    let level = if is_needed || level_marks::any(view)? {
+    let level = if is_needed || level_marks::any(view, CLAIMS_LEVEL)? {
         now.level.max(CLAIMS_LEVEL)
     } else {
-        write.ensures.push(level_marks::none());
+        write.ensures.push(level_marks::none(CLAIMS_LEVEL));
         now.level.min(AUTOMATIC_LEVEL)
     };
     let next = FeatureLevel { level, ..now };

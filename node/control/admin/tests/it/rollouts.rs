@@ -156,7 +156,7 @@ impl Cluster {
 #[tokio::test]
 async fn a_rollout_outlives_its_leader_and_other_writes_and_is_one_revision_of_its_author() {
     let mut cluster = Cluster::rolling().await;
-    assert!(read(&*cluster.store, level_marks::any_of_level_5).unwrap());
+    assert!(read(&*cluster.store, |view| level_marks::any(view, 5)).unwrap());
     let served = cluster.served().unwrap();
     assert_eq!((served.percent_on(1), served.percent_on(2)), (10, 0));
     cluster.serve([10, 10]);
@@ -591,8 +591,8 @@ async fn level_5_is_given_up_only_after_the_rollout() {
     }
     cluster.act("undo").await;
     cluster.admin.post("/troop/downgrade", json!({"level": 4})).await;
-    assert!(!read(&*cluster.store, level_marks::any_of_level_5).unwrap());
-    assert!(read(&*cluster.store, level_marks::any).unwrap());
+    assert!(!read(&*cluster.store, |view| level_marks::any(view, 5)).unwrap());
+    assert!(read(&*cluster.store, |view| level_marks::any(view, 4)).unwrap());
 }
 
 #[tokio::test]
@@ -603,14 +603,14 @@ async fn a_rollout_that_waits_makes_way_for_another_and_goes_on_after_it() {
     cluster
         .after(STAGE_S, "pending", "waits for a confirmation")
         .await;
-    assert!(!read(&*cluster.store, level_marks::any_of_level_6).unwrap());
+    assert!(!read(&*cluster.store, |view| level_marks::any(view, 6)).unwrap());
     let first = cluster.rollout;
 
     cluster
         .begin("PATCH", "/services/idle", json!({"port": 82}))
         .await;
     cluster.after(0, "pending", "stage 1").await;
-    assert!(read(&*cluster.store, level_marks::any_of_level_6).unwrap());
+    assert!(read(&*cluster.store, |view| level_marks::any(view, 6)).unwrap());
     assert_eq!(cluster.served().unwrap().revision.get(), cluster.rollout);
     let third = cluster.admin.post("/services?rollout=5s", service("third")).await;
     assert_eq!(third.status, 409);
@@ -627,7 +627,7 @@ async fn a_rollout_that_waits_makes_way_for_another_and_goes_on_after_it() {
     // A downgrade by two levels needs no stop at the level between.
     let downgrade = cluster.admin.post("/troop/downgrade", json!({"level": 4})).await;
     assert!(
-        !read(&*cluster.store, level_marks::any_of_level_6).unwrap(),
+        !read(&*cluster.store, |view| level_marks::any(view, 6)).unwrap(),
         "{downgrade:?}"
     );
 }

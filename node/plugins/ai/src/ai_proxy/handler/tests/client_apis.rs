@@ -195,8 +195,8 @@ fn only_what_the_last_release_would_misread_needs_level_5() {
     ] {
         let plugin = json!({"name": name, "config": config});
         let record = plugin.as_object().expect("an object");
-        let needed = troop_schema::feature_level::level_5_needed_by("plugins", record, &plugins, false);
-        assert_eq!(needed.is_some(), expected, "{plugin}");
+        let needed = troop_schema::feature_level::need_of("plugins", record, &plugins, false);
+        assert_eq!(needed.is_some_and(|(level, _)| level == 5), expected, "{plugin}");
     }
 }
 
