@@ -24,7 +24,8 @@ use thiserror::Error;
 /// | 4 | roles that own hosts, paths or upstreams; uploaded plugins with entities or endpoints; newer entities, plugins and fields |
 /// | 5 | roll-outs; fields that protect backends |
 /// | 6 | `preserve_port`, `preserve_path` and `alpn` of routes; `on_demand_limit` and `use_response_body` of plugins; a second pending roll-out |
-pub const KNOWN_LEVEL: u32 = 6;
+/// | 7 | blocks of callers |
+pub const KNOWN_LEVEL: u32 = 7;
 /// A cluster rises to this level by itself.
 pub const AUTOMATIC_LEVEL: u32 = 3;
 /// A cluster has this level while a role owns something, because older nodes would let other roles write there, and while

@@ -18,12 +18,13 @@ pub struct SortedPage {
 }
 
 /// The name of a vault is its type, so its prefix comes first.
-const NAMES: [&str; 9] = [
+const NAMES: [&str; 10] = [
     "prefix",
     "name",
     "username",
     "custom_id",
     "target",
+    "address",
     "group",
     "kid",
     "client_id",

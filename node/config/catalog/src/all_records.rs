@@ -15,7 +15,7 @@ impl Catalog {
         for entity in self
             .registry()
             .entities()
-            .filter(|entity| !entity.is_made_at_run_time())
+            .filter(|entity| entity.is_configuration())
         {
             if let Some((_, row)) = view.scan(&layout::records(entity.name()), None, 1)?.first() {
                 return Ok(Some(row.modified));

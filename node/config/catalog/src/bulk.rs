@@ -423,7 +423,7 @@ impl BulkWrite {
         entity: &Entity,
         owner: Uuid,
     ) -> Result<bool, CatalogError> {
-        if !self.deletes_run_time_children || !entity.is_made_at_run_time() {
+        if !self.deletes_run_time_children || entity.is_configuration() {
             return Ok(false);
         }
         if let Some(stored) = load_any(view, entity, owner)? {

@@ -172,7 +172,9 @@ fn stays_unnamed(table: &Entity, record: &PackedRecord, current: &Records, wante
         let is_gone = |id| current.has(foreign.reference, &id) && !wanted.has(foreign.reference, &id);
         parent.is_some_and(is_gone)
     };
-    table.is_made_at_run_time() && !wanted.has_any(table.name()) && !table.foreigns().any(parent_goes)
+    // A file that has blocks of its own must not lift a block that was added after it was written.
+    let is_replaced = table.is_made_at_run_time() && wanted.has_any(table.name());
+    !table.is_configuration() && !is_replaced && !table.foreigns().any(parent_goes)
 }
 
 /// Records to delete that are still referenced by a record that stays or is itself deleted late.

@@ -93,10 +93,10 @@ impl Records {
         chosen
     }
 
-    /// Adds runtime records of `all` (tokens, sessions) whose parent is in `self`: they have no tags and are
+    /// Adds runtime records of `all` (tokens, sessions, blocks) whose parent is in `self`: they have no tags and are
     /// deleted with their parent.
     pub(crate) fn add_runtime_children(&mut self, registry: &Registry, all: &Records) {
-        for table in registry.entities().filter(|table| table.is_made_at_run_time()) {
+        for table in registry.entities().filter(|table| !table.is_configuration()) {
             let belongs = |record: &Record| {
                 let mut parents = table.foreigns().filter_map(|foreign| {
                     Some((
@@ -116,11 +116,11 @@ impl Records {
         }
     }
 
-    /// Removes records that the gateway creates at run time: tokens, sessions, ACME certificates.
+    /// Removes the records that are no configuration: tokens, sessions, ACME certificates and blocks.
     pub fn drop_made_at_run_time(&mut self, registry: &Registry) {
         let is_configured = |entity: &str| {
             let table = registry.entity(entity);
-            table.is_none_or(|table| !table.is_made_at_run_time())
+            table.is_none_or(|table| table.is_configuration())
         };
         self.0.retain(|entity, _| is_configured(entity));
     }

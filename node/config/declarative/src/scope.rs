@@ -217,7 +217,7 @@ fn refuse_ignored(errors: ScopeErrors<'_>) -> Result<(), ScopeError> {
 fn refuse_orphans(errors: ScopeErrors<'_>, own: &Records, changes: &ChangeSet) -> Result<(), ScopeError> {
     let (registry, deleted) = (errors.registry, deleted_by(changes));
     let kinds: HashSet<_> = deleted.iter().map(|(entity, _)| *entity).collect();
-    for table in registry.entities().filter(|table| !table.is_made_at_run_time()) {
+    for table in registry.entities().filter(|table| table.is_configuration()) {
         for foreign in table
             .foreigns()
             .filter(|foreign| kinds.contains(foreign.reference))

@@ -4,6 +4,7 @@ mod acls;
 mod acme_storage;
 mod basicauth_credentials;
 mod ca_certificates;
+mod caller_blocks;
 mod certificates;
 mod consumer_group_consumers;
 mod consumer_groups;
@@ -28,6 +29,7 @@ mod targets;
 mod upstreams;
 mod vaults;
 
+pub use caller_blocks::CALLER_BLOCKS;
 pub use consumer_group_consumers::MEMBERSHIPS;
 pub use plugins::unknown_plugin_in;
 pub use vaults::EXTERNAL_VAULTS;
@@ -65,6 +67,7 @@ pub(crate) fn all(plugins: &BTreeMap<&'static str, PluginSchema>, flavor: Flavor
         oauth2_tokens::table(),
         sessions::table(),
         acme_storage::table(),
+        caller_blocks::table(),
     ]
 }
 

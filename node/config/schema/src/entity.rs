@@ -94,6 +94,7 @@ pub struct Entity {
     names_first: bool,
     pathless: Vec<&'static str>,
     made_at_run_time: bool,
+    is_configuration: bool,
     workspaces: bool,
     methods: Option<Arc<dyn Any + Send + Sync>>,
     pub(crate) descriptors: Descriptors,
@@ -129,6 +130,7 @@ impl Entity {
             names_first: false,
             pathless: Vec::new(),
             made_at_run_time: false,
+            is_configuration: true,
             workspaces: true,
             methods: None,
             descriptors: Descriptors::default(),
@@ -244,6 +246,12 @@ impl Entity {
     /// The gateway creates the records while it serves requests; they are not configured.
     pub fn made_at_run_time(mut self) -> Self {
         self.made_at_run_time = true;
+        self.apart_from_configuration()
+    }
+
+    /// See [`Entity::is_configuration`].
+    pub(crate) fn apart_from_configuration(mut self) -> Self {
+        self.is_configuration = false;
         self
     }
 
@@ -395,7 +403,13 @@ impl Entity {
         self.ttl
     }
 
-    /// Whether the gateway creates the records while it serves requests, so that they are no configuration.
+    /// Whether files, rollbacks and guards cover the records. They leave alone the blocks of callers, and the records that
+    /// are [made at run time](Self::is_made_at_run_time), unless the parent of such a record is deleted.
+    pub fn is_configuration(&self) -> bool {
+        self.is_configuration
+    }
+
+    /// Whether the gateway creates the records while it serves requests, so that no operator has written them.
     pub fn is_made_at_run_time(&self) -> bool {
         self.made_at_run_time
     }

@@ -1,6 +1,6 @@
-//! The records that need feature level 4, 5 or 6, because nodes of earlier versions would ignore or misread them.
+//! The records that need feature level 4 or a higher one, because nodes of earlier versions would ignore or misread them.
 //!
-//! To protect something new, add it to `level_6_needed_by`: the other lists are those of released levels.
+//! To protect something new, add it to `level_7_needed_by`: the other lists are those of released levels.
 //! A plugin's level is in its descriptor. The catalog marks records that need a level, and the cluster keeps it while any exists.
 //! A field counts whenever it is stored. So make it `unlisted` and declare its default, which is then never stored.
 
@@ -80,8 +80,9 @@ pub fn need_of(
     is_scripted: bool,
 ) -> Option<(u32, String)> {
     let at = |level| move |what| (level, what);
-    level_6_needed_by(entity, record)
-        .map(at(6))
+    level_7_needed_by(entity)
+        .map(at(7))
+        .or_else(|| level_6_needed_by(entity, record).map(at(6)))
         .or_else(|| level_5_needed_by(entity, record, plugins, is_scripted).map(at(5)))
         .or_else(|| level_4_needed_by(entity, record, plugins, is_scripted).map(at(4)))
 }
@@ -89,6 +90,10 @@ pub fn need_of(
 /// The words of [`need_of`].
 pub fn needed_by(entity: &str, record: &Record, plugins: &Descriptors, is_scripted: bool) -> Option<String> {
     need_of(entity, record, plugins, is_scripted).map(|(_, what)| what)
+}
+
+fn level_7_needed_by(entity: &str) -> Option<String> {
+    (entity == "caller_blocks").then(|| "a block".to_owned())
 }
 
 fn level_6_needed_by(entity: &str, record: &Record) -> Option<String> {

@@ -65,7 +65,7 @@ mod write_context;
 pub use check::{Branch, Check, Match};
 pub use conversion::{Conversion, Convert};
 pub use descriptor::{Category, Descriptor, Descriptors, Effect, Meaning, Privilege, Property};
-pub use entities::{EXTERNAL_VAULTS, MEMBERSHIPS, unknown_plugin_in};
+pub use entities::{CALLER_BLOCKS, EXTERNAL_VAULTS, MEMBERSHIPS, unknown_plugin_in};
 pub use entity::{Child, Entity, Foreign, NamedChildren, Prepare};
 pub use field::{Auto, Field, Kind, OnDelete, Shape, Shorthand};
 pub use field_errors::{ENTITY, FieldError, FieldErrors};

@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use std::time::Duration;
 use tokio::time::timeout;
 use troop_catalog::{CatalogError, PluginCode, decode, level_marks};
-use troop_schema::{Descriptors, feature_level::needed_by};
+use troop_schema::{CALLER_BLOCKS, Descriptors, feature_level::needed_by};
 use troop_stdx::clock::now_ms;
 use troop_store::{
     Key, Op, ProposeError, ReadView, Revision, Txn, ViewError, WritableStore,
@@ -49,11 +49,21 @@ pub(crate) struct Levels<'a> {
     pub plugins: &'a Descriptors,
 }
 
+/// The level that a transaction needs.
+struct Need {
+    level: u32,
+    /// What needs the level, in words.
+    what: String,
+    /// A block is written during an incident, when a node may well be down, so it does not wait for the versions of silent
+    /// nodes. If such a node runs an older version, it asks for its upgrade when it comes back.
+    is_urgent: bool,
+}
+
 impl Levels<'_> {
     /// Gives the transaction the level that it needs. Returns whether the cluster may need less after it.
     pub async fn require(&self, txn: &mut Txn, within: Duration) -> Result<bool, ProposeError> {
-        if let Some((level, what)) = needed_for(txn, self.plugins) {
-            self.require_level(txn, level, &what, within).await?;
+        if let Some(need) = needed_for(txn, self.plugins) {
+            self.require_level(txn, &need, within).await?;
         }
         Ok(txn.ops.iter().any(may_remove_mark))
     }
@@ -67,13 +77,8 @@ impl Levels<'_> {
     }
 
     /// Makes the transaction depend on the level, or raise it.
-    async fn require_level(
-        &self,
-        txn: &mut Txn,
-        level: u32,
-        what: &str,
-        within: Duration,
-    ) -> Result<(), ProposeError> {
+    async fn require_level(&self, txn: &mut Txn, need: &Need, within: Duration) -> Result<(), ProposeError> {
+        let level = need.level;
         let current = || {
             let found = read(self.store, |view| {
                 Ok::<_, ViewError>((read_level(view)?, level_guard(view)?))
@@ -87,7 +92,7 @@ impl Levels<'_> {
         }
         let (now, guard) = current()?;
         if now.level < level {
-            self.check_nodes(now, level, what).await?;
+            self.check_nodes(now, need).await?;
             txn.ops.retain(|op| raised_level(op).is_none());
             txn.ops.insert(0, FeatureLevel { level, ..now }.put());
         }
@@ -96,7 +101,8 @@ impl Levels<'_> {
         Ok(())
     }
 
-    async fn check_nodes(&self, now: FeatureLevel, level: u32, what: &str) -> Result<(), ProposeError> {
+    async fn check_nodes(&self, now: FeatureLevel, need: &Need) -> Result<(), ProposeError> {
+        let (level, what) = (need.level, &need.what);
         let needs = format!("{what} needs feature level {level}");
         if now.at_most.is_some_and(|most| most < level) {
             return Err(ProposeError::FeatureLevel(format!(
@@ -109,7 +115,7 @@ impl Levels<'_> {
             let text = format!("{needs}: upgrade {} first", older.join(", "));
             return Err(ProposeError::FeatureLevel(text));
         }
-        if !silent.is_empty() {
+        if !silent.is_empty() && !need.is_urgent {
             return Err(ProposeError::Refused(format!(
                 "{needs}, and the version of these nodes is unknown because they do not respond: {}",
                 silent.join(", ")
@@ -172,20 +178,27 @@ pub(crate) fn highest_mark(ops: &[Op]) -> Option<(u32, &str, Uuid)> {
     marks.rev().max_by_key(|(level, ..)| *level)
 }
 
-/// The level that the transaction needs, and what needs it, in words.
-fn needed_for(txn: &Txn, plugins: &Descriptors) -> Option<(u32, String)> {
+fn needed_for(txn: &Txn, plugins: &Descriptors) -> Option<Need> {
     let unnamed = || "this change".to_owned();
     let raised = txn.ops.iter().find_map(raised_level);
     let Some((level, entity, id)) = highest_mark(&txn.ops).filter(|(level, ..)| Some(*level) >= raised)
     else {
-        return Some((raised?, unnamed()));
+        return Some(Need {
+            level: raised?,
+            what: unnamed(),
+            is_urgent: false,
+        });
     };
     let record = Key::record(entity, id.as_bytes());
     let what = txn.ops.iter().find_map(|op| match op {
         Op::Put { key, value } if *key == record => needed_by(entity, &decode(value).ok()?, plugins, false),
         _ => None,
     });
-    Some((level, what.unwrap_or_else(unnamed)))
+    Some(Need {
+        level,
+        what: what.unwrap_or_else(unnamed),
+        is_urgent: entity == CALLER_BLOCKS,
+    })
 }
 
 fn may_remove_mark(op: &Op) -> bool {
@@ -275,5 +288,13 @@ mod tests {
             assert!(refused.unwrap_err().to_string().ends_with(expected));
             assert!(!read(&*store, |view| level_marks::any(view, CLAIMS_LEVEL)).unwrap());
         }
+    }
+
+    #[tokio::test]
+    async fn a_block_waits_for_an_older_node_but_not_for_a_silent_one() {
+        let mark = || level_marks::put(7, CALLER_BLOCKS, Uuid::nil());
+        assert_eq!(write(&store(&[], &["n3"]), mark()).await, Ok(7));
+        let refused = write(&store(&["n2"], &["n3"]), mark()).await;
+        assert!(refused.unwrap_err().to_string().ends_with("upgrade n2 first"));
     }
 }

@@ -49,7 +49,7 @@ pub(crate) fn refuse_changes(
             continue;
         };
         let entity = key.as_record().and_then(|(name, _)| registry.entity(name));
-        let Some(entity) = entity.filter(|entity| !entity.is_made_at_run_time()) else {
+        let Some(entity) = entity.filter(|entity| entity.is_configuration()) else {
             continue;
         };
         let after = match op {

@@ -18,7 +18,7 @@ const fn title(schema: &'static str, one: &'static str, many: &'static str, abou
     }
 }
 
-const TITLES: [Title; 24] = [
+const TITLES: [Title; 25] = [
     title(
         "services",
         "service",
@@ -49,6 +49,12 @@ const TITLES: [Title; 24] = [
         "membership",
         "Memberships",
         "Which consumer is in which consumer group.",
+    ),
+    title(
+        "caller_blocks",
+        "block",
+        "Blocks",
+        "Addresses, networks and consumers that all nodes refuse.",
     ),
     title(
         "upstreams",

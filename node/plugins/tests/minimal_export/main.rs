@@ -116,7 +116,7 @@ fn a_minimal_export_says_the_whole_configuration_and_nothing_else() {
     ] {
         assert!(texts.matches(case).count() >= 2, "too few cases of {case}");
     }
-    for entity in registry.entities().filter(|entity| !entity.is_made_at_run_time()) {
+    for entity in registry.entities().filter(|entity| entity.is_configuration()) {
         assert!(
             entities.contains(&entity.name()),
             "no {} were generated",

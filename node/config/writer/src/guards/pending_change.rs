@@ -273,12 +273,12 @@ fn named(key: &Key) -> String {
     }
 }
 
-/// The keys of the records that belong to a consumer, without its plugins, tokens and sessions.
+/// The keys of the records that belong to a consumer, without its plugins, tokens, sessions and block.
 fn credentials_of(view: &dyn ReadView, registry: &Registry, consumer: Uuid) -> Result<Vec<Key>, ViewError> {
     let mut keys = Vec::new();
     for child in registry.children("consumers") {
         let entity = registry.entity(child.entity);
-        if child.entity == "plugins" || entity.is_none_or(Entity::is_made_at_run_time) {
+        if child.entity == "plugins" || !entity.is_some_and(Entity::is_configuration) {
             continue;
         }
         let prefix = children_prefix(child.entity, child.field, consumer);

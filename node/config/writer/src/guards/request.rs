@@ -81,7 +81,7 @@ impl GuardRequest {
             return Ok(None);
         };
         if !entities.iter().any(|name| match registry.entity(name) {
-            Some(entity) => !entity.is_made_at_run_time(),
+            Some(entity) => entity.is_configuration(),
             None => name == PLUGIN_CODE && self.rollout.is_some(),
         }) {
             let text = format!("changes of {first} are never rolled back, so they cannot be guarded");

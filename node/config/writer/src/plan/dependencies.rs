@@ -148,9 +148,9 @@ impl Dependencies {
             Reads::Guarded => return Ok(false),
             Reads::Plugins => {
                 let is_of_plugin = entity.name() == "plugins" || registry.is_of_plugin(entity.name());
-                return Ok(is_of_plugin || (written.after.is_none() && !entity.is_made_at_run_time()));
+                return Ok(is_of_plugin || (written.after.is_none() && entity.is_configuration()));
             }
-            Reads::Everything if entity.is_made_at_run_time() => {
+            Reads::Everything if !entity.is_configuration() => {
                 return Ok(self.concerns_tokens(registry, entity));
             }
             Reads::Everything => {
@@ -161,7 +161,7 @@ impl Dependencies {
         };
         for record in written.versions() {
             let is_left_out =
-                entity.is_made_at_run_time() || (is_apart && managed::is_managed(entity.name(), record));
+                !entity.is_configuration() || (is_apart && managed::is_managed(entity.name(), record));
             if !is_left_out
                 && is_selected(selection, entity, record)
                 && sees(&writer.role, registry, view, entity, record)?

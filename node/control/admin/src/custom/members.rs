@@ -129,14 +129,14 @@ async fn allow_downgrade(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             release_level(&api.whole_store, &request.actor, within).await?;
             api.cluster.allow_downgrade(true).await?
         }
-        Some(level @ (4 | 5)) => {
+        Some(level @ 4..=6) => {
             refuse_if_in_use(api, level + 1).await?;
             drop_stored_defaults(api, request, level + 1).await?;
             leave_level(&api.whole_store, level + 1, &request.actor, within).await?;
             api.whole_store.linearize(within).await.map_err(no_change)?;
             read(&*api.whole_store, read_level)?.level
         }
-        _ => return Err(ApiError::bad("level: expected 1, 4 or 5")),
+        _ => return Err(ApiError::bad("level: expected 1, 4, 5 or 6")),
     };
     if Some(level) > wanted.max(Some(CLAIMS_LEVEL)) {
         let text = format!("the cluster still has feature level {level}: try again");

@@ -39,7 +39,7 @@ pub(crate) struct ChangedRecord {
 pub(crate) struct RecordFilter {
     /// Entities, each with the id of one record or all of them; empty for everything.
     pub(crate) named: Vec<(&'static str, Option<Uuid>)>,
-    /// Also those that nodes create at run time: tokens, sessions.
+    /// Also the records that are no configuration: tokens, sessions and blocks.
     pub(crate) run_time: bool,
 }
 
@@ -88,7 +88,7 @@ impl ChangedRecords {
             }
             let entity = entities.get(schema.as_str());
             let Some((at, entity)) =
-                entity.filter(|(_, entity)| filter.run_time || !entity.is_made_at_run_time())
+                entity.filter(|(_, entity)| filter.run_time || entity.is_configuration())
             else {
                 *left_out.entry(schema.clone()).or_default() += 1;
                 return;

@@ -128,7 +128,7 @@ impl Writing {
             let entity = catalog
                 .registry()
                 .entity(schema)
-                .filter(|entity| !entity.is_made_at_run_time());
+                .filter(|entity| entity.is_configuration());
             let (Some(entity), Ok(id)) = (entity, Uuid::from_slice(id)) else {
                 continue;
             };

@@ -204,7 +204,7 @@ impl<'a> Planner<'a> {
             };
             let is_managed = managed::is_id(child.id);
             let is_in_list = referrer.on_delete.is_none();
-            if self.entity(child.collection)?.is_made_at_run_time() || (is_managed && is_in_list) {
+            if !self.entity(child.collection)?.is_configuration() || (is_managed && is_in_list) {
                 continue;
             }
             if is_managed || referrer.on_delete == Some(OnDelete::Cascade) {
