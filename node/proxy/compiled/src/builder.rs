@@ -178,6 +178,7 @@ impl ConfigBuilder {
             "ca_certificates" => self.put_authority(read(schema, record)?)?,
             "keys" => self.put_key(&Arc::new(read(schema, record)?)),
             "listeners" => self.config.listeners.put(read(schema, record)?),
+            "caller_blocks" => self.config.blocks.put(read(schema, record)?),
             "services" => self.put_service(&read(schema, record)?)?,
             "routes" => self.put_route(record)?,
             "plugins" => self.put_plugin(&read(schema, record)?)?,
@@ -213,6 +214,7 @@ impl ConfigBuilder {
             }
             "snis" => self.config.certificates.remove_sni(id),
             "listeners" => self.config.listeners.remove(id),
+            "caller_blocks" => self.config.blocks.remove(id),
             "services" => _ = self.config.services.remove(&id),
             "routes" => self.remove_route(id),
             "plugins" => self.set_plugin_instance(id, None),
@@ -243,6 +245,7 @@ impl ConfigBuilder {
             config.streams.rebuild_router(&config.model, &config.services);
         }
         self.finish_listeners();
+        self.config.blocks.finish();
         let rebuilt = std::mem::take(&mut self.upstreams);
         let rebuilt = rebuilt
             .into_iter()

@@ -5,6 +5,7 @@
 //! thousand costs microseconds.
 
 use crate::{
+    blocks::Blocks,
     certificate_requests::CertificateRequests,
     certificates::Certificates,
     changes::RecentChanges,
@@ -43,6 +44,7 @@ pub struct CompiledConfig {
     pub router: Router<Route>,
     pub listeners: Listeners,
     pub instances: PluginInstances,
+    pub blocks: Blocks,
     /// Upstreams by the name that services use as host.
     pub upstreams: HashMap<Arc<str>, Arc<Upstream>>,
     /// Certificates for clients.

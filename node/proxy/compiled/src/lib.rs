@@ -4,6 +4,7 @@
 //! credentials are not compiled: [`lookup`] reads and caches them on demand.
 
 mod blame;
+mod blocks;
 mod builder;
 mod causes;
 mod certificate_requests;
@@ -37,6 +38,7 @@ mod unusable;
 mod vaults;
 mod watcher;
 
+pub use blocks::Blocks;
 pub use causes::Causes;
 pub use certificate_sources::CertificateSources;
 pub use changes::Touched;

@@ -283,7 +283,7 @@ pub enum CompileError {
 }
 
 /// The entities that the compiled configuration consists of.
-pub(crate) const CONFIG_ENTITIES: [&str; 11] = [
+pub(crate) const CONFIG_ENTITIES: [&str; 12] = [
     "vaults",
     "certificates",
     "snis",
@@ -295,4 +295,5 @@ pub(crate) const CONFIG_ENTITIES: [&str; 11] = [
     "plugins",
     "upstreams",
     "targets",
+    "caller_blocks",
 ];

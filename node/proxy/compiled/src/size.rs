@@ -47,6 +47,7 @@ fn record_bytes(entity: &str, record: &[u8], flavor: Flavor, plugins: &Descripto
         "plugins" => MODEL_BYTES + text + 512 + plugin_bytes(&fields(), plugins),
         "services" | "upstreams" | "listeners" => MODEL_BYTES + text + 1_024,
         "snis" | "targets" => MODEL_BYTES / 2 + 256,
+        "caller_blocks" => 256,
         // The model keeps no record of the other entities.
         _ => MODEL_BYTES / 2 + 1_024,
     }
