@@ -187,7 +187,7 @@ pub struct TrafficError {
     /// Why that plugin refuses the request, if it says so.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<Reason>,
-    /// The id of the plugin instance that decided. `None` if several instances are counted together.
+    /// The id of the plugin instance or the block that decided. `None` if several are counted together.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub entity: Option<Uuid>,
     /// For people: "the target refuses connections".

@@ -56,6 +56,7 @@ causes! {
     ResponseTimeout = "response_timeout": Upstream, true, "does not respond in time",
     NoAddress = "no_address": Upstream, false, "the host of the service cannot be resolved",
     NoTarget = "no_target": Upstream, false, "the upstream has no healthy target",
+    Blocked = "blocked": Troop, false, "the caller is blocked",
     Redirect = "redirect": Troop, false, "the route redirects the request",
     Preflight = "preflight": Troop, false, "the route answers a CORS preflight",
     NoService = "no_service": Troop, false, "the route has no service",

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! validate       refuses malformed requests                          route/validate.rs
+//! block          refuses a blocked address                           access/blocks.rs
 //! rewrite        global plugins                                      route/rewritten.rs
 //! route          finds the route, checks its protocol                route.rs
 //! admit          refuses a service that has its share of the worker  access/admit.rs
@@ -49,7 +50,7 @@ use crate::{
 use http::Version;
 use std::{pin::pin, rc::Rc, time::Instant};
 use tokio::time::timeout_at;
-use troop_compiled::{Route, Service};
+use troop_compiled::{CompiledConfig, Route, Service};
 use troop_http::{
     ClientRequest, ConnectionState, HeaderOverlay, HeaderScan, HeaderTable, OptionalBody, ProxyError,
     Refusal, RequestId,
@@ -219,6 +220,9 @@ impl<'c> RequestState<'c> {
         self.chain = worker.plugin_chains.get(&config.instances, Scope::GLOBAL);
 
         let mut target = self.validate(request, &body)?;
+        if !config.blocks.is_empty() {
+            self.refuse_blocked_address(&config, request, &target)?;
+        }
         if request.version == Version::HTTP_3
             && !http3_hosts::is_served(&config, self.client, target.host.name())
         {
@@ -381,7 +385,7 @@ impl<'c> RequestState<'c> {
         exchange.trace = self.exchange_trace.as_deref_mut().map(|own| &mut own.trace);
         exchange.secrets = &self.chain.secrets;
         let chain = Rc::clone(&self.chain);
-        let (instances, headers) = (&routed.config.instances, &routed.request.headers);
+        let (config, headers): (&CompiledConfig, _) = (routed.config, &routed.request.headers);
         let filter =
             move |exchange: &mut Exchange<'_>| request_filters::filter_before_forward(routed, exchange);
         // The deadline is in here, so that logs still learn what the plugins so far have hidden.
@@ -389,12 +393,11 @@ impl<'c> RequestState<'c> {
         {
             None => {
                 chains
-                    .access(instances, scope, chain, headers, &mut exchange, filter)
+                    .access(config, scope, chain, headers, &mut exchange, filter)
                     .await
             }
             Some(timeout) => {
-                let running =
-                    Box::pin(chains.access(instances, scope, chain, headers, &mut exchange, filter));
+                let running = Box::pin(chains.access(config, scope, chain, headers, &mut exchange, filter));
                 let outcome = Box::pin(timeout_at((self.started + timeout).into(), running)).await;
                 outcome.unwrap_or_else(|_| AccessOutcome::late(&self.chain))
             }
@@ -418,7 +421,10 @@ impl<'c> RequestState<'c> {
         }
         body.release_copies();
         body.check_memory()?;
+        self.refuse_blocked_consumer(&config.blocks)?;
         match result {
+            // The block has expired since the plugins were stopped for it.
+            Err((plugins::BLOCKED, _)) => Err(ProxyError::Blocked(uuid::Uuid::nil()).into()),
             Ok(None) => Ok(()),
             Ok(Some((plugin, reply))) => Err(self.charged_reply(plugin, reply, body)),
             Err((plugins::LATE, _)) => {

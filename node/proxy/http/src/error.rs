@@ -10,6 +10,7 @@ use http::{HeaderName, HeaderValue, StatusCode, header};
 use std::borrow::Cow;
 use troop_settings::ErrorType;
 use troop_traffic::Cause;
+use uuid::Uuid;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProxyError {
@@ -28,6 +29,8 @@ pub enum ProxyError {
     HeadTooLarge,
     TargetTooLong,
     UnknownVersion,
+    /// With the id of the block that covers the client or its consumer.
+    Blocked(Uuid),
     NoRoute,
     /// There is a route, but for connections whose server name (SNI) is that of the request's host.
     Misdirected,
@@ -181,6 +184,7 @@ impl ProxyError {
             // Kong: nginx has no 431.
             ProxyError::HeadTooLarge => (400, Nginx, "Request header or cookie too large"),
             ProxyError::UnknownVersion => (505, Nginx, "HTTP version not supported"),
+            ProxyError::Blocked(_) => (403, Kong, "Forbidden"),
             ProxyError::NoRoute => (404, Kong, "no Route matched with those values"),
             ProxyError::Misdirected => (421, Kong, "Misdirected request"),
             ProxyError::NoService => (503, Kong, "no Service found with those values"),

@@ -49,6 +49,8 @@ impl Ways {
             {
                 Ways::AUTHENTICATION
             }
+            // No guarded change can add a block.
+            (_, "blocked") => Ways::NONE,
             // A plugin may show a certificate to a server of its own.
             (_, "plugin_failed") => Ways::PLUGIN | Ways::TLS,
             (ErrorSource::Plugin, _) | (_, "route_shed") => Ways::PLUGIN,

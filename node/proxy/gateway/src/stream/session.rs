@@ -37,6 +37,8 @@ pub(crate) enum StreamError {
     NoRoute,
     #[error("the route has no service")]
     NoService,
+    #[error("the client is blocked")]
+    Blocked,
     /// A plugin has ended it.
     #[error("rejected by a plugin with status {}", .0.status)]
     Rejected(Box<Reply>),
@@ -66,6 +68,7 @@ impl StreamError {
         match self {
             StreamError::NoRoute | StreamError::PluginFailed(_) | StreamError::Handshake(_) => 500,
             StreamError::NoBackend(ProxyError::NoClientCertificate) => 500,
+            StreamError::Blocked => 403,
             StreamError::NoService => 503,
             StreamError::Rejected(reply) => reply.status,
             StreamError::NoBackend(_) => 503,
@@ -188,16 +191,24 @@ impl StreamSession {
         })
     }
 
-    /// Runs the plugins of the preread phase, and counts the session for its client. Returns the service if no plugin
-    /// rejects the session.
+    /// Runs the plugins of the preread phase, and counts the session for its client. Returns the service unless the
+    /// client is blocked or a plugin rejects the session.
     pub async fn run_preread(
         &self,
         config: &CompiledConfig,
         routed: &RoutedSession,
     ) -> Result<Arc<Service>, StreamError> {
-        let admitted = self.run_plugins(routed).await;
+        let admitted = match self
+            .client
+            .ip()
+            .and_then(|address| config.blocks.of_address(address))
+        {
+            Some(_) => Err(StreamError::Blocked),
+            None => self.run_plugins(routed).await,
+        };
         let kind = match &admitted {
             Err(error @ StreamError::Rejected(_)) => ErrorKind::new(error.status(), Cause::PluginResponse),
+            Err(error @ StreamError::Blocked) => ErrorKind::new(error.status(), Cause::Blocked),
             Err(error) => ErrorKind::new(error.status(), Cause::Other),
             Ok(_) => ErrorKind::new(200, Cause::UpstreamStatus),
         };

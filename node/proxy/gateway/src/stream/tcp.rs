@@ -185,6 +185,10 @@ fn count(session: &StreamSession, signal: Signal) {
 }
 
 fn count_end(session: &StreamSession, end: &SessionEnd, error: Option<&StreamError>) {
+    // Guards judge a change by these counts, and a block is not a part of any change.
+    if let Some(StreamError::Blocked) = error {
+        return session.worker.traffic.end_wait(&session.timer.request);
+    }
     if end.connected_at.is_none() {
         count(session, Signal::Session);
     }

@@ -16,7 +16,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 use troop_compiled::{
-    PluginEntry, PluginInstances, Position,
+    Blocks, CompiledConfig, PluginEntry, PluginInstances, Position,
     sites::{NO_ROUTE, route_tag, site_id},
 };
 use troop_http::HeaderTable;
@@ -29,6 +29,8 @@ const GROUPS: &str = "consumer groups";
 pub(crate) const SHED: &str = "shed route";
 /// The same when the route's timeout has passed.
 pub(crate) const LATE: &str = "timeout of the route";
+/// The same when the consumer is blocked.
+pub(crate) const BLOCKED: &str = "block";
 
 /// The phases that run without a wait once there is a response.
 const OF_RESPONSE: Phases = Phases::HEADER_FILTER
@@ -266,6 +268,14 @@ impl PluginChain {
         Ok(None)
     }
 
+    async fn prepare_filters(&self, exchange: &mut Exchange<'_>) {
+        for entry in self.of(Phases::PREPARE_FILTERS) {
+            if let Some(preparing) = entry.handler.prepare_filters(exchange) {
+                self.watched(entry, preparing).await;
+            }
+        }
+    }
+
     fn index_after(&self, position: Position) -> usize {
         self.entries.partition_point(|entry| entry.position <= position)
     }
@@ -435,13 +445,14 @@ impl PluginChains {
     /// is called only before a phase `after_access`.
     pub async fn access(
         &self,
-        instances: &PluginInstances,
+        config: &CompiledConfig,
         mut scope: Scope,
         mut chain: Rc<PluginChain>,
         received: &HeaderTable,
         exchange: &mut Exchange<'_>,
         before_forward: impl Fn(&mut Exchange<'_>),
     ) -> AccessOutcome {
+        let instances = &config.instances;
         if chain.depends_on_groups {
             // A script may have authenticated the client in `rewrite`.
             match boxed(|| self.get_for_groups(instances, scope, exchange)).await {
@@ -519,20 +530,28 @@ impl PluginChains {
                 }
             }
             match result {
+                Ok(Action::Continue) if is_blocked(&config.blocks, exchange) => {
+                    break Err((BLOCKED, PluginError::new(BLOCKED)));
+                }
                 Ok(Action::Continue) => {}
                 Ok(Action::Respond(reply)) => break Ok(Some((plugin, reply))),
                 Err(failure) => break Err((plugin, failure)),
             }
         };
         if chain.has(Phases::PREPARE_FILTERS) {
-            for entry in chain.of(Phases::PREPARE_FILTERS) {
-                if let Some(preparing) = entry.handler.prepare_filters(exchange) {
-                    chain.watched(entry, preparing).await;
-                }
-            }
+            chain.prepare_filters(exchange).await;
         }
         AccessOutcome { chain, result }
     }
+}
+
+/// An anonymous consumer does not count yet, because a later plugin may still authenticate the client.
+#[inline]
+fn is_blocked(blocks: &Blocks, exchange: &Exchange<'_>) -> bool {
+    !blocks.is_empty()
+        && exchange
+            .identity()
+            .is_some_and(|own| own.credential.is_some() && blocks.of_consumer(own.consumer.id).is_some())
 }
 
 #[cfg(test)]

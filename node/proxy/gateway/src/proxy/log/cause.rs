@@ -102,6 +102,11 @@ impl RequestState<'_> {
             | ProxyError::SizeLimit { .. }
             | ProxyError::HeadTooLarge
             | ProxyError::TargetTooLong => Cause::TooLarge,
+            ProxyError::Blocked(block) => {
+                let mut kind = ErrorKind::new(status, Cause::Blocked);
+                kind.entity = Some(*block).filter(|id| !id.is_nil());
+                return kind;
+            }
             ProxyError::NoRoute => Cause::NoRoute,
             ProxyError::Misdirected
             | ProxyError::UseHttps

@@ -1,0 +1,49 @@
+//! Refuses callers that an operator has blocked. An address is refused before any plugin runs, and a consumer as soon as a
+//! plugin has authenticated it. The plugins of the route still filter and log the refusal.
+
+use crate::proxy::{
+    RequestState,
+    route::{routed_request::RoutedRequest, validate::RequestTarget},
+    worker::ConfigHandle,
+};
+use std::rc::Rc;
+use troop_compiled::Blocks;
+use troop_http::{ClientRequest, ProxyError};
+
+impl RequestState<'_> {
+    #[inline(never)]
+    pub fn refuse_blocked_address(
+        &mut self,
+        config: &Rc<ConfigHandle>,
+        request: &ClientRequest,
+        target: &RequestTarget<'_>,
+    ) -> Result<(), ProxyError> {
+        let Some(block) = self
+            .address
+            .ip()
+            .and_then(|address| config.blocks.of_address(address))
+        else {
+            return Ok(());
+        };
+        self.config = Some(Rc::clone(config));
+        // The request counts for its route, if it has one.
+        let host = target.host.name();
+        if let Ok(found) = &self.route(config, request, target, host) {
+            self.skip_access(&RoutedRequest {
+                config,
+                request,
+                target,
+                found,
+                host,
+            });
+        }
+        Err(ProxyError::Blocked(block))
+    }
+
+    #[inline]
+    pub fn refuse_blocked_consumer(&self, blocks: &Blocks) -> Result<(), ProxyError> {
+        let identity = self.identity.as_ref().filter(|_| !blocks.is_empty());
+        let block = identity.and_then(|identity| blocks.of_consumer(identity.consumer.id));
+        block.map_or(Ok(()), |block| Err(ProxyError::Blocked(block)))
+    }
+}
