@@ -7,6 +7,7 @@
 use std::{
     cell::{Cell, RefCell},
     future::poll_fn,
+    net::IpAddr,
     pin::pin,
     rc::Rc,
     task::{Context, Poll, Waker},
@@ -14,6 +15,7 @@ use std::{
 };
 use troop_api_types::signals::Signal;
 use troop_traffic::{Routing, Wait};
+use uuid::Uuid;
 
 /// How often timers are checked.
 pub const TICK: Duration = Duration::from_millis(100);
@@ -50,10 +52,19 @@ pub struct ConnectionTimer {
     is_connection: Cell<bool>,
     is_draining: Cell<bool>,
     ends_with_tunnels: Cell<bool>,
+    /// Who has the tunnel, the session or the response of unknown length that is open now.
+    caller: Cell<Option<OpenCaller>>,
+    is_aborted: Cell<bool>,
     waker: RefCell<Option<Waker>>,
     clock: Rc<TickClock>,
     /// Its place in [`Timers::timers`].
     index: Cell<usize>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct OpenCaller {
+    pub address: Option<IpAddr>,
+    pub consumer: Option<Uuid>,
 }
 
 /// Milliseconds since the start, updated at every tick.
@@ -115,10 +126,11 @@ impl ConnectionTimer {
         self.write_deadline.set(NEVER);
     }
 
-    /// Whether the client missed its write deadline, or its response has to end with the tunnels.
+    /// Whether the client missed its write deadline, or its response is aborted or has to end with the tunnels.
     #[inline]
     pub fn is_stalled(&self) -> bool {
         self.write_deadline.get() <= self.clock.now.get()
+            || self.is_aborted.get()
             || (self.ends_with_tunnels.get() && self.clock.ends_tunnels.get())
     }
 
@@ -126,6 +138,16 @@ impl ConnectionTimer {
     #[inline]
     pub fn set_ends_with_tunnels(&self, ends: bool) {
         self.ends_with_tunnels.set(ends);
+    }
+
+    /// Names the caller for [`Timers::abort_callers`].
+    #[inline]
+    pub fn set_caller(&self, caller: Option<OpenCaller>) {
+        self.caller.set(caller);
+    }
+
+    pub fn is_aborted(&self) -> bool {
+        self.is_aborted.get()
     }
 
     /// Moves the deadline to `timeout` from now unless it is earlier already.
@@ -145,7 +167,7 @@ impl ConnectionTimer {
     }
 
     pub fn is_tunnel_over(&self) -> bool {
-        self.is_overdue() || self.clock.ends_tunnels.get()
+        self.is_overdue() || self.is_aborted() || self.clock.ends_tunnels.get()
     }
 
     #[inline]
@@ -262,6 +284,8 @@ impl Timers {
             is_connection: Cell::new(false),
             is_draining: Cell::new(false),
             ends_with_tunnels: Cell::new(false),
+            caller: Cell::new(None),
+            is_aborted: Cell::new(false),
             waker: RefCell::default(),
             clock: Rc::clone(&self.clock),
             index: Cell::new(timers.len()),
@@ -355,6 +379,21 @@ impl Timers {
     pub fn end_tunnels(&self) {
         self.clock.ends_tunnels.set(true);
         self.wake_all();
+    }
+
+    /// Ends what some callers keep open. A connection that waits for a request stays, because behind a proxy its next
+    /// request may be another caller's.
+    pub fn abort_callers(&self, is_meant: impl Fn(OpenCaller) -> bool) {
+        for timer in self.timers.borrow().iter() {
+            let is_open = matches!(
+                timer.state(),
+                ConnectionState::Exchange | ConnectionState::Response
+            );
+            if is_open && timer.caller.get().is_some_and(&is_meant) {
+                timer.is_aborted.set(true);
+                timer.wake();
+            }
+        }
     }
 
     /// Wakes every connection, for example to drain.

@@ -306,6 +306,7 @@ impl Client {
     pub fn request_started(&self) {
         self.follow_reload();
         self.requests.set(self.requests.get() + 1);
+        self.timer.set_caller(None);
         self.timer.wait_without_timeout(ConnectionState::Exchange);
         self.set_counted_state(CountedState::Writing);
     }

@@ -109,9 +109,10 @@ impl RequestState<'_> {
         if framing == Framing::UntilClose {
             parts.after = AfterResponse::Close;
         }
-        if length.is_none() {
+        if length.is_none() || parts.tunnel.is_some() {
             // It may be a stream, which is not late however long it lasts.
             client.end_wait();
+            self.name_open_caller();
         }
         if length.is_none() && client.worker.timers.has_drain_begun() {
             self.mark_event_stream(request, &parts);
@@ -132,7 +133,6 @@ impl RequestState<'_> {
         }
         if let Some(mut tunnel) = parts.tunnel {
             tunnel.exchange_log = exchange_log.take();
-            client.end_wait();
             tunnel.share = client.share.take();
             client.tunnel.replace(Some(tunnel));
         }

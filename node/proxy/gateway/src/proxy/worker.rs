@@ -48,6 +48,8 @@ use troop_stdx::{ClientAddr, budget::Budget, clock::now_us, descriptors};
 
 /// `Sun, 06 Nov 1994 08:49:37 GMT`
 const DATE_LENGTH: usize = 29;
+/// Open connections are compared with the blocks once a second, because that takes a search for each of them.
+const BLOCK_CHECK_TICKS: u64 = 10;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum WorkerCommand {
@@ -379,6 +381,19 @@ impl Worker {
         }
     }
 
+    /// Ends the tunnels, sessions and streamed responses of callers that were blocked after these had begun.
+    fn abort_blocked_callers(&self) {
+        let blocks = &self.config().blocks;
+        if !blocks.is_empty() {
+            self.timers.abort_callers(|caller| {
+                let of_address = caller.address.and_then(|address| blocks.of_address(address));
+                of_address
+                    .or_else(|| blocks.of_consumer(caller.consumer?))
+                    .is_some()
+            });
+        }
+    }
+
     /// Runs timeouts, prunes idle connections and flushes logs, once per tick. Returns when the worker has
     /// stopped or has finished draining.
     pub async fn run_ticks(&self) {
@@ -387,7 +402,7 @@ impl Worker {
         let mut removals = self.resolver.endpoints.removals();
         let (time, metrics) = (WorkerTime::of_thread(), Arc::clone(&self.metrics));
         tokio::task::spawn_local(Rc::clone(&time).run(move || metrics.requests.get()));
-        loop {
+        for tick in 0_u64.. {
             if ticks.tick().await.elapsed() > TICK {
                 // When a stopped process continues, its timers fire before it has looked at its sockets. What arrived
                 // meanwhile is read first, so that no answer is taken for a timeout.
@@ -397,6 +412,9 @@ impl Worker {
             let of_held_sites = time.tick(is_enforced, self.admission.has_several_services(), coarse_ms());
             self.overload.tick(Instant::now(), of_held_sites);
             self.timers.tick();
+            if tick.is_multiple_of(BLOCK_CHECK_TICKS) {
+                self.abort_blocked_callers();
+            }
             self.sampler.tick(Instant::now());
             self.is_tailed.set(self.tail.tick(Instant::now()));
             let has_log = self.access_loggers.borrow().requests.is_some();

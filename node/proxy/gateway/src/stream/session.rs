@@ -16,7 +16,7 @@ use thiserror::Error;
 use troop_backends::HashInputs;
 use troop_balancer::ActiveRequest;
 use troop_compiled::{CompiledConfig, Listener, Service, StreamRoute};
-use troop_http::{ConnectionTimer, HeaderOverlay, HeaderTable, ProxyError, Refusal};
+use troop_http::{ConnectionTimer, HeaderOverlay, HeaderTable, ProxyError, Refusal, timer::OpenCaller};
 use troop_plugin_api::{Action, Client, Phases, Reply, Scope, Session, Shared, UpstreamFailure};
 use troop_router::{ConnectionInfo, Protocols, UNSPECIFIED_ADDRESS};
 use troop_stdx::ClientAddr;
@@ -198,11 +198,9 @@ impl StreamSession {
         config: &CompiledConfig,
         routed: &RoutedSession,
     ) -> Result<Arc<Service>, StreamError> {
-        let admitted = match self
-            .client
-            .ip()
-            .and_then(|address| config.blocks.of_address(address))
-        {
+        let (address, consumer) = (self.client.ip(), None);
+        self.timer.set_caller(Some(OpenCaller { address, consumer }));
+        let admitted = match address.and_then(|address| config.blocks.of_address(address)) {
             Some(_) => Err(StreamError::Blocked),
             None => self.run_plugins(routed).await,
         };

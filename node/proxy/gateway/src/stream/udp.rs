@@ -310,7 +310,7 @@ impl DatagramRelay<'_> {
                     Ok(datagram) => self.send_downstream(&datagram).await,
                     Err(error) => refusal(error)?,
                 },
-                () = until(|| self.timer.is_overdue() || self.activity.is_closing()) => return Ok(None),
+                () = until(|| self.timer.is_overdue() || self.timer.is_aborted() || self.activity.is_closing()) => return Ok(None),
                 () = until(|| self.worker.is_draining()), if self.idle_timeout > DRAIN_TIMEOUT => self.idle_timeout = DRAIN_TIMEOUT,
             }
             self.timer.extend(self.idle_timeout);

@@ -8,7 +8,7 @@ use crate::proxy::{
 };
 use std::rc::Rc;
 use troop_compiled::Blocks;
-use troop_http::{ClientRequest, ProxyError};
+use troop_http::{ClientRequest, ProxyError, timer::OpenCaller};
 
 impl RequestState<'_> {
     #[inline(never)]
@@ -45,5 +45,13 @@ impl RequestState<'_> {
         let identity = self.identity.as_ref().filter(|_| !blocks.is_empty());
         let block = identity.and_then(|identity| blocks.of_consumer(identity.consumer.id));
         block.map_or(Ok(()), |block| Err(ProxyError::Blocked(block)))
+    }
+
+    /// Lets a later block end this exchange, which may otherwise go on for ever.
+    pub fn name_open_caller(&self) {
+        let (address, consumer) = (self.address.ip(), self.consumer());
+        self.client
+            .timer
+            .set_caller(Some(OpenCaller { address, consumer }));
     }
 }
