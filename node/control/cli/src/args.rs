@@ -3,6 +3,7 @@
 //! everywhere. A command with subcommands has its file in `args/`.
 
 mod access;
+mod block;
 mod cert;
 mod change;
 mod config;
@@ -33,6 +34,7 @@ use troop_schema::{Flavor, Registry};
 use troop_settings::Settings;
 
 pub(crate) use self::access::{AdminRoleCommand, AdminTokenCommand, AuditCommand};
+pub(crate) use self::block::{BlockArgs, BlockCommand};
 pub(crate) use self::cert::CertCommand;
 pub(crate) use self::change::{ChangeArgs, EDITS};
 pub(crate) use self::config::{ConfigCommand, DocumentArgs, TextFormat};
@@ -220,6 +222,9 @@ pub(crate) enum Command {
     /// Issue and rotate the API keys of consumers, for the plugin key-auth.
     #[command(subcommand)]
     Key(KeyCommand),
+    /// Block abusive addresses, networks and consumers on all routes, and list and lift the blocks.
+    #[command(subcommand)]
+    Block(BlockCommand),
     /// Copy the configuration of a Kong installation into the cluster, with ids, credentials and certificates.
     Import(ImportArgs),
     /// Validate, diff, apply and export configuration files, view the configuration history, and roll back changes.

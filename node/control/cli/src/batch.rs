@@ -209,6 +209,7 @@ impl Operation {
             "routes" | "services" | "upstreams" | "targets" | "plugins" | "consumers" => {
                 self.entity.trim_end_matches('s')
             }
+            "caller_blocks" => "block",
             _ => "credential",
         }
     }

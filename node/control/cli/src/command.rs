@@ -3,6 +3,7 @@
 mod access;
 mod acme_domains;
 mod audit;
+mod block;
 mod cert;
 mod change;
 mod completions;
@@ -105,6 +106,7 @@ pub(crate) fn run(
         Command::Target(command) => target::run(command, tables, output, errors),
         Command::Credential(command) => credential::run(command, tables, output, errors),
         Command::Key(command) => key::run(command, tables, output, errors),
+        Command::Block(command) => block::run(command, tables, output, errors),
         Command::Import(args) => import::run(&args, output),
         Command::Settings(args) => settings::run(&args, output),
         Command::Completions { shell } => completions::run(shell, output),

@@ -15,7 +15,7 @@ const GROUPS: [(&str, &str); 7] = [
     ("Node", "start stop settings"),
     (
         "Gateway",
-        "route service upstream target plugin consumer credential key",
+        "route service upstream target plugin consumer credential key block",
     ),
     ("Configuration", "config guard import"),
     ("Monitoring", "status health top tail"),

@@ -51,7 +51,7 @@ pub(crate) struct NewKeyArgs {
 }
 
 /// Rounded up, because 0 has a meaning of its own.
-fn seconds(text: &str) -> Result<u64, String> {
+pub(super) fn seconds(text: &str) -> Result<u64, String> {
     let time = troop_stdx::parse_duration(text).map_err(|error| error.to_string())?;
     Ok(time.as_secs() + u64::from(time.subsec_nanos() > 0))
 }

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use serde_json::{Value, json};
 use troop_api_types::changes::BatchResponse;
 use troop_api_types::impact::Impact;
-use troop_schema::Registry;
+use troop_schema::{CALLER_BLOCKS, Registry};
 
 use self::difference::Difference;
 use super::{guard, impact, pending, schemas};
@@ -96,7 +96,12 @@ impl<'a> Changer<'a> {
         let query = guard::query(args.guard, target)?;
         let (mut plan, impact) = self.plan(&mut batch, &query)?;
         let planned = Difference::of(&batch, &plan.response, &registry);
-        let impact = (!planned.is_empty()).then_some(impact);
+        // The preview knows only the configuration. `troop block` says itself what a block would refuse.
+        let is_block = batch
+            .operations
+            .iter()
+            .all(|operation| operation.entity == CALLER_BLOCKS);
+        let impact = (!planned.is_empty() && !is_block).then_some(impact);
         let allowed = impact
             .as_ref()
             .map_or(Ok(()), |impact| impact::check(impact, args.impact));

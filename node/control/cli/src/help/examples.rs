@@ -1,7 +1,7 @@
 //! The example with which the help of a command begins. Every command that changes the configuration has one.
 
 /// Each example is a command line without `troop`. Its first words name the command.
-pub(crate) const EXAMPLES: [&str; 32] = [
+pub(crate) const EXAMPLES: [&str; 34] = [
     "route add shop --host shop.example --url http://localhost:3000",
     "route set shop paths+=/cart strip_path=false",
     "route split orders orders-next=10",
@@ -30,6 +30,8 @@ pub(crate) const EXAMPLES: [&str; 32] = [
     "key create anna --ttl 90d",
     "key rotate anna --overlap 24h",
     "key remove anna 3f2a9c1e-6b1d-4c58-9a0e-7d41c2b8e5f3",
+    "block add 203.0.113.0/24 --for 1h",
+    "block lift --consumer anna",
     "config apply troop.yaml --rollout 1m",
     "config rollback --only 42",
     "snapshot apply backup.snapshot --dry-run",

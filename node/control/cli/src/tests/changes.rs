@@ -7,7 +7,7 @@ use crate::args::{ChangeArgs, Target};
 use crate::help::EXAMPLES;
 
 /// A command that is not listed here counts as one that changes the configuration.
-const OTHER_COMMANDS: [&str; 38] = [
+const OTHER_COMMANDS: [&str; 39] = [
     // They change nothing in the cluster.
     "completions",
     "config diff",
@@ -50,6 +50,8 @@ const OTHER_COMMANDS: [&str; 38] = [
     "guard",
     // It copies the entities one by one, so there is no single change to preview or to undo.
     "import",
+    // A block is no configuration, so it has no guard and no roll-out.
+    "block",
 ];
 
 /// The names of the commands that change the configuration, each with its definition.

@@ -1,0 +1,62 @@
+//! The arguments of `troop block`.
+
+use clap::{Args, Subcommand};
+use troop_api_types::network::Network;
+
+use super::change::ChangeArgs;
+use super::key::seconds;
+use crate::target_args::Target;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum BlockCommand {
+    /// Refuse an address, a network or a consumer on all routes and nodes, and show how much of the recent traffic is
+    /// theirs.
+    Add {
+        /// How long the block lasts, such as 1h. By default, it lasts until it is lifted.
+        #[arg(long = "for", value_name = "TIME", value_parser = lifetime)]
+        lifetime_s: Option<u64>,
+        #[command(flatten)]
+        block: BlockArgs,
+    },
+    /// List the blocks, the oldest first.
+    List(Target),
+    /// End a block.
+    Lift(BlockArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct BlockArgs {
+    /// An IP address, or a network such as 203.0.113.0/24.
+    #[arg(required_unless_present = "consumer", conflicts_with = "consumer")]
+    pub(crate) network: Option<Network>,
+    /// Name or id of a consumer, in place of an address.
+    #[arg(long)]
+    pub(crate) consumer: Option<String>,
+    /// Show the change without applying it.
+    #[arg(long)]
+    dry_run: bool,
+    /// Reason for the change. The text is recorded in the history, and `block list` shows it.
+    #[arg(long, short = 'm', value_name = "TEXT")]
+    pub(crate) comment: Option<String>,
+    #[command(flatten)]
+    pub(crate) target: Target,
+}
+
+impl BlockArgs {
+    /// A block is no configuration, so it has no guard and no roll-out.
+    pub(crate) fn change(&self) -> ChangeArgs {
+        ChangeArgs {
+            dry_run: self.dry_run,
+            comment: self.comment.clone(),
+            ..ChangeArgs::default()
+        }
+    }
+}
+
+/// The Admin API would take 0 for a block without an end.
+fn lifetime(text: &str) -> Result<u64, String> {
+    match seconds(text)? {
+        0 => Err("expected at least 1s; without --for, a block lasts until it is lifted".to_owned()),
+        seconds => Ok(seconds),
+    }
+}

@@ -1,0 +1,84 @@
+//! How much of the recent traffic a block will refuse. Nodes keep only the heaviest callers, so the answer is a range.
+
+use serde::Serialize;
+use troop_api_types::network::Network;
+use troop_api_types::traffic::TrafficReport;
+use troop_stdx::escaped;
+
+use crate::args::Target;
+use crate::error::CommandError;
+
+const WINDOW_S: u64 = 300;
+
+#[derive(Debug, Serialize)]
+pub(super) struct Recent {
+    requests_min: u64,
+    requests_max: u64,
+    /// The requests of all callers.
+    all_requests: u64,
+    /// The nodes whose requests are not counted.
+    missing: Vec<String>,
+}
+
+impl Recent {
+    pub(super) fn of_network(target: &Target, network: Network) -> Result<Self, CommandError> {
+        let own = ask(target, "clients", &format!("size=1&client={network}"))?;
+        let all = ask(target, "clients", "size=1000")?;
+        let (first, last) = network.bounds();
+        // In a network, any number of addresses may each have too few requests to be listed.
+        let listed: u64 = all.rows.iter().map(|row| row.stats.requests).sum();
+        let unknown = match own.undercount_max {
+            Some(1..) if first != last => all.total.requests.saturating_sub(listed),
+            undercount => undercount.unwrap_or(0),
+        };
+        Ok(Recent::new(&own, unknown, all.total.requests))
+    }
+
+    pub(super) fn of_consumer(target: &Target, id: &str) -> Result<Self, CommandError> {
+        let own = ask(target, "consumers", &format!("consumer={id}"))?;
+        let all = ask(target, "routes", "size=1")?;
+        Ok(Recent::new(
+            &own,
+            own.undercount_max.unwrap_or(0),
+            all.total.requests + all.unrouted.requests,
+        ))
+    }
+
+    fn new(own: &TrafficReport, unknown: u64, all_requests: u64) -> Self {
+        // The two reports may be a second apart.
+        let all_requests = all_requests.max(own.total.requests);
+        Recent {
+            requests_min: own.total.requests,
+            requests_max: (own.total.requests + unknown).min(all_requests),
+            all_requests,
+            missing: own.missing.iter().map(|node| node.name.clone()).collect(),
+        }
+    }
+
+    pub(super) fn sentence(&self) -> String {
+        let percent = |requests: u64| 100.0 * requests as f64 / self.all_requests.max(1) as f64;
+        let (min, max) = (self.requests_min, self.requests_max);
+        let (count, share) = match min == max {
+            true => (min.to_string(), format!("{:.1}", percent(min))),
+            false => (
+                format!("{min} to {max}"),
+                format!("{:.1} to {:.1}", percent(min), percent(max)),
+            ),
+        };
+        let gaps = match self.missing.is_empty() {
+            true => String::new(),
+            false => format!(
+                "; the requests of {} are not counted",
+                escaped(&self.missing.join(", "))
+            ),
+        };
+        let (all, minutes) = (self.all_requests, WINDOW_S / 60);
+        format!(
+            "the block covers {count} of the {all} requests of the last {minutes} minutes ({share} %){gaps}"
+        )
+    }
+}
+
+fn ask(target: &Target, group: &str, query: &str) -> Result<TrafficReport, CommandError> {
+    target.parse(&target.get(&format!("/troop/traffic/{group}?window={WINDOW_S}&{query}"))?)
+}
