@@ -4,7 +4,8 @@ use crate::{icons::Icon, manual};
 use maud::{Markup, html};
 
 /// Pages of the manual for kinds of records. The others have their part of the reference.
-const GUIDES: [(&str, &str); 11] = [
+const GUIDES: [(&str, &str); 12] = [
+    ("caller_blocks", "operate/incidents#blocks"),
     ("services", "concepts/entities"),
     ("listeners", "guides/listeners"),
     ("routes", "guides/routing"),

@@ -39,6 +39,7 @@ impl Icon {
             "plugins" => Icon::Plugin,
             "consumers" => Icon::Consumer,
             "consumer_groups" | "acls" => Icon::Group,
+            "caller_blocks" => Icon::Guard,
             "upstreams" => Icon::Upstream,
             "targets" => Icon::Target,
             "certificates" | "ca_certificates" | "snis" | "vaults" => Icon::Certificate,

@@ -1,6 +1,7 @@
 //! Which page an address shows.
 
 mod attention;
+mod blocks;
 mod cluster;
 mod entities;
 mod flow;
@@ -49,6 +50,7 @@ pub(crate) async fn reply(request: &PageRequest) -> PageResult {
         ["cluster", rest @ ..] => cluster::reply(request, rest).await,
         ["traffic"] if !is_post => traffic::page(request, None).await,
         ["traffic", group] if !is_post => traffic::page(request, Some(group)).await,
+        ["blocks", rest @ ..] if is_post => blocks::reply(request, rest).await,
         ["guards", rest @ ..] => guarded::reply(request, rest).await,
         ["manual", path @ ..] if !is_post => manual_page(path),
         _ => Err(PageError::NotFound),

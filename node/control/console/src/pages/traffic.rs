@@ -1,21 +1,24 @@
-//! The traffic of the whole cluster by service, route or target: graphs, the causes of errors, and a row for each, those
-//! with the most errors first.
+//! The traffic of the whole cluster by service, route, target or caller: graphs, the causes of errors, and a row for
+//! each.
 
+pub(super) mod callers;
 pub(super) mod figures;
 pub(super) mod graphs;
 pub(super) mod report;
 pub(super) mod tables;
 
 use crate::{
+    admin_api::escape,
     headings::{heading, manual_link},
     page_request::{Page, PageError, PageRequest, PageResult},
     schema::Kinds,
     titles::capitalized,
 };
-use maud::html;
+use maud::{Markup, html};
 use report::{Report, Window};
 
-const GROUPS: [&str; 3] = ["services", "routes", "targets"];
+const GROUPS: [&str; 5] = ["services", "routes", "targets", "consumers", "clients"];
+const OF_CALLERS: [&str; 2] = ["consumers", "clients"];
 const ROWS: usize = 100;
 
 pub(super) async fn page(request: &PageRequest, group: Option<&str>) -> PageResult {
@@ -23,24 +26,37 @@ pub(super) async fn page(request: &PageRequest, group: Option<&str>) -> PageResu
     if !GROUPS.contains(&group) {
         return Err(PageError::NotFound);
     }
-    let window = Window::of(request);
-    let report = Report::with_series(&request.api, group, window, &format!("size={ROWS}")).await?;
+    let (window, is_of_callers) = (Window::of(request), OF_CALLERS.contains(&group));
+    let route = request.query.get("route").filter(|_| is_of_callers);
+    let selection = route
+        .map(|route| format!("&route={}", escape(route)))
+        .unwrap_or_default();
+    let report = Report::with_series(&request.api, group, window, &format!("size={ROWS}{selection}")).await?;
     let report = report.ok_or(PageError::NotFound)?;
     let kinds = Kinds::read(&request.api).await?;
-    let about =
-        html! { "Requests of all nodes, with the causes of their errors." (manual_link("operate/status")) };
+    let about = html! {
+        @match route {
+            Some(route) => { "Callers of the route " span.name { (route) } " on all nodes." },
+            None => "Requests of all nodes, with the causes of their errors.",
+        }
+        (manual_link("operate/status"))
+    };
     let content = html! {
         (heading("Traffic", &about, &window.switch(request)))
-        nav.tabs aria-label="Rows" { @for own in GROUPS {
-            a href=(format!("/traffic/{own}?window={}", window.name)) aria-current=[(own == group).then_some("page")] { (capitalized(own)) }
-        } }
+        (tabs(group, window))
         section #traffic data-live data-every="5" {
             (graphs::shown(&request.api, &report).await)
             (tables::causes(&report))
             h2 { (capitalized(group)) " with requests" }
-            (tables::rows(&request.api, &kinds, &report).await)
-            @if report.counted.more > 0 { p.hint { "And " (report.counted.more) " more, with fewer errors and requests." } }
+            @if is_of_callers { (callers::rows(&request.api, &report)) } @else { (tables::rows(&request.api, &kinds, &report).await) }
+            @if report.counted.more > 0 { p.hint { "And " (report.counted.more) " more, with fewer " @if !is_of_callers { "errors and " } "requests." } }
         }
     };
     Ok(Page::new("Traffic", content).into())
+}
+
+fn tabs(current: &str, window: Window) -> Markup {
+    html! { nav.tabs aria-label="Rows" { @for own in GROUPS {
+        a href=(format!("/traffic/{own}?window={}", window.name)) aria-current=[(own == current).then_some("page")] { (capitalized(own)) }
+    } } }
 }

@@ -59,6 +59,7 @@ impl<'a> Columns<'a> {
             "services" => (Some(Column::Address), &["tags"]),
             "routes" => (Some(Column::Requests), &["service"]),
             "listeners" => (None, &["protocol", "port", "hostname", "tags"]),
+            "caller_blocks" => (None, &["consumer", "ttl", "comment"]),
             "plugins" => (Some(Column::Scope), &["tags"]),
             _ => (None, &FIELDS),
         };

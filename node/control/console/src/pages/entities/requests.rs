@@ -2,7 +2,7 @@
 //! latter.
 
 use crate::{
-    admin_api::Refused,
+    admin_api::{Refused, escape},
     json::text,
     page_request::PageRequest,
     pages::{
@@ -53,6 +53,9 @@ pub(super) async fn section(
         @if let Some(report) = &routes {
             div.title { h2 { "Traffic" } (window.switch(request)) }
             section #traffic data-live { (graphs::shown(api, report).await) (tables::causes(report)) }
+            @if kind.schema == "routes" { @let route = escape(record["name"].as_str().unwrap_or(&id)); p.row {
+                "Who calls it:" @for group in ["consumers", "clients"] { a href=(format!("/traffic/{group}?route={route}")) { (group) } }
+            } }
         }
     })
 }

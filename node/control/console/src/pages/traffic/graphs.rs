@@ -74,7 +74,7 @@ pub(crate) async fn shown(api: &AdminApi, report: &Report) -> Markup {
         div.graphs {
             (graph("Requests", "/s", 1.0, requests))
             (graph("Errors", "%", 4.0, errors))
-            (graph("Response time", "ms", 2.0, response_times))
+            @if report.has_times() { (graph("Response time", "ms", 2.0, response_times)) }
         }
         @for node in &report.counted.missing { p.warn { "These figures lack the requests of " (node.name) ", which " (node.reason) "." } }
         @if report.counted.is_trimmed { p.hint { "Some nodes have dropped rows with few requests, so rows may count too little." } }
@@ -94,8 +94,10 @@ fn totals(report: &Report) -> Markup {
         div { dt { "Requests" } dd { (number(report.per_second(total.requests))) " /s" } }
         div.bad[is_failing(total)] { dt { "Failed (5xx)" } dd { (share(total.status_5xx, total)) } }
         div { dt { "Refused (4xx)" } dd { (share(total.status_4xx, total)) } }
-        div { dt { "Median response" } dd { (milliseconds(total.p50_ms)) } }
-        div { dt { "99th percentile" } dd { (milliseconds(total.p99_ms)) } }
+        @if report.has_times() {
+            div { dt { "Median response" } dd { (milliseconds(total.p50_ms)) } }
+            div { dt { "99th percentile" } dd { (milliseconds(total.p99_ms)) } }
+        }
     } }
 }
 

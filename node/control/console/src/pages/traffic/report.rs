@@ -1,7 +1,7 @@
 //! Reports of the cluster's traffic, and the time that they cover.
 
 use crate::{
-    admin_api::{AdminApi, Refused},
+    admin_api::{AdminApi, Refused, escape},
     page_request::PageRequest,
 };
 use maud::{Markup, html};
@@ -42,8 +42,13 @@ impl Window {
     }
 
     pub(crate) fn switch(self, request: &PageRequest) -> Markup {
+        let route = request
+            .query
+            .get("route")
+            .map(|route| format!("&route={}", escape(route)))
+            .unwrap_or_default();
         html! { nav.switch aria-label="Time of the traffic" { @for window in WINDOWS {
-            a href=(format!("{}?window={}", request.path(), window.name)) aria-current=[(window == self).then_some("true")] { (window.title) }
+            a href=(format!("{}?window={}{route}", request.path(), window.name)) aria-current=[(window == self).then_some("true")] { (window.title) }
         } } }
     }
 }
@@ -74,6 +79,11 @@ impl Report {
         let path = format!("/troop/traffic/{group}?window={}&{query}", window.seconds);
         let counted = api.find_as(path.trim_end_matches('&')).await?;
         Ok(counted.map(|counted| Report { counted, window }))
+    }
+
+    /// Callers are counted without their response times.
+    pub(crate) fn has_times(&self) -> bool {
+        self.counted.undercount_max.is_none()
     }
 
     /// When counting began. Nodes lose their counts when they stop.
