@@ -49,6 +49,7 @@ pub(crate) async fn reply(request: &PageRequest) -> PageResult {
         ["targets", rest @ ..] => targets::reply(request, rest).await,
         ["cluster", rest @ ..] => cluster::reply(request, rest).await,
         ["traffic"] if !is_post => traffic::page(request, None).await,
+        ["traffic", "live"] if !is_post => traffic::live_page(request).await,
         ["traffic", group] if !is_post => traffic::page(request, Some(group)).await,
         ["blocks", rest @ ..] if is_post => blocks::reply(request, rest).await,
         ["guards", rest @ ..] => guarded::reply(request, rest).await,

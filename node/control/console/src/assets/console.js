@@ -42,6 +42,12 @@
 
   function replace(part, fresh) {
     part.dataset.every = fresh.dataset.every ?? "";
+    // The copy of a part with `data-keep` has only the rows that are new.
+    if (part.dataset.keep) {
+      part.prepend(...fresh.children);
+      [...part.children].slice(Number(part.dataset.keep)).forEach((row) => row.remove());
+      return;
+    }
     if (fresh.innerHTML === sent.get(part.id) || isEdited(part)) return;
     // A click would be lost if its button were replaced before it ends.
     if (part.querySelector(":is(a, button):active")) return;
@@ -138,13 +144,15 @@
   let again = false;
   let failed = 0;
   async function refresh() {
+    if (document.getElementById("paused")?.checked) return;
     if (running) { again = true; return; }
     running = true;
     const isTyped = isTyping;
     isTyping = false;
     try {
+      const source = document.querySelector("[data-source]")?.dataset.source ?? location.href;
       // Without the header, an open page would keep its login for ever.
-      const copy = await copyOf(location.href, isTyped ? {} : { "X-Refresh": "1" });
+      const copy = await copyOf(source, isTyped ? {} : { "X-Refresh": "1" });
       clearTimeout(failed);
       if (!copy) {
         failed = setTimeout(() => { if (!document.hidden) refresh(); }, AGAIN_MS);

@@ -4,6 +4,7 @@
 pub(super) mod callers;
 pub(super) mod figures;
 pub(super) mod graphs;
+mod live;
 pub(super) mod report;
 pub(super) mod tables;
 
@@ -55,8 +56,18 @@ pub(super) async fn page(request: &PageRequest, group: Option<&str>) -> PageResu
     Ok(Page::new("Traffic", content).into())
 }
 
+pub(super) async fn live_page(request: &PageRequest) -> PageResult {
+    let about = html! { "Requests of all nodes as they happen." (manual_link("operate/incidents")) };
+    let content = html! {
+        (heading("Traffic", &about, &html! {}))
+        (tabs("live", Window::of(request)))
+        (live::shown(request).await?)
+    };
+    Ok(Page::new("Live requests", content).into())
+}
+
 fn tabs(current: &str, window: Window) -> Markup {
-    html! { nav.tabs aria-label="Rows" { @for own in GROUPS {
+    html! { nav.tabs aria-label="Rows" { @for own in GROUPS.into_iter().chain(["live"]) {
         a href=(format!("/traffic/{own}?window={}", window.name)) aria-current=[(own == current).then_some("page")] { (capitalized(own)) }
     } } }
 }
