@@ -1,6 +1,7 @@
 //! One record: what is set in it, what it uses, what uses it, and its last changes.
 
 use super::{
+    consumer,
     dependents::{Dependents, link},
     memberships, requests,
 };
@@ -49,6 +50,7 @@ pub(crate) async fn page(request: &PageRequest, kinds: &Kinds, kind: &Kind, id: 
     let parents = references::parents(&record);
     let names = Names::read(&request.api, kinds, parents.clone()).await;
     let requests = requests::section(request, kinds, kind, &record).await?;
+    let of_consumer = consumer::section(request, kind, &record).await?;
     let memberships = memberships::section(request, kinds, kind, id).await?;
     let content = html! {
         (above(&format!("/entities/{}", kind.path), &kind.title()))
@@ -65,7 +67,7 @@ pub(crate) async fn page(request: &PageRequest, kinds: &Kinds, kind: &Kind, id: 
         div #state data-live { @if record["enabled"] == false {
             p.warn { "It is switched off: " @if kind.schema == "services" { "its routes match no request." } @else { "it has no effect on any request." } }
         } }
-        (requests) (memberships)
+        (requests) (of_consumer) (memberships)
         div.title {
             h2 { "Settings" }
             @if with_secrets { a href=(own) { "Hide secrets" } }

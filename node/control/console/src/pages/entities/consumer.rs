@@ -1,0 +1,127 @@
+//! On the page of a consumer: its block, its traffic, and its API keys with their expiry and the button that rotates them.
+
+use crate::{
+    admin_api::{AdminApi, Refused},
+    badges::{time, time_at},
+    headings::above,
+    json::{name_of, rows, text},
+    page_request::{Page, PageError, PageRequest, PageResult},
+    pages::{
+        blocks::{self, Caller},
+        traffic::{
+            callers, graphs,
+            report::{Report, Window},
+        },
+    },
+    schema::Kind,
+};
+use http::Method;
+use maud::{Markup, html};
+use serde_json::{Value, json};
+use troop_api_types::changes::BatchResponse;
+use troop_stdx::clock::now_s;
+
+/// A consumer with more keys has no button for a rotation. `troop key rotate` reads any number of keys.
+const KEYS_MAX: usize = 50;
+/// How long the old keys stay valid after a rotation, in seconds.
+const OVERLAPS: [(u64, &str); 4] = [
+    (86_400, "old keys work for 1 day"),
+    (3_600, "old keys work for 1 hour"),
+    (604_800, "old keys work for 7 days"),
+    (0, "old keys stop at once"),
+];
+
+/// Nothing for other kinds.
+pub(super) async fn section(request: &PageRequest, kind: &Kind, record: &Value) -> Result<Markup, Refused> {
+    if kind.schema != "consumers" {
+        return Ok(html! {});
+    }
+    let (api, window, id) = (&request.api, Window::of(request), text(&record["id"]));
+    let report = Report::with_series(api, "consumers", window, &format!("consumer={id}")).await?;
+    let blocks = api
+        .find(&format!("{}/caller-blocks", kind.record(&id)))
+        .await?
+        .unwrap_or_default();
+    let sent = report
+        .as_ref()
+        .map(|report| callers::sent(report, &report.counted.total))
+        .unwrap_or_default();
+    let (keys, has_more) = keys(api, kind, &id).await?;
+    Ok(html! {
+        section #block data-live { @match rows(&blocks, "data").first() {
+            Some(block) => (blocks::notice(request, block)),
+            None => @if api.may_write() { (blocks::button(&Caller::Consumer(id.clone()), &name_of(record), &sent, true)) },
+        } }
+        @if let Some(report) = &report {
+            div.title { h2 { "Traffic" } (window.switch(request)) }
+            section #traffic data-live data-every="5" {
+                (graphs::shown(api, report).await)
+                p {
+                    @if let Some(reason) = report.counted.rows.first().and_then(|row| row.last_refusal.as_ref()) { "Last refusal: " (reason) ". " }
+                    a href=(format!("/traffic/live?consumer={id}")) { "Live requests" }
+                }
+            }
+        }
+        section #keys data-live { @if !keys.is_empty() {
+            h2 { "API keys" }
+            (key_table(&keys))
+            @if has_more { p.hint { "There are more. " code { "troop key" } " lists and rotates all of them." } }
+            @else if api.may_write() { form.row method="post" action=(format!("{}/rotate", kind.address(&id))) {
+                button.quiet.small data-confirm="Issue a new key, and let the old ones expire?" { "Rotate" }
+                select name="overlap" aria-label="How long the old keys stay valid" { @for (seconds, label) in OVERLAPS { option value=(seconds) { (label) } } }
+            } }
+        } }
+    })
+}
+
+/// The oldest keys come first. The flag says whether there are more than [`KEYS_MAX`].
+async fn keys(api: &AdminApi, kind: &Kind, id: &str) -> Result<(Vec<Value>, bool), Refused> {
+    let page = api
+        .find(&format!("{}/key-auth?size={KEYS_MAX}", kind.record(id)))
+        .await?
+        .unwrap_or_default();
+    let mut keys = rows(&page, "data").to_vec();
+    keys.sort_by_key(|key| key["created_at"].as_u64());
+    Ok((keys, page["offset"].is_string()))
+}
+
+fn key_table(keys: &[Value]) -> Markup {
+    html! { div.scroll { table.cards {
+        thead { tr { @for name in ["Id", "Created", "Expires"] { th scope="col" { (name) } } } }
+        tbody { @for key in keys { tr {
+            th scope="row" { a.name href=(format!("/entities/key-auths/{}", text(&key["id"]))) { (text(&key["id"])) } }
+            td data-label="Created" { (time(&key["created_at"])) }
+            td data-label="Expires" { @match key["ttl"].as_u64() { Some(left) => (time_at(now_s() + left)), None => "never" } }
+        } } }
+    } } }
+}
+
+/// Issues a key and ends the others in one change, as `troop key rotate` does. The page shows the new key.
+pub(super) async fn rotate(request: &PageRequest, kind: &Kind, id: &str) -> PageResult {
+    let overlap = request
+        .form
+        .get("overlap")
+        .and_then(|seconds| seconds.parse::<u64>().ok());
+    let (Some(overlap_s), (old, false)) = (overlap, keys(&request.api, kind, id).await?) else {
+        return Err(PageError::NotFound);
+    };
+    let collection = format!("{}/key-auth", kind.record(id));
+    let mut operations = vec![json!({"method": "POST", "path": collection, "body": {}})];
+    for key in &old {
+        let path = format!("{collection}/{}", text(&key["id"]));
+        if overlap_s == 0 {
+            operations.push(json!({"method": "DELETE", "path": path}));
+        } else if key["ttl"].as_u64().is_none_or(|left| left > overlap_s) {
+            // A key that expires sooner is not prolonged.
+            operations.push(json!({"method": "PATCH", "path": path, "body": {"ttl": overlap_s}}));
+        }
+    }
+    let batch = json!({ "operations": operations });
+    let made: BatchResponse = request.api.send_as(Method::POST, "/troop/batch", &batch).await?;
+    let content = html! {
+        (above(&kind.address(id), "The consumer"))
+        h1 { "The new key" }
+        div.card.row { code #new-key { (text(&made.body(0)["key"])) } button.quiet.small type="button" data-copy="new-key" { "Copy" } }
+    };
+    Ok(Page::new("The new key", content).into())
+}
