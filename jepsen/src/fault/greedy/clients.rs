@@ -20,12 +20,14 @@ use tokio::{
     io::{self, AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
     task::JoinSet,
-    time::sleep,
+    time::{sleep, timeout},
 };
 
 const PAUSE: Duration = Duration::from_secs(5);
 /// For scripts, which have few clients.
 const SHORT_PAUSE: Duration = Duration::from_millis(200);
+/// Some clients of a stuck backend give up after this time. Otherwise their requests could be harmless long polls.
+const PATIENCE: Duration = Duration::from_secs(3);
 /// Between the starts of two clients, so that the backlog of the listener does not overflow.
 const START_INTERVAL_MS: u64 = 2;
 const STREAMS_PER_CONNECTION: usize = 100;
@@ -46,6 +48,10 @@ pub(super) fn start(load: Load, proxy: SocketAddr, evidence: &Arc<Evidence>, tas
                 // The node may end these connections in any way.
                 let _ = match load {
                     Load::ManyStreams => send_streams(proxy, &evidence).await,
+                    Load::StuckRequests if client.is_multiple_of(5) => {
+                        _ = timeout(PATIENCE, send(load, client, proxy, &evidence)).await;
+                        continue;
+                    }
                     _ => send(load, client, proxy, &evidence).await,
                 };
                 sleep(pause).await;

@@ -224,7 +224,9 @@ impl Admission {
         self.connections.tick();
         self.follow_shortage();
         if self.ticks.get().is_multiple_of(TICKS_PER_SECOND) {
-            self.shares.each_second();
+            self.shares.each_second(|id, detail| {
+                incident::report(IncidentKind::ServiceStuck, id, || detail.clone())
+            });
         }
     }
 

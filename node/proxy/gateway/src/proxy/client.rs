@@ -450,6 +450,12 @@ impl ClientConnection for Client {
     fn leave_body_unread(&self) {
         self.has_unread_body.set(true);
     }
+
+    fn note_failed_upload(&self) {
+        if let Some(share) = &mut *self.share.borrow_mut() {
+            share.end_waiting();
+        }
+    }
 }
 
 /// Where a connection comes from.

@@ -26,4 +26,7 @@ pub trait ClientConnection: MemorySource {
 
     /// The rest of a body is not needed and too large to be read, so the connection ends after the response.
     fn leave_body_unread(&self);
+
+    /// The request ends while its body is awaited from the client, or because the client has sent a bad one.
+    fn note_failed_upload(&self) {}
 }

@@ -10,17 +10,18 @@ use std::{
     rc::Rc,
 };
 use troop_backends::Turn;
-use troop_telemetry::incident::{self, IncidentKind};
 use uuid::Uuid;
 
 /// How many times what is free one service may have.
 pub(super) const FACTOR: u64 = 7;
-/// This many requests that wait on a node are a pile. Fewer may be long polls, and harm nobody.
+/// This many requests that wait on a node are a pile.
 const PILE: u64 = 100;
 /// The same on one of very many workers.
 const PILE_MIN: u64 = 16;
 /// Seconds with a pile and without a response, after which a service counts as stuck.
 const STUCK_S: u32 = 5;
+/// Long polls pile up too, and harm nobody. So a service is stuck only once this fraction of a pile has gone unanswered.
+const UNANSWERED_DIVISOR: u64 = 10;
 
 pub(super) struct Shares {
     /// By service, or by route if it has none.
@@ -46,7 +47,10 @@ pub(super) struct Load {
     waiting: Cell<u64>,
     /// 2 at a response, and one less after each second.
     answers: Cell<u8>,
-    stuck_s: Cell<u32>,
+    /// Attempts of the current second that have failed, or whose client has given up.
+    unanswered: Cell<u64>,
+    /// How long there has been a pile without a response, and how many attempts have gone unanswered meanwhile.
+    silence: Cell<(u32, u64)>,
 }
 
 /// One open request or session, until it is dropped.
@@ -90,19 +94,19 @@ impl Shares {
     }
 
     /// Reports services that are stuck, and forgets those without requests.
-    pub fn each_second(&self) {
+    pub fn each_second(&self, mut report: impl FnMut(Uuid, String)) {
         self.loads.borrow_mut().retain(|id, load| {
             let answers = load.answers.replace(load.answers.get().saturating_sub(1));
-            let (name, waiting) = (&load.name, load.waiting.get());
-            let is_piling = waiting >= self.pile && answers < 2;
-            let seconds = if is_piling { load.stuck_s.get() + 1 } else { 0 };
-            load.stuck_s.set(seconds);
-            if seconds >= STUCK_S {
-                incident::report(IncidentKind::ServiceStuck, id, || {
-                    format!(
-                        "{name} has not responded for {seconds} s, and {waiting} requests wait on one worker"
-                    )
-                });
+            let (name, waiting, just_ended) = (&load.name, load.waiting.get(), load.unanswered.take());
+            let (seconds, unanswered) = match load.silence.get() {
+                (seconds, earlier) if waiting + just_ended >= self.pile && answers < 2 => (seconds + 1, earlier + just_ended),
+                _ => (0, 0),
+            };
+            load.silence.set((seconds, unanswered));
+            if seconds >= STUCK_S && unanswered >= (waiting + just_ended) / UNANSWERED_DIVISOR {
+                report(*id, format!(
+                    "{name} has not responded for {seconds} s; on one worker, {waiting} requests wait and {unanswered} have gone unanswered"
+                ));
             }
             load.requests.get() > 0 || answers > 0
         });
@@ -136,20 +140,28 @@ impl Share {
     /// for the time that a client or a plugin takes.
     #[inline]
     pub fn begin_waiting(&mut self) {
-        self.load
-            .waiting
-            .update(|count| count + u64::from(!self.is_waiting));
-        self.is_waiting = true;
+        let was_waiting = std::mem::replace(&mut self.is_waiting, true);
+        // A request that still waits is being retried.
+        let counter = if was_waiting {
+            &self.load.unanswered
+        } else {
+            &self.load.waiting
+        };
+        counter.update(|count| count + 1);
+    }
+
+    /// The request ends because its client does not send the rest of it, for which the service is not to blame.
+    #[inline]
+    pub fn end_waiting(&mut self) {
+        let was_waiting = std::mem::take(&mut self.is_waiting);
+        self.load.waiting.update(|count| count - u64::from(was_waiting));
     }
 
     /// There is a response that is no error of the gateway, or a backend has accepted the session.
     #[inline]
     pub fn answered(&mut self) {
-        self.load
-            .waiting
-            .update(|count| count - u64::from(self.is_waiting));
+        self.end_waiting();
         self.load.answers.set(2);
-        self.is_waiting = false;
     }
 }
 
@@ -158,7 +170,10 @@ impl Drop for Share {
     fn drop(&mut self) {
         let load = &self.load;
         load.requests.update(|count| count - 1);
-        load.waiting.update(|count| count - u64::from(self.is_waiting));
+        if self.is_waiting {
+            load.waiting.update(|count| count - 1);
+            load.unanswered.update(|count| count + 1);
+        }
         load.totals.requests.update(|count| count - 1);
         load.totals
             .sockets
@@ -169,6 +184,8 @@ impl Drop for Share {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use std::ops::Range;
 
     fn take(shares: &Shares, service: u128) -> Option<Share> {
         let load = shares.load(Uuid::from_u128(service), &|| format!("service s{service}"));
@@ -208,24 +225,78 @@ mod tests {
         assert!(held[0].len().abs_diff(held[1].len()) <= 8);
     }
 
-    #[test]
-    fn a_service_is_named_when_requests_pile_up_and_it_answers_none() {
+    /// What a generated client does with each of its requests. Times are in seconds.
+    #[derive(Clone, Copy, Debug)]
+    struct Habit {
+        /// The upload lasts this long. The service cannot answer before its end.
+        upload_s: u32,
+        /// Whether troop forwards the body while it arrives.
+        is_streamed: bool,
+        /// The client gives up after this time, and sends its next request.
+        patience_s: u32,
+    }
+
+    /// Runs 300 clients for two minutes. The service answers after `delay_s`, except during `outage`. For each second, the
+    /// result says whether the service was named, and how many clients gave up on a request that it had received whole.
+    fn run(habit: Habit, delay_s: u32, outage: &Range<u32>, spread_s: u32) -> Vec<(bool, u32)> {
         let shares = Shares::new(1);
-        let is_named = || {
-            incident::current()
-                .iter()
-                .any(|found| found.detail.contains("s77 has not"))
+        let mut clients: Vec<(u32, Option<Share>)> =
+            (0..300).map(|client| (client % spread_s, None)).collect();
+        let second = |now| {
+            let mut harmed = 0;
+            for (sent_at, share) in clients.iter_mut().filter(|(sent_at, _)| *sent_at <= now) {
+                let age = now - *sent_at;
+                let is_answered = age >= habit.upload_s + delay_s && !outage.contains(&now);
+                if let Some(mut ended) = share.take_if(|_| is_answered || age >= habit.patience_s) {
+                    match (is_answered, age <= habit.upload_s) {
+                        (true, _) => ended.answered(),
+                        (false, true) => ended.end_waiting(),
+                        (false, false) => harmed += 1,
+                    }
+                    *sent_at = now;
+                }
+                let share = share.get_or_insert_with(|| take(&shares, 1).unwrap());
+                if now - *sent_at == if habit.is_streamed { 0 } else { habit.upload_s } {
+                    share.begin_waiting();
+                }
+            }
+            let mut is_named = false;
+            shares.each_second(|_, _| is_named = true);
+            (is_named, harmed)
         };
-        let mut held = fill(&shares, 77);
-        (0..2 * STUCK_S).for_each(|_| shares.each_second());
-        assert!(!is_named(), "nothing was sent to the service yet");
-        held.iter_mut().for_each(Share::begin_waiting);
-        for _ in 0..2 * STUCK_S {
-            held.pop().unwrap().answered();
-            shares.each_second();
+        (0..120).map(second).collect()
+    }
+
+    #[test]
+    fn a_service_is_named_as_stuck_only_after_clients_were_harmed_and_for_as_long_as_they_are() {
+        let mut random = StdRng::seed_from_u64(87);
+        let (mut harmless, mut stuck) = (0, 0);
+        for _ in 0..200 {
+            let mut pick = |values: &[u32]| values[random.random_range(0..values.len())];
+            let habit = Habit {
+                upload_s: pick(&[0, 0, 30]),
+                is_streamed: pick(&[0, 1]) == 1,
+                patience_s: pick(&[3, 25, 200]),
+            };
+            let (delay_s, outage, spread_s) = (pick(&[1, 2, 20]), 20..pick(&[20, 100]), pick(&[1, 10]));
+            let seconds = run(habit, delay_s, &outage, spread_s);
+            let case = format!("{habit:?}, delay {delay_s}, outage {outage:?}, spread {spread_s}");
+            let first_harm = seconds
+                .iter()
+                .position(|(_, harmed)| *harmed > 0)
+                .unwrap_or(seconds.len());
+            assert!(
+                seconds[..first_harm].iter().all(|(is_named, _)| !is_named),
+                "{case}"
+            );
+            harmless += u32::from(first_harm == seconds.len());
+            if habit.upload_s == 0 && !outage.is_empty() && (delay_s..30).contains(&habit.patience_s) {
+                stuck += 1;
+                let is_named = |(is_named, _): &(bool, u32)| *is_named;
+                assert!(seconds[55..100].iter().all(is_named), "{case}");
+                assert!(!seconds[100 + delay_s as usize..].iter().any(is_named), "{case}");
+            }
         }
-        assert!(!is_named());
-        (0..2 * STUCK_S).for_each(|_| shares.each_second());
-        assert!(is_named());
+        assert!(harmless > 50 && stuck > 20, "{harmless} {stuck}");
     }
 }
