@@ -53,5 +53,5 @@ pub use shutdown::Shutdown;
 pub use signals::{Reloads, SignalError, catch_reload_signals, listen_for_rotation, listen_to_signals};
 pub use socket::Socket;
 pub use task_set::TaskSet;
-pub use thread_clocks::{coarse_ms, thread_cpu_time};
+pub use thread_clocks::{ProcessorWaits, coarse_ms, thread_cpu_time};
 pub use unix_socket::{SocketFile, UnixSocketError, bind_unix};

@@ -20,7 +20,7 @@ use std::{
 use tokio::{task::yield_now, time::sleep};
 use troop_compiled::sites::{NO_ROUTE, site_id};
 use troop_plugin_api::Handler;
-use troop_runtime::{Activity, Calls, coarse_ms, thread_cpu_time};
+use troop_runtime::{Activity, Calls, ProcessorWaits, coarse_ms, thread_cpu_time};
 
 /// Plugins may run for this long before the worker looks at its sockets again. Another request needs a few such turns,
 /// and the usual plugins of a thousand requests fit into one.
@@ -42,6 +42,7 @@ thread_local!(static CURRENT: Rc<WorkerTime> = Rc::new(WorkerTime::new(Activity:
 
 pub(crate) struct WorkerTime {
     activity: Arc<Activity>,
+    processor_waits: ProcessorWaits,
     /// When the current call began, or 0 between calls.
     call_began_ms: Cell<u64>,
     /// Whether a slice was full recently, or requests wait. Otherwise a request pays only for reading this.
@@ -86,6 +87,7 @@ impl WorkerTime {
     fn new(activity: Arc<Activity>) -> Self {
         WorkerTime {
             activity,
+            processor_waits: ProcessorWaits::of_thread(),
             call_began_ms: Cell::new(0),
             is_contended: Cell::new(false),
             contended_until_ms: Cell::new(0),
@@ -171,6 +173,8 @@ impl WorkerTime {
     /// service has open requests, such as WebSockets, which are not counted again while they last.
     pub fn tick(&self, is_enforced: bool, has_several_services: bool, now_ms: u64) -> Duration {
         self.is_enforced.set(is_enforced);
+        // Waits of long ago are not a part of the next call.
+        self.processor_waits.take_ms();
         let mut accounts = self.accounts.borrow_mut();
         let is_needed = accounts.tick(now_ms, self.is_contended());
         self.activity.set_busy_sites(accounts.busy_sites());
@@ -220,8 +224,18 @@ impl WorkerTime {
     }
 
     /// Runs only if the coarse clock has advanced during a call, so at most once in a millisecond. A short call seldom
-    /// sees a step of the clock and is then charged all of it, which is right on average.
+    /// sees a step of the clock and is then charged all of it, which is right on average. The time in which the worker got
+    /// no processor is left out, or else a starved node would blame whichever plugin it was interrupted in.
     #[cold]
+    fn end_long_call(&self, route_tag: u64, handler: &Arc<dyn Handler>, elapsed_ms: u64, now_ms: u64) {
+        self.charge(
+            route_tag,
+            handler,
+            elapsed_ms.saturating_sub(self.processor_waits.take_ms()),
+            now_ms,
+        );
+    }
+
     fn charge(&self, route_tag: u64, handler: &Arc<dyn Handler>, call_ms: u64, now_ms: u64) {
         let long_calls_ms = self.activity.long_calls_ms.load(Relaxed);
         let used_ms = long_calls_ms - self.long_calls_ms.replace(long_calls_ms);
@@ -322,7 +336,7 @@ impl<'a> TimedCalls<'a> {
         let began_ms = self.time.call_began_ms.take();
         if began_ms != now_ms && began_ms != 0 {
             self.time
-                .charge(self.route_tag, handler, now_ms - began_ms, now_ms);
+                .end_long_call(self.route_tag, handler, now_ms - began_ms, now_ms);
         }
     }
 }

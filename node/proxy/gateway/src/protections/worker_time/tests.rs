@@ -183,3 +183,30 @@ fn a_site_is_reported_after_one_long_call_if_requests_have_queued_behind_it() {
     scene.pass(5_000);
     assert!(scene.is_reported());
 }
+
+/// Four busy threads for each processor leave this one a fraction of the time.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_plugin_is_not_charged_for_the_time_in_which_its_worker_had_no_processor() {
+    let (scene, is_over) = (Scene::new(false), std::sync::atomic::AtomicBool::new(false));
+    let (began_ms, began_cpu) = (coarse_ms(), thread_cpu_time());
+    std::thread::scope(|threads| {
+        for _ in 0..4 * std::thread::available_parallelism().unwrap().get() {
+            threads.spawn(|| {
+                while !is_over.load(Relaxed) {
+                    std::hint::spin_loop()
+                }
+            });
+        }
+        let calls = scene.time.calls(ROUTE);
+        calls.begin(&scene.handler);
+        while thread_cpu_time() < began_cpu + Duration::from_millis(60) {}
+        drop(calls);
+        is_over.store(true, Relaxed);
+    });
+    let (charged_ms, elapsed_ms) = (scene.time.slice_ms.get(), coarse_ms() - began_ms);
+    assert!(
+        charged_ms < 120,
+        "{charged_ms} ms of {elapsed_ms} ms were charged for 60 ms of work"
+    );
+}
