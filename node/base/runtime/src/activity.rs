@@ -8,7 +8,7 @@ use std::sync::{
     atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
 };
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Activity {
     site: AtomicU64,
     calls: AtomicU64,
@@ -20,30 +20,19 @@ pub struct Activity {
     pub may_shorten_scripts: AtomicBool,
     /// Set when a shortened limit has ended the script of the current call.
     pub has_shortened_script: AtomicBool,
-    /// The sites that keep the worker busy, up to the first 0.
-    busy: [AtomicU64; Activity::BUSY_MAX],
+    /// The sites that keep the worker busy.
+    pub busy_sites: Sites,
+    /// The sites because of whose slowness requests are lost, or other routes stall.
+    pub harmful_sites: Sites,
 }
+
+/// A short list that ends at its first 0. It is short because the watchdog searches all routes for the name of each site.
+#[derive(Debug, Default)]
+pub struct Sites([AtomicU64; 32]);
 
 thread_local!(static CURRENT: Arc<Activity> = Arc::default());
 
-impl Default for Activity {
-    fn default() -> Self {
-        Activity {
-            site: AtomicU64::new(0),
-            calls: AtomicU64::new(0),
-            ticks: AtomicU64::new(0),
-            long_calls_ms: AtomicU64::new(0),
-            may_shorten_scripts: AtomicBool::new(false),
-            has_shortened_script: AtomicBool::new(false),
-            busy: [const { AtomicU64::new(0) }; Activity::BUSY_MAX],
-        }
-    }
-}
-
 impl Activity {
-    /// Busy sites of one worker that are reported. The watchdog searches all routes for the name of each.
-    const BUSY_MAX: usize = 32;
-
     pub fn of_thread() -> Arc<Activity> {
         CURRENT.with(Arc::clone)
     }
@@ -58,14 +47,18 @@ impl Activity {
         let site = self.site.load(Relaxed);
         (site != 0).then(|| (site, self.calls.load(Relaxed)))
     }
+}
 
-    pub fn busy_sites(&self) -> impl Iterator<Item = u64> {
-        let all = self.busy.iter().map(|site| site.load(Relaxed));
-        all.take_while(|site| *site != 0)
+impl Sites {
+    pub fn get(&self) -> impl Iterator<Item = u64> {
+        self.0
+            .iter()
+            .map(|site| site.load(Relaxed))
+            .take_while(|site| *site != 0)
     }
 
-    pub fn set_busy_sites(&self, sites: impl Iterator<Item = u64>) {
-        for (place, site) in self.busy.iter().zip(sites.chain([0])) {
+    pub fn set(&self, sites: impl Iterator<Item = u64>) {
+        for (place, site) in self.0.iter().zip(sites.chain([0])) {
             place.store(site, Relaxed);
         }
     }

@@ -38,7 +38,7 @@ mod task_set;
 mod thread_clocks;
 mod unix_socket;
 
-pub use activity::{Activity, Calls};
+pub use activity::{Activity, Calls, Sites};
 pub use disk_reads::{DiskReadError, DiskReads};
 pub use disk_space::free_disk_bytes;
 pub use hostname::hostname;

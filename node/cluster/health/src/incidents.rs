@@ -25,7 +25,7 @@ const TEXTS: &[(Code, &str, &str)] = &[
     ),
     (
         Code::RouteShed,
-        "requests wait or are refused because a plugin takes too much time",
+        "requests are lost or stalled because a plugin takes too much time",
         "Correct or disable the plugin",
     ),
     (

@@ -1,4 +1,4 @@
-//! A thread that samples the workers, and reports those that are stuck and the routes that keep them busy.
+//! A thread that samples the workers, and reports those that are stuck and the plugins that harm requests.
 //!
 //! It refuses nothing: each worker [shares out its own time](crate::protections::worker_time). The thread ends with the last worker.
 
@@ -8,7 +8,7 @@ mod progress;
 use crate::observe::traffic::table::TallySender;
 use arc_swap::ArcSwap;
 use progress::{Progress, Sample, Stall};
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 use std::{
     fs::File,
     io,
@@ -40,6 +40,7 @@ impl Watchdog {
             config: Arc::downgrade(config),
             workers: Vec::new(),
             busy: FxHashMap::default(),
+            harmful: FxHashSet::default(),
             next_count: Instant::now(),
             tallies: tallies.clone(),
         };
@@ -114,8 +115,10 @@ fn read_stat(file: &File) -> Option<(bool, Duration)> {
 struct Watch {
     config: Weak<ArcSwap<CompiledConfig>>,
     workers: Vec<WatchedWorker>,
-    /// The sites that keep some worker busy. `None` for one that the configuration no longer has.
+    /// The sites that keep some worker busy or harm its requests. `None` for one that the configuration no longer has.
     busy: FxHashMap<u64, Option<Site>>,
+    /// Those among them that harm requests.
+    harmful: FxHashSet<u64>,
     next_count: Instant,
     tallies: TallySender,
 }
@@ -160,23 +163,28 @@ impl Watch {
 
     fn follow_busy_sites(&mut self) {
         let mut earlier = std::mem::take(&mut self.busy);
-        for id in self
-            .workers
-            .iter()
-            .flat_map(|worker| worker.activity.busy_sites())
+        let activities = self.workers.iter().map(|worker| &worker.activity);
+        let harmful: FxHashSet<u64> = activities
+            .clone()
+            .flat_map(|own| own.harmful_sites.get())
+            .collect();
+        for id in activities
+            .flat_map(|own| own.busy_sites.get())
+            .chain(harmful.iter().copied())
         {
             if !self.busy.contains_key(&id) {
                 let site = earlier.remove(&id).unwrap_or_else(|| self.find(id));
                 self.busy.insert(id, site);
             }
         }
-        for id in earlier.into_keys() {
+        for id in self.harmful.difference(&harmful) {
             incident::resolve(IncidentKind::RouteShed, id);
         }
+        self.harmful = harmful;
     }
 
     fn report(&self) {
-        for (id, site) in self.busy_sites() {
+        for (id, site) in self.busy_sites().filter(|(id, _)| self.harmful.contains(id)) {
             incident::report(IncidentKind::RouteShed, id, || site.name.clone());
         }
         let are_all_stopped = self.stalled(Stall::Stopped).count() == self.workers.len();

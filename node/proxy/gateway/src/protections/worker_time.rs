@@ -35,6 +35,8 @@ const BATCH_MAX: usize = 1_024;
 const WAIT_MAX_MS: u64 = 60_000;
 /// Requests look for held sites for this long after a full slice.
 const CONTENTION_MS: u64 = 2_000;
+/// Repeated calls of this length harm the other routes of a worker, whose requests wait for the whole of each call.
+const STALL_MIN_MS: u64 = 1_000;
 /// Other routes count as being in use for this long after a request.
 const BYSTANDER_MS: u64 = 10_000;
 
@@ -177,7 +179,8 @@ impl WorkerTime {
         self.processor_waits.take_ms();
         let mut accounts = self.accounts.borrow_mut();
         let is_needed = accounts.tick(now_ms, self.is_contended());
-        self.activity.set_busy_sites(accounts.busy_sites());
+        self.activity.busy_sites.set(accounts.busy_sites());
+        self.activity.harmful_sites.set(accounts.harmful_sites());
         if is_needed {
             self.wake_scheduler();
         } else if now_ms >= self.contended_until_ms.get() {
@@ -214,6 +217,9 @@ impl WorkerTime {
         let may_run = is_next && self.slice_ms.get() < SLICE_MS && paused_until_ms.is_none();
         if may_run || paused_until_ms.unwrap_or(now_ms) >= deadline_ms {
             ticket.0 = None;
+            if !may_run {
+                account.note_harm(now_ms);
+            }
             return Poll::Ready(may_run);
         }
         let is_new = ticket.0.is_none();
@@ -244,9 +250,12 @@ impl WorkerTime {
             self.held_ms.update(|held_ms| held_ms + call_ms);
         }
         let account = accounts.charge(site, handler, route_tag != NO_ROUTE, call_ms);
-        account.note_long_call(used_ms, now_ms);
+        if account.note_long_call(used_ms, now_ms) >= STALL_MIN_MS && self.has_bystanders(now_ms) {
+            account.note_harm(now_ms);
+        }
         if self.activity.has_shortened_script.swap(false, Relaxed) {
             account.report_at_once();
+            account.note_harm(now_ms);
         }
         self.slice_ms.update(|slice_ms| slice_ms + call_ms);
         if self.slice_ms.get() >= SLICE_MS {

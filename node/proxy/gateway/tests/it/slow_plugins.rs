@@ -82,21 +82,25 @@ async fn another_route_is_served_between_the_calls_of_a_slow_body_filter() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_route_with_many_short_calls_is_named_for_as_long_as_it_keeps_the_worker_busy() {
+async fn a_route_with_many_short_calls_is_named_only_while_its_clients_give_up() {
     let plugin = PhasedPlugin::default().blocking([8, 8, 8], Arc::default());
     let harness = two_routes("short-calls", plugin, options()).await;
     let is_named = || {
         let mut details = incident::current().into_iter().map(|found| found.detail);
         details.any(|detail| detail.contains("plugin phased of route short-calls"))
     };
+    // These keep the worker busy for almost five seconds.
+    let burst = join_all((0..2 * BURST).map(|_| get(harness.address(), "/busy", ""))).await;
+    assert!(burst.iter().all(|response| response.status == 200) && !is_named());
+
     let client = async |_| {
-        let served_until_named = async || {
-            get(harness.address(), "/busy", "").await.expecting(200);
+        let sent_until_named = async || {
+            _ = tokio::time::timeout(Duration::from_millis(300), get(harness.address(), "/busy", "")).await;
             is_named()
         };
-        until("the route is named", served_until_named).await;
+        until("the route is named", sent_until_named).await;
     };
-    join_all((0..10).map(&client)).await;
+    join_all((0..BURST).map(&client)).await;
     until("the route is no longer named", async || !is_named()).await;
     harness.close().await;
 }

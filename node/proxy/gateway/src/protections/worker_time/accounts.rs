@@ -31,6 +31,8 @@ const BUSY_MIN_MS: u64 = 3_000;
 const BUSY_STEP_MAX_MS: u64 = 1_000;
 /// A site is busy while requests wait for it, or while it takes this percentage of a contended worker's time.
 const BUSY_PERCENT: u64 = 80;
+/// A site counts as harmful for this long after the last harm, or after the pause that followed it.
+const HARM_MS: u64 = 15_000;
 
 #[derive(Default)]
 pub(super) struct Accounts {
@@ -53,6 +55,7 @@ pub(super) struct Account {
     /// Grows while the site is busy, and falls twice as fast at other times.
     busy_ms: u64,
     is_reported: bool,
+    harmful_until_ms: u64,
     resuming: VecDeque<rc::Weak<Waiter>>,
     arriving: VecDeque<rc::Weak<Waiter>>,
     /// For how many more ticks the queue of arriving requests counts as too long.
@@ -98,6 +101,7 @@ impl Accounts {
             paused_until_ms: 0,
             busy_ms: 0,
             is_reported: false,
+            harmful_until_ms: 0,
             resuming: VecDeque::new(),
             arriving: VecDeque::new(),
             too_long_ticks: 0,
@@ -154,6 +158,10 @@ impl Accounts {
             account.long_call.take_if(|(_, until_ms)| *until_ms <= now_ms);
             let takes_most = is_contended && new_ms * 100 >= elapsed_ms * BUSY_PERCENT;
             account.follow_load(takes_most || account.has_waiters(), elapsed_ms);
+            // Clients also leave during a short wait, so that counts only while the site is busy.
+            if account.is_reported && account.too_long_ticks > 0 {
+                account.note_harm(now_ms);
+            }
             if account.handler.strong_count() == 0 && !account.has_waiters() {
                 return false;
             }
@@ -161,7 +169,10 @@ impl Accounts {
             if account.has_route {
                 self.most_ms = self.most_ms.max(account.recent_ms);
             }
-            account.recent_ms + account.busy_ms > 0 || account.long_call.is_some() || account.has_waiters()
+            account.recent_ms + account.busy_ms > 0
+                || account.long_call.is_some()
+                || account.has_waiters()
+                || account.harmful_until_ms > now_ms
         });
         is_needed
     }
@@ -170,15 +181,24 @@ impl Accounts {
         let reported = self.by_site.iter().filter(|(_, account)| account.is_reported);
         reported.map(|(site, _)| *site)
     }
+
+    /// A site that serves all its requests is not among them, however long they queue.
+    pub fn harmful_sites(&self) -> impl Iterator<Item = u64> {
+        let harmful = self
+            .by_site
+            .iter()
+            .filter(|(_, account)| account.harmful_until_ms > self.ticked_at_ms);
+        harmful.map(|(site, _)| *site)
+    }
 }
 
 impl Account {
     /// Other requests wait for the whole of a call, so a share of the time is not enough for them if calls are long.
     /// From its second long call on, a site therefore pauses for the cube of the call's length in seconds: 27 ms after
-    /// 300 ms, and 27 s after 3 s.
-    pub fn note_long_call(&mut self, used_ms: u64, now_ms: u64) {
+    /// 300 ms, and 27 s after 3 s. Returns the length that two calls have reached.
+    pub fn note_long_call(&mut self, used_ms: u64, now_ms: u64) -> u64 {
         if used_ms == 0 {
-            return;
+            return 0;
         }
         let earlier_ms = self.long_call.map_or(0, |(longest_ms, _)| longest_ms);
         let pause_ms = used_ms.min(earlier_ms).saturating_pow(3) / 1_000_000;
@@ -187,6 +207,11 @@ impl Account {
             earlier_ms.max(used_ms),
             self.paused_until_ms + LONG_CALL_MEMORY_MS,
         ));
+        used_ms.min(earlier_ms)
+    }
+
+    pub fn note_harm(&mut self, now_ms: u64) {
+        self.harmful_until_ms = now_ms.max(self.paused_until_ms) + HARM_MS;
     }
 
     /// The end of the pause, if the site is paused for such a request. Requests that are under way are finished.

@@ -1,6 +1,7 @@
 //! Who waits, who is refused and who is reported, on a clock that the tests advance.
 
 use super::*;
+use rand::{Rng, SeedableRng, rngs::StdRng};
 use troop_plugin_api::Phases;
 
 const ROUTE: u64 = 7;
@@ -62,7 +63,7 @@ impl Scene {
     }
 
     fn is_reported(&self) -> bool {
-        self.time.activity.busy_sites().eq([self.site()])
+        self.time.activity.busy_sites.get().eq([self.site()])
     }
 }
 
@@ -209,4 +210,70 @@ fn a_plugin_is_not_charged_for_the_time_in_which_its_worker_had_no_processor() {
         charged_ms < 120,
         "{charged_ms} ms of {elapsed_ms} ms were charged for 60 ms of work"
     );
+}
+
+/// Sends a burst of requests to a site whose calls take `call_ms`. Returns when requests were lost, and when the site was
+/// named as harmful.
+fn run_burst(requests: usize, call_ms: u64, patience_ms: u64, has_bystanders: bool) -> (Vec<u64>, Vec<u64>) {
+    let mut scene = Scene::new(has_bystanders);
+    scene.time.charge(ROUTE, &scene.handler, SLICE_MS, START_MS);
+    let mut waiting: Vec<Ticket> = (0..requests).map(|_| Ticket::default()).collect();
+    let (mut lost, mut named) = (Vec::new(), Vec::new());
+    while scene.now_ms < 100_000 {
+        let mut is_served = false;
+        waiting.retain_mut(|ticket| {
+            let turn = match scene.now_ms - START_MS > patience_ms {
+                true => Poll::Ready(false),
+                false => scene.poll(Stage::Arriving, ticket),
+            };
+            if turn == Poll::Ready(true) {
+                // Its call uses up the slice.
+                is_served = true;
+                scene.time.slice_ms.set(SLICE_MS);
+            }
+            lost.extend((turn == Poll::Ready(false)).then_some(scene.now_ms));
+            turn.is_pending()
+        });
+        if is_served {
+            scene.call(call_ms)
+        } else {
+            scene.pass(100)
+        }
+        scene.time.slice_ms.set(0);
+        scene
+            .time
+            .accounts
+            .borrow_mut()
+            .wake(1, scene.time.pause_clock(scene.now_ms));
+        named.extend(scene.time.activity.harmful_sites.get().map(|_| scene.now_ms));
+    }
+    (lost, named)
+}
+
+#[test]
+fn a_slow_plugin_raises_an_alarm_when_it_costs_requests_and_only_for_that_time() {
+    let (mut random, mut outcomes) = (StdRng::seed_from_u64(87), [0, 0]);
+    for _ in 0..100 {
+        let case: (usize, u64, u64, bool) = (
+            random.random_range(20..300),
+            random.random_range(25..400),
+            random.random_range(5_000..90_000),
+            random.random(),
+        );
+        let (lost, named) = run_burst(case.0, case.1, case.2, case.3);
+        outcomes[usize::from(lost.is_empty())] += 1;
+        let Some((first, last)) = lost.first().zip(lost.last()) else {
+            assert!(named.is_empty(), "{case:?}");
+            continue;
+        };
+        let (raised, ended) = named
+            .first()
+            .zip(named.last())
+            .unwrap_or_else(|| panic!("no alarm: {case:?}"));
+        assert!(
+            raised.abs_diff(*first) <= 1_000 && (*last..last + 20_000).contains(ended),
+            "{case:?}"
+        );
+    }
+    assert!(outcomes.iter().all(|count| *count >= 20), "{outcomes:?}");
 }
