@@ -111,14 +111,13 @@ fn a_client_cannot_fill_the_log() {
         .expect("written");
     let response = b"\0\0\x08\x06\x01\0\0\0\0unwanted";
     client.write_all(&response.repeat(FLOOD)).expect("written");
-    eventually(DEADLINE, "the log says that lines are left out", || {
-        if node.log().contains("more are left out") {
+    eventually(DEADLINE, "the log counts the lines that it leaves out", || {
+        if node.log().contains("a line was repeated") {
             Ok(())
         } else {
             Err("it does not")
         }
     });
-    // At most 100 lines per period, and the test takes a few periods.
     let lines = node.log().lines().count() - before;
-    assert!(lines < 2_000, "{lines} lines");
+    assert!(lines < 30, "{lines} lines");
 }

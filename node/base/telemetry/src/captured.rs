@@ -36,24 +36,28 @@ pub(crate) struct Capture;
 
 impl<S: Subscriber> Layer<S> for Capture {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let level = *event.metadata().level();
-        // A thread may log while it ends.
-        let wanted = KEPT.try_with(|kept| kept.borrow().as_ref().map(|(wanted, _)| *wanted));
-        if wanted.ok().flatten().is_none_or(|wanted| level > wanted) {
-            return;
-        }
-        let (at, fields) = (SystemTime::now(), Vec::new());
-        let mut captured = Captured { level, at, fields };
-        event.record(&mut captured);
-        KEPT.with_borrow_mut(|kept| {
-            if let Some((_, events)) = kept {
-                if events.len() == EVENTS_MAX {
-                    events.pop_front();
-                }
-                events.push_back(captured);
-            }
-        });
+        keep(event);
     }
+}
+
+pub(crate) fn keep(event: &Event<'_>) {
+    let level = *event.metadata().level();
+    // A thread may log while it ends.
+    let wanted = KEPT.try_with(|kept| kept.borrow().as_ref().map(|(wanted, _)| *wanted));
+    if wanted.ok().flatten().is_none_or(|wanted| level > wanted) {
+        return;
+    }
+    let (at, fields) = (SystemTime::now(), Vec::new());
+    let mut captured = Captured { level, at, fields };
+    event.record(&mut captured);
+    KEPT.with_borrow_mut(|kept| {
+        if let Some((_, events)) = kept {
+            if events.len() == EVENTS_MAX {
+                events.pop_front();
+            }
+            events.push_back(captured);
+        }
+    });
 }
 
 impl Visit for Captured {

@@ -21,6 +21,7 @@ mod log_writer;
 mod logging;
 pub mod metric;
 pub mod otlp;
+mod repeats;
 mod standard_streams;
 pub mod trace;
 mod write_watch;

@@ -4,7 +4,7 @@
 //! The HTTP, TLS and RPC libraries log every step at `info`, which would hide the events that an operator
 //! needs. At `info` they log from `warn` on.
 
-use crate::{captured::Capture, line_limit::LineLimit, standard_streams};
+use crate::{captured::Capture, line_limit::LineLimit, repeats::Repeats, standard_streams};
 use std::{fmt, io};
 use thiserror::Error;
 use tracing_subscriber::layer::SubscriberExt;
@@ -69,15 +69,16 @@ const SILENT: &str = "openraft=off";
 pub fn init_logging(level: &str, format: LogFormat) -> Result<LogLevelHandle, LoggingError> {
     let (filter, level_handle) = reload::Layer::new(filter(level)?);
     let registry = tracing_subscriber::registry().with(filter).with(Capture);
-    let limit = LineLimit::new();
+    let (limit, repeats) = (LineLimit::new(), Repeats::start().map_err(LoggingError::Threads)?);
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(|| OneLine)
         .with_ansi(false);
     match format {
-        LogFormat::Text => registry.with(lines).with(limit).try_init(),
+        LogFormat::Text => registry.with(lines).with(limit).with(repeats).try_init(),
         LogFormat::Json => registry
             .with(lines.json().flatten_event(true))
             .with(limit)
+            .with(repeats)
             .try_init(),
     }
     .map_err(LoggingError::Twice)?;
