@@ -107,6 +107,7 @@ pages! {
     operate_cluster_works: "docs/src/operate/cluster.md",
     operate_edges_works: "docs/src/operate/edges.md",
     operate_encryption_works: "docs/src/operate/encryption.md",
+    operate_incidents_works: "docs/src/operate/incidents.md",
     operate_load_balancer_works: "docs/src/operate/load-balancer.md",
     operate_logs_works: "docs/src/operate/logs.md",
     operate_members_works: "docs/src/operate/members.md",
