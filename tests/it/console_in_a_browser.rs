@@ -2,6 +2,7 @@
 //! `TROOP_PICTURES=1` makes the pictures of the documentation.
 
 mod banners;
+mod callers;
 mod forms;
 mod incidents;
 mod pages;

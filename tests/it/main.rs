@@ -15,6 +15,7 @@ mod authentication;
 mod aws_conventions;
 mod backups;
 mod blocked_logs;
+mod blocks;
 mod canary;
 mod catching_up;
 mod changes_under_load;

@@ -1,5 +1,6 @@
 //! Traffic by service, route and target on real clusters, and the verdict about a service that fails.
 
+mod callers;
 mod down_targets;
 
 use serde_json::{Value, json};
