@@ -87,6 +87,16 @@ impl Page {
     }
 }
 
+impl Reply {
+    /// After a change of a record of this schema. A block is no configuration, so no rollback could undo its change.
+    pub(crate) fn after_change(schema: &str, address: String) -> Self {
+        match schema {
+            "caller_blocks" => Reply::SeeOther(address),
+            _ => Reply::Changed(address),
+        }
+    }
+}
+
 impl From<Page> for Reply {
     fn from(page: Page) -> Self {
         Reply::Page(page)

@@ -322,7 +322,10 @@ impl RecordForm<'_> {
                     // Without targets it is of no use.
                     return Ok(Reply::Changed(format!("/targets?upstream={id}")));
                 }
-                Ok(Reply::Changed(self.kind.address(id) + query))
+                Ok(Reply::after_change(
+                    &self.kind.schema,
+                    self.kind.address(id) + query,
+                ))
             }
             Err(Unsaved::Refused(refused)) => Ok(self.refused(request, &refused.document).into()),
             Err(Unsaved::Unseen(review)) => {

@@ -26,7 +26,12 @@ pub(crate) async fn page(request: &PageRequest, kinds: &Kinds, kind: &Kind, id: 
     if request.method == Method::POST {
         let others: Vec<String> = request.form.all("with").map(str::to_owned).collect();
         match Deletion::of(&path, &others).change().save(request).await {
-            Ok(_) => return Ok(Reply::Changed(format!("/entities/{}", kind.path))),
+            Ok(_) => {
+                return Ok(Reply::after_change(
+                    &kind.schema,
+                    format!("/entities/{}", kind.path),
+                ));
+            }
             Err(Unsaved::Refused(refused)) => failure = Some(refused),
             // It has become harmful since the page was made.
             Err(Unsaved::Unseen(_)) => {}
