@@ -34,7 +34,7 @@ const DEBUG_HEADERS: [[HeaderName; 2]; 2] = [
 
 impl RequestState<'_> {
     /// Finds the route, and refuses requests with another protocol than the route has.
-    #[inline]
+    #[inline(always)]
     pub(super) fn route<'p>(
         &mut self,
         config: &'p CompiledConfig,

@@ -20,7 +20,7 @@ use troop_http::{ConnectionTimer, HeaderOverlay, HeaderTable, ProxyError, Refusa
 use troop_plugin_api::{Action, Client, Phases, Reply, Scope, Session, Shared, UpstreamFailure};
 use troop_router::{ConnectionInfo, Protocols, UNSPECIFIED_ADDRESS};
 use troop_stdx::ClientAddr;
-use troop_traffic::{Caller, Cause, ErrorKind, Routing};
+use troop_traffic::{Cause, ErrorKind, Routing};
 
 /// What a stream on a port of `proxy_listen` can be. One on `stream_listen` can always be something else too.
 pub(crate) const OF_INGRESS: Protocols = Protocols {
@@ -211,7 +211,7 @@ impl StreamSession {
             Ok(_) => ErrorKind::new(200, Cause::UpstreamStatus),
         };
         let (worker, routing) = (&self.worker, routed.routing(config));
-        let callers = [worker.counted_address(self.client).map(Caller::Client), None];
+        let callers = (worker.counted_address(self.client), None);
         worker
             .traffic
             .count_request((&routing, &None), callers, |_| {}, |counts| counts.count(&kind));

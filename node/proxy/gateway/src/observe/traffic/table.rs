@@ -5,7 +5,7 @@
 use foldhash::HashMap;
 use std::{
     cell::RefCell,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -14,12 +14,13 @@ use std::{
 use tokio::sync::mpsc;
 use troop_api_types::signals::Signal;
 use troop_traffic::{Caller, CallerCounts, Routing, Tally, Wait};
+use uuid::Uuid;
 
 const SLOT_BITS: u32 = 11;
 const SLOTS: usize = 1 << SLOT_BITS;
 /// Half of the slots, so that a search ends after one or two. They take half a megabyte.
 const TALLIES_MAX: usize = SLOTS / 2;
-/// Pairs of a tally and a caller. Their map takes a third of a megabyte.
+/// Pairs of a tally and a caller. Their maps take about a megabyte at most.
 const CALLERS_MAX: usize = 3_500;
 /// Greater than any index.
 const FREE: u16 = u16::MAX;
@@ -40,8 +41,10 @@ struct Table {
     /// Open addressing. A slot has an index into `tallies`.
     slots: [u16; SLOTS],
     tallies: Vec<Tally>,
-    /// By the index of their tally.
-    callers: HashMap<(u16, Caller), CallerCounts>,
+    /// By the index of their tally. Each kind of caller has its own map, because plain numbers are quicker to hash.
+    ipv4_clients: HashMap<(u16, u32), CallerCounts>,
+    ipv6_clients: HashMap<(u16, u128), CallerCounts>,
+    consumers: HashMap<(u16, u128), CallerCounts>,
     ticks: u8,
     sender: Option<TallySender>,
 }
@@ -52,7 +55,9 @@ impl TrafficTable {
         TrafficTable(RefCell::new(Table {
             slots: [FREE; SLOTS],
             tallies: Vec::new(),
-            callers: HashMap::default(),
+            ipv4_clients: HashMap::default(),
+            ipv6_clients: HashMap::default(),
+            consumers: HashMap::default(),
             ticks: 0,
             sender,
         }))
@@ -68,21 +73,26 @@ impl TrafficTable {
     pub fn count_request(
         &self,
         (routing, backend): (&Routing, &Option<SocketAddr>),
-        callers: [Option<Caller>; 2],
+        (client, consumer): (Option<IpAddr>, Option<Uuid>),
         count: impl FnOnce(&mut Tally),
         count_caller: impl Fn(&mut CallerCounts),
     ) {
         let table = &mut *self.0.borrow_mut();
         let (index, tally) = table.find(routing, backend);
         count(tally);
-        let [client, consumer] = callers;
-        if let Some(client) = client {
-            count_caller(table.counts_of(index, client));
+        match client {
+            Some(IpAddr::V4(address)) => {
+                count_caller(table.ipv4_clients.entry((index, address.to_bits())).or_default())
+            }
+            Some(IpAddr::V6(address)) => {
+                count_caller(table.ipv6_clients.entry((index, address.to_bits())).or_default())
+            }
+            None => {}
         }
-        if let Some(consumer) = consumer {
-            count_caller(table.counts_of(index, consumer));
+        if let Some(id) = consumer {
+            count_caller(table.consumers.entry((index, id.as_u128())).or_default());
         }
-        if table.callers.len() >= CALLERS_MAX {
+        if table.ipv4_clients.len() + table.ipv6_clients.len() + table.consumers.len() >= CALLERS_MAX {
             table.hand_over();
         }
     }
@@ -125,10 +135,6 @@ impl Table {
         (index, &mut self.tallies[usize::from(index)])
     }
 
-    fn counts_of(&mut self, tally: u16, caller: Caller) -> &mut CallerCounts {
-        self.callers.entry((tally, caller)).or_default()
-    }
-
     #[cold]
     fn insert(&mut self, mut slot: usize, routing: &Routing, backend: &Option<SocketAddr>) -> u16 {
         if self.tallies.len() == TALLIES_MAX {
@@ -143,8 +149,16 @@ impl Table {
 
     #[cold]
     fn hand_over(&mut self) {
-        for ((index, caller), counts) in self.callers.drain() {
-            self.tallies[usize::from(index)].callers.push((caller, counts));
+        let mut add =
+            |index: u16, caller, counts| self.tallies[usize::from(index)].callers.push((caller, counts));
+        for ((index, bits), counts) in self.ipv4_clients.drain() {
+            add(index, Caller::Client(IpAddr::V4(bits.into())), counts);
+        }
+        for ((index, bits), counts) in self.ipv6_clients.drain() {
+            add(index, Caller::Client(IpAddr::V6(bits.into())), counts);
+        }
+        for ((index, bits), counts) in self.consumers.drain() {
+            add(index, Caller::Consumer(Uuid::from_u128(bits)), counts);
         }
         let next = Vec::with_capacity(self.tallies.len());
         let batch = std::mem::replace(&mut self.tallies, next);

@@ -3,11 +3,11 @@
 
 use crate::proxy::RequestState;
 use http::StatusCode;
-use std::time::Duration;
+use std::{net::IpAddr, time::Duration};
 use troop_api_types::signals::Signal;
 use troop_http::{ClientRequest, KnownHeader};
 use troop_plugin_api::keys;
-use troop_traffic::{Caller, CallerCounts, Cause, ErrorKind, Tally, latency};
+use troop_traffic::{CallerCounts, Cause, ErrorKind, Tally, latency};
 use uuid::Uuid;
 
 impl RequestState<'_> {
@@ -44,9 +44,8 @@ impl RequestState<'_> {
     }
 
     #[inline]
-    fn callers(&self, consumer: Option<Uuid>) -> [Option<Caller>; 2] {
-        let client = self.client.worker.counted_address(self.address);
-        [client.map(Caller::Client), consumer.map(Caller::Consumer)]
+    fn callers(&self, consumer: Option<Uuid>) -> (Option<IpAddr>, Option<Uuid>) {
+        (self.client.worker.counted_address(self.address), consumer)
     }
 
     /// Counts whether a request with the header `Upgrade` has got its WebSocket. Errors have counts of their own, unless
