@@ -137,6 +137,14 @@ fn a_blocked_consumer_gets_nothing_from_the_cache_and_goes_with_its_block() {
     run(&node, "block add --consumer anna");
     assert_eq!([status("anna"), status("ben")], [403, 200]);
     assert!(run(&node, "block list").contains("consumer anna"));
+    // The command of 0.3.0 reads this, and refuses entities that it does not know.
+    assert!(
+        !node
+            .admin()
+            .get("/troop/records?expiry=1")
+            .text()
+            .contains("caller_blocks")
+    );
 
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("troop.yaml");

@@ -55,6 +55,7 @@ pub(super) const ENDPOINTS: &[EndpointDef] = &[
                 "expiry",
                 "With `1`, an entity with a `ttl` also has its time of expiry, `expires_at_ms`.",
             ),
+            Parameter::text("blocks", "With `1`, the blocks of callers are included."),
             Parameter::text(
                 "with_rollout",
                 "A pending roll-out of the first line's `rollouts`: the entities as its commit would leave them.",
@@ -210,6 +211,8 @@ async fn records(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let is_limited = api.role.limits().is_some_and(|rights| !rights.all);
     // The commands of earlier releases would take the time of expiry for a field.
     let with_expiry = request.query.is_on("expiry");
+    // They would also refuse an entity that they do not know, so a block would stop the pipelines that use them.
+    let with_blocks = request.query.is_on("blocks");
     api.ready_to_read(request).await?;
     let (api, rollout) = (api.clone(), request.query.get("with_rollout").map(str::to_owned));
     let reading = spawn_blocking(move || {
@@ -221,7 +224,7 @@ async fn records(api: &ApiContext, request: &ApiRequest) -> ApiResult {
                 .limits()
                 .map(|rights| VisibleView::of(view, api.registry(), rights));
             let view = visible.as_ref().map_or(view, |visible| visible as &dyn ReadView);
-            record_lines(&api.catalog, view, plugins, is_limited, with_expiry)
+            record_lines(&api.catalog, view, plugins, is_limited, with_expiry, with_blocks)
         };
         read(&*api.whole_store, |view| {
             let Some(wanted) = rollout else { return lines(view) };
@@ -242,6 +245,7 @@ fn record_lines(
     plugins: BTreeMap<String, BTreeMap<String, String>>,
     limited_by_role: bool,
     with_expiry: bool,
+    with_blocks: bool,
 ) -> Result<Vec<Bytes>, ApiError> {
     let mut record_lines = Vec::new();
     let mut head = RecordsHead {
@@ -265,7 +269,8 @@ fn record_lines(
     } else {
         Catalog::each
     };
-    for entity in catalog.registry().entities() {
+    let entities = catalog.registry().entities();
+    for entity in entities.filter(|entity| with_blocks || entity.name() != troop_schema::CALLER_BLOCKS) {
         each(catalog, view, entity.name(), now_ms(), &mut |_, record| {
             if head.omits_kubernetes && troop_schema::managed::is_managed(entity.name(), &record) {
                 return Ok(());

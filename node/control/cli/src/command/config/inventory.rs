@@ -60,7 +60,7 @@ impl Inventory {
     }
 
     fn download(target: &Target, tables: Tables<'_>, arguments: &str) -> Result<Self, CommandError> {
-        let body = target.download(&format!("/troop/records?expiry=1{arguments}"))?;
+        let body = target.download(&format!("/troop/records?expiry=1&blocks=1{arguments}"))?;
         read(body, tables, RESPONSE_MAX_BYTES as u64).map_err(|error| match error {
             ReadError::CutOff(error) => target.cut_off(error),
             ReadError::Invalid(reason) => CommandError::Document(format!(
