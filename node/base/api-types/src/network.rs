@@ -1,10 +1,10 @@
-//! One IP address or a network, as operators write it.
+//! An IP address or a network in CIDR notation, such as `203.0.113.7` or `203.0.113.0/24`.
 
 use ipnet::{IpNet, Ipv4Net};
 use serde::{Deserialize, Serialize};
 use std::{fmt, net::IpAddr, str::FromStr};
 
-/// The prefix of IPv6 addresses that stand for IPv4 addresses has this many bits.
+/// The length of the prefix of IPv4-mapped IPv6 addresses, `::ffff:0:0/96`.
 const MAPPED_PREFIX: u8 = 96;
 
 /// Always in its normal form: without host bits, and as IPv4 if it is IPv4 written as IPv6.

@@ -153,7 +153,7 @@ pub struct TrafficStats {
     pub requests: u64,
     pub status_4xx: u64,
     pub status_5xx: u64,
-    /// In a report of callers: the requests that troop or a plugin has refused.
+    /// The number of requests that troop or a plugin has refused. Only reports of consumers and clients have it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refused: Option<u64>,
     /// Until the head of the response. `None` without requests.

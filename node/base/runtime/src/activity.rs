@@ -22,7 +22,7 @@ pub struct Activity {
     pub has_shortened_script: AtomicBool,
     /// The sites that keep the worker busy.
     pub busy_sites: Sites,
-    /// The sites because of whose slowness requests are lost, or other routes stall.
+    /// The sites that are so slow that their own requests are lost, or that the requests of other routes stall.
     pub harmful_sites: Sites,
 }
 

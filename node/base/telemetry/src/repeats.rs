@@ -149,7 +149,7 @@ impl<S: Subscriber> Layer<S> for Repeats {
 /// The text of an event, without the fields that differ from request to request.
 struct Line {
     text: String,
-    /// Elsewhere the client matters, as in a refused request to the Admin API.
+    /// Only the proxy's lines are compared without their client. A line about the Admin API must name every client.
     is_of_proxy: bool,
 }
 

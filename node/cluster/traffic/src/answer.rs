@@ -24,7 +24,7 @@ pub struct Answer {
     rows: Vec<(Subject, Counts)>,
     series: Vec<Counts>,
     pub(crate) is_trimmed: bool,
-    /// In place of all the above, for a question about callers.
+    /// The answer to a question about consumers or clients. The other counts are then empty.
     #[serde(skip_serializing_if = "Option::is_none")]
     callers: Option<CallerAnswer>,
 }

@@ -38,7 +38,7 @@ pub struct NodeCounts {
     /// Of an edge, from its first delivery on.
     outbox: Option<History>,
     callers: CallerHistory,
-    /// The callers that go with `outbox`.
+    /// The callers that an edge has counted and not yet delivered to its member.
     undelivered_callers: CallerSlice,
     /// The kinds of callers that this node counts.
     caller_groups: Vec<TrafficGroup>,
@@ -86,7 +86,7 @@ pub struct NodeAnswer {
     pub edge_requests: Vec<(NodeId, u64)>,
     /// Whether the question is about a kind of callers that the node itself does not count.
     pub lacks_callers: bool,
-    /// The edges for which the same holds.
+    /// The edges that do not count the kind of callers that the question is about.
     pub edges_without_callers: Vec<NodeId>,
 }
 

@@ -45,7 +45,7 @@ impl Question {
         (self.from..self.until).contains(&at)
     }
 
-    /// Tells whether the query selects a route with its service.
+    /// Returns a function that takes the ids of a route and of its service, and tells whether both pass the query's filters.
     pub(crate) fn route_filter(&self) -> impl Fn(&Uuid, &Uuid) -> bool {
         let (routes, services) = (Filter::of(&self.query.routes), Filter::of(&self.query.services));
         move |route, service| routes.has(route) && services.has(service)

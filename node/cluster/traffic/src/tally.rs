@@ -28,7 +28,7 @@ pub struct Tally {
     /// `None` for requests that were sent nowhere, or whose attempts all failed.
     pub backend: Option<SocketAddr>,
     pub signals: Signals,
-    /// The worker adds them when it hands the tally over.
+    /// The counts of each caller. The worker fills them in when it sends the tally to the collector.
     pub callers: Vec<(Caller, CallerCounts)>,
     classes: [u32; CLASSES],
     pub(crate) errors: Errors,

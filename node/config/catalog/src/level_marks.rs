@@ -44,7 +44,7 @@ fn highest(entity: &Entity, record: &Record, is_scripted: bool) -> u32 {
     need.map_or(AUTOMATIC_LEVEL, |(level, _)| level)
 }
 
-/// What a write of a record does to its marks.
+/// The operations that add the marks which the new record needs, and delete those which only the old record needed.
 pub(crate) fn of_write(entity: &Entity, id: Uuid, old: Option<&Record>, new: Option<&Record>) -> Vec<Op> {
     let after = new.map_or(AUTOMATIC_LEVEL, |new| level_of(entity, new));
     // A script may have replaced a bundled plugin since the old record was written.

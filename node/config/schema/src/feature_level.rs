@@ -87,7 +87,7 @@ pub fn need_of(
         .or_else(|| level_4_needed_by(entity, record, plugins, is_scripted).map(at(4)))
 }
 
-/// The words of [`need_of`].
+/// Describes what in the record needs a feature level. See [`need_of`] for the arguments.
 pub fn needed_by(entity: &str, record: &Record, plugins: &Descriptors, is_scripted: bool) -> Option<String> {
     need_of(entity, record, plugins, is_scripted).map(|(_, what)| what)
 }

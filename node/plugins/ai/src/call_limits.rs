@@ -244,7 +244,7 @@ impl Spent {
 
 /// The limits of one plugin for one request.
 pub(crate) trait CallLimit: Send + Sync {
-    /// The name of the plugin, which is the cause of its refusals although another plugin sends them.
+    /// The name of the plugin that owns this limit. A refusal is attributed to it, although the AI proxy sends the response.
     fn plugin(&self) -> &'static str;
 
     /// `headers` are those of the response to the client.

@@ -21,7 +21,7 @@ pub(crate) struct BlockRecord {
 #[derive(Clone, Default)]
 pub struct Blocks {
     records: imbl::HashMap<Uuid, BlockRecord>,
-    /// `None` without blocks, which is the only thing that most requests look at.
+    /// `None` if there are no blocks, so that a request then pays for one comparison only.
     index: Option<Arc<Index>>,
     has_changed: bool,
 }

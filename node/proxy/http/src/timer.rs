@@ -381,8 +381,8 @@ impl Timers {
         self.wake_all();
     }
 
-    /// Ends what some callers keep open. A connection that waits for a request stays, because behind a proxy its next
-    /// request may be another caller's.
+    /// Aborts the tunnels, sessions and streamed responses of the callers that `is_meant` selects. An idle connection stays
+    /// open, because behind a proxy its next request may come from another caller.
     pub fn abort_callers(&self, is_meant: impl Fn(OpenCaller) -> bool) {
         for timer in self.timers.borrow().iter() {
             let is_open = matches!(

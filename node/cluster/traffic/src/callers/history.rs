@@ -138,7 +138,7 @@ impl CallerAnswer {
 }
 
 impl CallerSlice {
-    /// It is not compacted, because it is only made to be added to other slices.
+    /// Collects every caller of the tallies. The limit on callers is applied later, when this slice is added to a stored one.
     pub fn of(tallies: &[Tally]) -> Self {
         let mut slice = CallerSlice::default();
         for tally in tallies {

@@ -211,7 +211,7 @@ async fn records(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let is_limited = api.role.limits().is_some_and(|rights| !rights.all);
     // The commands of earlier releases would take the time of expiry for a field.
     let with_expiry = request.query.is_on("expiry");
-    // They would also refuse an entity that they do not know, so a block would stop the pipelines that use them.
+    // The command of 0.3.0 refuses an entity that it does not know, so a block would stop every pipeline that uses it.
     let with_blocks = request.query.is_on("blocks");
     api.ready_to_read(request).await?;
     let (api, rollout) = (api.clone(), request.query.get("with_rollout").map(str::to_owned));

@@ -29,7 +29,7 @@ const COLUMNS: [Column; 4] = [
 
 enum Caller {
     Network(Network),
-    /// With its record.
+    /// The record of the consumer.
     Consumer(Value),
 }
 
@@ -50,7 +50,7 @@ pub(super) fn run(
     }
 }
 
-/// A caller that is blocked already gets the new end.
+/// If the caller is already blocked, this changes when its block ends.
 fn add(args: &BlockArgs, lifetime_s: Option<u64>, changer: &mut Changer<'_>) -> Result<(), CommandError> {
     let (target, caller, mut batch) = (&args.target, Caller::of(args)?, Batch::default());
     let mut body = json!({"ttl": lifetime_s.unwrap_or(0)});

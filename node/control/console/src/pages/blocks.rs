@@ -21,7 +21,7 @@ const LIFETIMES: [(u64, &str); 3] = [
 
 pub(super) enum Caller {
     Address(String),
-    /// With its id.
+    /// The id of the consumer.
     Consumer(String),
 }
 
@@ -46,7 +46,7 @@ pub(super) fn button(caller: &Caller, name: &str, sent: &str, has_choice: bool) 
     } }
 }
 
-/// Says that a consumer is blocked, with the button that lifts the block.
+/// Renders the notice on the page of a blocked consumer, including the button that lifts the block.
 pub(super) fn notice(request: &PageRequest, block: &Value) -> Markup {
     html! { div.warn.row {
         span { "This consumer is blocked on all routes." @if let Some(left) = block["ttl"].as_u64() { " The block ends " (time_at(now_s() + left)) "." } }

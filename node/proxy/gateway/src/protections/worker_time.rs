@@ -175,7 +175,7 @@ impl WorkerTime {
     /// service has open requests, such as WebSockets, which are not counted again while they last.
     pub fn tick(&self, is_enforced: bool, has_several_services: bool, now_ms: u64) -> Duration {
         self.is_enforced.set(is_enforced);
-        // Waits of long ago are not a part of the next call.
+        // This discards the waits for a processor so far, so that they are not subtracted from the next call of a plugin.
         self.processor_waits.take_ms();
         let mut accounts = self.accounts.borrow_mut();
         let is_needed = accounts.tick(now_ms, self.is_contended());

@@ -70,7 +70,7 @@ fn line(api: &AdminApi, report: &Report, row: &TrafficRow) -> Markup {
     } }
 }
 
-/// The sentence by which somebody decides on a block.
+/// Says how many requests a caller has sent recently. The confirmation dialog of a block shows this sentence.
 pub(crate) fn sent(report: &Report, stats: &TrafficStats) -> String {
     format!(
         "It has sent {} requests in the last {}.",

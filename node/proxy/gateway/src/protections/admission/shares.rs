@@ -14,13 +14,14 @@ use uuid::Uuid;
 
 /// How many times what is free one service may have.
 pub(super) const FACTOR: u64 = 7;
-/// This many requests that wait on a node are a pile.
+/// A service can count as stuck only while at least this many requests on a node wait for its response.
 const PILE: u64 = 100;
 /// The same on one of very many workers.
 const PILE_MIN: u64 = 16;
 /// Seconds with a pile and without a response, after which a service counts as stuck.
 const STUCK_S: u32 = 5;
-/// Long polls pile up too, and harm nobody. So a service is stuck only once this fraction of a pile has gone unanswered.
+/// A service counts as stuck only after one in this many of its waiting requests has failed or lost its client. Waiting alone
+/// is not enough, because long polls wait too.
 const UNANSWERED_DIVISOR: u64 = 10;
 
 pub(super) struct Shares {
@@ -49,7 +50,7 @@ pub(super) struct Load {
     answers: Cell<u8>,
     /// Attempts of the current second that have failed, or whose client has given up.
     unanswered: Cell<u64>,
-    /// How long there has been a pile without a response, and how many attempts have gone unanswered meanwhile.
+    /// The seconds for which many requests have waited without any response, and the attempts that have failed in that time.
     silence: Cell<(u32, u64)>,
 }
 

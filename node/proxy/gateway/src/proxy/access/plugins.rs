@@ -29,7 +29,7 @@ const GROUPS: &str = "consumer groups";
 pub(crate) const SHED: &str = "shed route";
 /// The same when the route's timeout has passed.
 pub(crate) const LATE: &str = "timeout of the route";
-/// The same when the consumer is blocked.
+/// Stands for the name of a plugin when the `access` phase ends because the consumer is blocked.
 pub(crate) const BLOCKED: &str = "block";
 
 /// The phases that run without a wait once there is a response.

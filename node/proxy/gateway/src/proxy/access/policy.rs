@@ -20,7 +20,7 @@ use troop_compiled::{NewPath, NewTarget, OldTarget, Origin, Policy, Redirect, Sn
 use troop_http::{OptionalBody, ProxyError, host::split_host};
 use troop_plugin_api::{Edits, Phases, Reply, Request, Scope, keys};
 
-/// Stands for the name of a plugin when the route's own filter answers a preflight.
+/// The route's filter `cors` answers a preflight request as a plugin would. This text is then used as the plugin's name.
 pub(crate) const CORS_FILTER: &str = "cors filter";
 
 impl RequestState<'_> {

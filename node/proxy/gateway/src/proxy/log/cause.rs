@@ -86,7 +86,8 @@ impl RequestState<'_> {
 
     fn kind_of(&self, error: &ProxyError) -> ErrorKind {
         let status = error.status().as_u16();
-        // Without one, the backend has responded, and failed while plugins read the body.
+        // If a backend is still current, it has responded and then failed while plugins read the body. The failures of
+        // earlier attempts are not the cause then.
         let log = &self.attempt_log;
         let last_failure = log.failures.last().filter(|_| log.current_backend().is_none());
         let last_attempt = last_failure.map(|(_, kind)| kind.cause);
