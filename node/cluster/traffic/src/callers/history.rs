@@ -22,7 +22,7 @@ pub(super) const CALLERS_MAX: usize = 500;
 /// The callers of one route. Their counts lack at most 0.5 % of its requests.
 const ROUTE_CALLERS_MAX: usize = 200;
 const ROUTE_CALLERS_MIN: usize = 2;
-/// The callers of all routes of a slice together. With 64 bytes each and 140 slices, the history stays below 48 MiB.
+/// The callers of all routes of a slice together. With 72 bytes each and 140 slices, the history takes about 50 MiB.
 pub(super) const ROUTE_ENTRIES_MAX: usize = 4_096;
 /// A summary itself takes as much memory as this many callers.
 const SUMMARY_ENTRIES: usize = 2;
