@@ -17,7 +17,7 @@ use crate::{
 };
 use http::{HeaderName, HeaderValue, header::COOKIE};
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::Semaphore,
@@ -47,8 +47,8 @@ const OPENED: &str = "session";
 /// its next request.
 const WRITES_MAX: usize = 1_000;
 
-/// For this many seconds after a login, a missing stored session may still appear, because it is written while the
-/// cookie is already being sent. The value allows for clock skew between nodes.
+/// For this many seconds after a login or a renewal, its write may still arrive, because it is made while the cookie is
+/// already being sent. The value allows for clock skew between nodes.
 const NEW_S: u64 = 10;
 /// How long a request waits for a new session to appear in the store, which normally takes milliseconds. After this
 /// time, for example without a quorum or after an immediate logout, the request continues without a session.
@@ -203,7 +203,7 @@ impl SessionHandler {
         is_new: bool,
         now_s: u64,
     ) -> Result<Action, PluginError> {
-        let Some(login) = self.login(exchange, &ticket, now_s).await? else {
+        let Some((login, is_store_behind)) = self.login(exchange, &ticket, now_s).await? else {
             return Ok(Action::Continue);
         };
         exchange.shared.hide(COOKIE.as_str());
@@ -258,24 +258,7 @@ impl SessionHandler {
             }
             exchange.shared.set(keys::LOGIN_GROUPS, groups);
         }
-        let renewed_s = ticket.renewed_s;
-        let is_changed = self.timeouts.refresh(&mut ticket, now_s) || is_new;
-        // Extend the stored session, so that it lives as long as the new cookie.
-        if let Some(store) = &self.store
-            && (is_new || ticket.renewed_s != renewed_s)
-        {
-            let stored = StoredLogin {
-                login: login.clone(),
-                stale: Some(Stale {
-                    renewed_s,
-                    ends_s: now_s.saturating_add(store.stale_s),
-                }),
-            };
-            // A session that is restarted from the `remember` cookie replaces no session cookie, so nothing is marked
-            // as stale.
-            let data = self.seal("data", &stored).filter(|_| !is_new);
-            store.extend(ticket.id, data, now_s);
-        }
+        let is_changed = self.refresh(&mut ticket, &login, is_new, is_store_behind, now_s);
         for name in &self.request_headers {
             let (name, value) = self.property_header(name, &ticket, now_s);
             match value {
@@ -292,6 +275,39 @@ impl SessionHandler {
         };
         exchange.shared.put(OPENED, opened);
         Ok(Action::Continue)
+    }
+
+    /// Renews the ticket and its stored session if that is due, and returns whether the client needs a new cookie.
+    fn refresh(
+        &self,
+        ticket: &mut Ticket,
+        login: &Login,
+        is_new: bool,
+        is_store_behind: bool,
+        now_s: u64,
+    ) -> bool {
+        let renewed_s = ticket.renewed_s;
+        if is_store_behind {
+            ticket.renew(now_s);
+        }
+        let is_changed = self.timeouts.refresh(ticket, now_s) || is_new || is_store_behind;
+        // Extend the stored session, so that it lives as long as the new cookie.
+        if let Some(store) = &self.store
+            && (is_new || ticket.renewed_s != renewed_s)
+        {
+            let stored = StoredLogin {
+                login: login.clone(),
+                stale: Some(Stale {
+                    renewed_s,
+                    ends_s: now_s.saturating_add(store.stale_s),
+                }),
+            };
+            // A session that is restarted from the `remember` cookie replaces no session cookie, so nothing is marked
+            // as stale.
+            let data = self.seal("data", &stored).filter(|_| !is_new);
+            store.extend(ticket.id, data, now_s);
+        }
+        is_changed
     }
 
     /// Builds the session object that scripts see. Kong: its `data` holds the consumer, the credential and the groups.
@@ -312,15 +328,15 @@ impl SessionHandler {
     }
 
     /// Returns the identity that a ticket stands for, or `None` if the session was deleted or the cookie has been
-    /// replaced by a renewal.
+    /// replaced by a renewal. The flag is `true` if the store has missed the cookie's last renewal.
     async fn login(
         &self,
         exchange: &Exchange<'_>,
         ticket: &Ticket,
         now_s: u64,
-    ) -> Result<Option<Login>, PluginError> {
+    ) -> Result<Option<(Login, bool)>, PluginError> {
         let Some(store) = &self.store else {
-            return Ok(ticket.login.clone());
+            return Ok(ticket.login.clone().map(|login| (login, false)));
         };
         let found = exchange
             .lookup()
@@ -337,7 +353,9 @@ impl SessionHandler {
             }
         };
         let stored: Option<StoredLogin> = data.and_then(|data| self.unseal("data", data));
-        Ok(stored.and_then(|stored| stored.login_of(ticket, now_s)))
+        let login = stored.and_then(|stored| stored.login_of(ticket, now_s));
+        let is_behind = found.is_some_and(|found| store.has_missed_renewal(found.record(), ticket, now_s));
+        Ok(login.map(|login| (login, is_behind)))
     }
 
     async fn is_logout(&self, exchange: &mut Exchange<'_>) -> Result<bool, Unreadable> {
@@ -430,6 +448,17 @@ fn header_of(property: &str) -> HeaderName {
 }
 
 impl SessionStore {
+    /// Returns whether the stored session would end before its cookie, although the write of the last renewal has had
+    /// time to arrive.
+    fn has_missed_renewal(&self, stored: &Record, ticket: &Ticket, now_s: u64) -> bool {
+        let stored_ends_s = stored.get("expires").and_then(Value::as_u64);
+        let (Some(stored_ends_s), Some(life_s)) = (stored_ends_s, self.life_s) else {
+            return false;
+        };
+        now_s.saturating_sub(ticket.renewed_s) > NEW_S
+            && stored_ends_s < ticket.renewed_s.saturating_add(life_s)
+    }
+
     /// Polls the store for a new session that has not reached this node yet, and returns its data. Only a cookie that
     /// the gateway issued can trigger this wait.
     async fn written(&self, ticket: &Ticket) -> Option<String> {
@@ -463,7 +492,7 @@ impl SessionStore {
         let mut changes = as_record(json!({ "ttl": life_s, "expires": now_s + life_s }));
         changes.extend(data.map(|data| ("data".to_owned(), data.into())));
         let writing = self.tasks.records().update(SESSIONS, id, changes);
-        // If the write is skipped or fails, the stored session keeps its old TTL until the next renewal.
+        // If the write is skipped or fails, a later request notices the old expiry and renews the session again.
         self.write(async move { writing.await.map(drop) });
     }
 
@@ -474,7 +503,7 @@ impl SessionStore {
         let permit = Arc::clone(&self.writes).try_acquire_owned().ok()?;
         let task = async move {
             if let Err(error) = writing.await {
-                tracing::warn!(%error, "a session was not stored; its client must log in again");
+                tracing::warn!(%error, "a session was not stored; its client may have to log in again");
             }
             drop(permit);
         };

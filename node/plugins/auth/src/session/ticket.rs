@@ -56,6 +56,12 @@ pub(super) struct Ticket {
 }
 
 impl Ticket {
+    /// Restarts the rolling and idle timeouts.
+    pub fn renew(&mut self, now_s: u64) {
+        self.renewed_s = now_s;
+        self.used_s = now_s;
+    }
+
     /// Restarts the session from a `remember` cookie, or returns `None` if the client must log in again. The absolute
     /// timeout counts from the original login, however often the session is restarted.
     pub fn begin_again(self, timeouts: &Timeouts, now_s: u64) -> Option<Self> {
@@ -106,8 +112,7 @@ impl Timeouts {
         // Renew the session in the last quarter of its rolling timeout. That quarter is rounded up to at least one
         // second.
         if self.rolling_s > 0 && age_s >= self.rolling_s - self.rolling_s.div_ceil(4) {
-            ticket.renewed_s = now_s;
-            ticket.used_s = now_s;
+            ticket.renew(now_s);
             return true;
         }
         let unused_s = now_s.saturating_sub(ticket.used_s);

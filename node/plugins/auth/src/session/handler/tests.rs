@@ -1,7 +1,10 @@
 //! Tests of login, logout and expiry, with sessions stored in the cookie and in the cluster.
 
 use crate::test_caller::{ShowsCaller, caller};
-use crate::{openid::cookie_keys::CookieKeys, session::SessionPlugin};
+use crate::{
+    openid::{cluster_storage::as_record, cookie_keys::CookieKeys},
+    session::SessionPlugin,
+};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Identity, Records as _};
@@ -78,6 +81,16 @@ async fn check(handler: &dyn Handler, cookie: &str, is_valid: bool, tasks: &Test
         set(&result).is_empty(),
         "a session in use keeps its cookie for a while"
     );
+}
+
+/// Returns the cookie and its ticket as they would be if the last renewal had been `by_s` seconds earlier.
+fn renewed_earlier(cookie: &str, by_s: u64) -> (String, Value) {
+    let keys = CookieKeys::of_secret("s");
+    let ticket = keys.open("session:default", &cookie["session=".len()..]);
+    let mut ticket: Value = serde_json::from_slice(&ticket.expect("a ticket")).expect("JSON");
+    ticket["renewed_s"] = (ticket["renewed_s"].as_u64().expect("a time") - by_s).into();
+    let sealed = keys.seal("session:default", ticket.to_string().as_bytes());
+    (format!("session={}", sealed.expect("a key")), ticket)
 }
 
 #[tokio::test]
@@ -215,20 +228,43 @@ async fn a_cookie_that_was_renewed_ends_after_the_stale_time() {
         let handler = handler(json!({"storage": "kong", "stale_ttl": stale_ttl}), &tasks);
         let cookie = log_in(&*handler, &tasks).await;
         // Backdate the ticket, so that the session is in the last quarter of its rolling timeout.
-        let keys = CookieKeys::of_secret("s");
-        let ticket = keys
-            .open("session:default", &cookie["session=".len()..])
-            .expect("a ticket");
-        let mut ticket: Value = serde_json::from_slice(&ticket).expect("JSON");
-        ticket["renewed_s"] = (ticket["renewed_s"].as_u64().expect("a time") - 3_000).into();
-        let old = keys.seal("session:default", ticket.to_string().as_bytes());
-        let old = format!("session={}", old.expect("a key"));
+        let (old, _) = renewed_earlier(&cookie, 3_000);
         let renewed = run(&*handler, ("GET", "/x"), &old, None, &tasks).await;
         // Wait for a full second, because session times are whole seconds.
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         check(&*handler, content(set(&renewed)[0]), true, &tasks).await;
         let later = run(&*handler, ("GET", "/x"), &old, None, &tasks).await;
         assert_eq!(later.consumer.is_some(), is_valid_later);
+    }
+}
+
+#[tokio::test]
+async fn a_renewal_that_did_not_reach_the_store_is_repeated() {
+    // The cookie was renewed `age_s` ago, and the stored session ends `lag_s` before the cookie does.
+    for (age_s, lag_s, is_repeated) in [
+        (60, 2_700, true),
+        (60, 1, true),
+        (60, 0, false),
+        (0, 2_700, false),
+    ] {
+        let tasks = TestTasks::default();
+        let handler = handler(json!({"storage": "kong"}), &tasks);
+        let cookie = log_in(&*handler, &tasks).await;
+        let (cookie, ticket) = renewed_earlier(&cookie, age_s);
+        let id = ticket["id"].as_str().expect("an id");
+        let cookie_ends_s = ticket["renewed_s"].as_u64().expect("a time") + 3_600;
+        let old = as_record(json!({"expires": cookie_ends_s - lag_s}));
+        let updated = tasks.written.update("sessions", id.parse().expect("an id"), old);
+        updated.await.expect("written").expect("a record");
+
+        let result = run(&*handler, ("GET", "/x"), &cookie, None, &tasks).await;
+
+        let stored = tasks.written.get("sessions", "session_id", id).expect("a record");
+        let is_extended = stored["expires"].as_u64().expect("a time") > cookie_ends_s;
+        assert_eq!(is_extended, is_repeated, "{age_s} s, {lag_s} s");
+        assert_eq!(set(&result).len(), usize::from(is_repeated));
+        let newest = set(&result).first().map_or(&*cookie, |new| content(new));
+        check(&*handler, newest, true, &tasks).await;
     }
 }
 
