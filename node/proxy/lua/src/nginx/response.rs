@@ -225,7 +225,6 @@ fn exit(_: &Lua, code: i32) -> Result<bool> {
                 }))
             }
             None if code == -1 => Signal::Respond(Box::new(Reply::empty(500))),
-            None if code == 444 => Signal::Respond(Box::new(Reply::empty(444))),
             None => Signal::EndPhase,
         });
         Ok(true)
