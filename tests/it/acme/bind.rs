@@ -62,6 +62,7 @@ impl Zone {
     }
 }
 
+/// The servers stop when this value is dropped. A mock server outlasts its test, so it may hold only a `Weak` reference.
 pub struct Dns {
     processes: Vec<Child>,
     zones: Vec<Zone>,

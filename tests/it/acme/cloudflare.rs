@@ -9,7 +9,7 @@ use super::{
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, Weak},
 };
 use troop_tests::{http_server::HttpServer, received::Received};
 
@@ -23,7 +23,7 @@ const ZONES: [[&str; 3]; 3] = [
 ];
 
 struct Mock {
-    dns: Arc<Dns>,
+    dns: Weak<Dns>,
     /// The records of the zone `cc`.
     records: Vec<Value>,
     calls: usize,
@@ -35,7 +35,7 @@ type Refusal = (u16, u32, &'static str);
 impl Mock {
     fn start(dns: &Arc<Dns>, records: Vec<Value>) -> (HttpServer, Arc<Mutex<Mock>>) {
         let mock = Arc::new(Mutex::new(Mock {
-            dns: Arc::clone(dns),
+            dns: Arc::downgrade(dns),
             records,
             calls: 0,
             has_lost_a_response: false,
@@ -118,8 +118,8 @@ impl Mock {
             .rev()
             .take(3)
             .filter_map(|record| record["content"].as_str());
-        self.dns
-            .set_texts(NAME, &Vec::from_iter(values.map(str::to_owned)));
+        let dns = self.dns.upgrade().expect("BIND runs");
+        dns.set_texts(NAME, &Vec::from_iter(values.map(str::to_owned)));
     }
 }
 

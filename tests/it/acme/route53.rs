@@ -90,11 +90,12 @@ fn set_foreign_value(moto: &Moto, zone: &str) -> String {
     value
 }
 
-fn relay(moto: Weak<Moto>, dns: Arc<Dns>, zone: String) -> HttpServer {
+fn relay(moto: Weak<Moto>, dns: Weak<Dns>, zone: String) -> HttpServer {
     let calls = Mutex::new(0);
     HttpServer::start(move |received| {
-        // The thread of this server may outlast the test, and must not keep the process of moto alive.
+        // The thread of this server may outlast the test, and must not keep the processes of moto and BIND alive.
         let moto = moto.upgrade().expect("moto runs");
+        let dns = dns.upgrade().expect("BIND runs");
         let mut calls = calls.lock().expect("a count");
         *calls += 1;
         if *calls == 2 {
@@ -136,7 +137,7 @@ fn route_53_gets_the_record_in_the_public_zone_and_keeps_the_values_of_others() 
     .map(|(name, is_private)| add_zone(&moto, name, is_private));
     let [id, secret] = moto.add_user(&allowing(&ACTIONS));
     let (relay, authority) = (
-        relay(Arc::downgrade(&moto), Arc::clone(&dns), zone.clone()),
+        relay(Arc::downgrade(&moto), Arc::downgrade(&dns), zone.clone()),
         Authority::start_by_dns("pebble", &api, dns.resolver),
     );
     let endpoint = format!("http://{}", relay.address());

@@ -24,8 +24,9 @@ const HOST_TYPES: [&str; 2] = ["A", "AAAA"];
 
 /// A webhook that replaces or deletes all values of a name. `after_adding` gets the name while the record is there.
 fn webhook(dns: &Arc<Dns>, after_adding: impl Fn(&str) + Send + Sync + 'static) -> HttpServer {
-    let dns = Arc::clone(dns);
+    let dns = Arc::downgrade(dns);
     HttpServer::start(move |request| {
+        let dns = dns.upgrade().expect("BIND runs");
         let body = request.json();
         let [name, value] = ["fqdn", "value"].map(|field| body[field].as_str().unwrap_or_default());
         if request.path() == "/present" {
@@ -151,8 +152,9 @@ fn an_order_succeeds_unless_its_record_would_take_a_host_out_of_dns() {
     ));
     let before = Vec::from_iter(cases.iter().map(|case| dns.answers(&case.hosts, &HOST_TYPES)));
     let during = Arc::new(Mutex::new(Vec::new()));
-    let (all, asked, seen) = (Arc::clone(&cases), Arc::clone(&dns), Arc::clone(&during));
+    let (all, asked, seen) = (Arc::clone(&cases), Arc::downgrade(&dns), Arc::clone(&during));
     let hook = webhook(&dns, move |name| {
+        let asked = asked.upgrade().expect("BIND runs");
         for (at, case) in all
             .iter()
             .enumerate()
