@@ -12,7 +12,8 @@ use troop_tests::{
 const WRITES: u64 = 100;
 /// The median of the rounds counts, so that one with an election or a compaction does not.
 const ROUNDS: u64 = 3;
-/// A busy machine adds allocations, so a median above the ceiling is measured again.
+/// How often the rounds are measured before the test fails. On a busy machine the writes take longer, so more allocations
+/// of a node's background tasks are counted with them.
 const ATTEMPTS: u64 = 4;
 
 /// A path, the body of the write with a number, and the ceilings for the leader and for a follower.

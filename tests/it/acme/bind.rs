@@ -62,7 +62,8 @@ impl Zone {
     }
 }
 
-/// The servers stop when this value is dropped. A mock server outlasts its test, so it may hold only a `Weak` reference.
+/// The BIND processes of one test, which stop when this value is dropped. Mock HTTP servers must refer to it with `Weak`,
+/// because their threads keep running after the test.
 pub struct Dns {
     processes: Vec<Child>,
     zones: Vec<Zone>,
