@@ -12,9 +12,9 @@ use troop_tests::{
 const WRITES: u64 = 100;
 /// The median of the rounds counts, so that one with an election or a compaction does not.
 const ROUNDS: u64 = 3;
-/// How often the rounds are measured before the test fails. On a busy machine the writes take longer, so more allocations
+/// How often all writes are measured before the test fails. On a busy machine the writes take longer, so more allocations
 /// of a node's background tasks are counted with them.
-const ATTEMPTS: u64 = 4;
+const ATTEMPTS: u64 = 3;
 
 /// A path, the body of the write with a number, and the ceilings for the leader and for a follower.
 type Kind = (&'static str, fn(u64) -> Value, [u64; 2]);
@@ -27,7 +27,7 @@ const KINDS: [Kind; 3] = [
     ),
     (
         "/routes",
-        |n| json!({"service": {"name": format!("service-{}", n % (ROUNDS * WRITES))}, "paths": [format!("/path-{n}/")]}),
+        |n| json!({"service": {"name": format!("service-{n}")}, "paths": [format!("/path-{n}/")]}),
         [1_050, 320],
     ),
     (
@@ -59,9 +59,9 @@ fn per_write(nodes: [&Node; 2], write: impl Fn(u64)) -> [u64; 2] {
 fn a_write_stays_below_its_ceiling_of_allocations() {
     with_cluster(3, |cluster| {
         let mut exceeded = Vec::new();
-        for (path, body, ceilings) in KINDS {
-            let mut counts = [0; 2];
-            for attempt in 0..ATTEMPTS {
+        for attempt in 0..ATTEMPTS {
+            exceeded.clear();
+            for (path, body, ceilings) in KINDS {
                 let mut rounds = Vec::from_iter((attempt * ROUNDS..(attempt + 1) * ROUNDS).map(|round| {
                     let leader = cluster.leader();
                     let nodes = [leader, cluster.others(leader)[0]].map(|n| cluster.node(n));
@@ -72,17 +72,17 @@ fn a_write_stays_below_its_ceiling_of_allocations() {
                             .expecting(201);
                     })
                 }));
-                counts = [0, 1].map(|at| {
+                let counts = [0, 1].map(|at| {
                     rounds.sort_unstable_by_key(|round| round[at]);
                     rounds[rounds.len() / 2][at]
                 });
-                if counts[0] <= ceilings[0] && counts[1] <= ceilings[1] {
-                    break;
+                println!("POST {path}: {counts:?} allocations at the leader and at a follower");
+                if counts[0] > ceilings[0] || counts[1] > ceilings[1] {
+                    exceeded.push(format!("POST {path} takes {counts:?}, and may take {ceilings:?}"));
                 }
             }
-            println!("POST {path}: {counts:?} allocations at the leader and at a follower");
-            if counts[0] > ceilings[0] || counts[1] > ceilings[1] {
-                exceeded.push(format!("POST {path} takes {counts:?}, and may take {ceilings:?}"));
+            if exceeded.is_empty() {
+                break;
             }
         }
         assert!(exceeded.is_empty(), "{exceeded:#?}");
