@@ -188,9 +188,20 @@ fn a_rolling_upgrade_and_the_way_back_keep_every_change() {
 
 #[test]
 #[ignore = "needs the latest release"]
-fn a_rollout_of_the_latest_release_ends_under_a_new_leader_which_names_the_older_nodes() {
+fn a_rollout_of_the_latest_release_ends_under_a_new_leader_which_counts_all_nodes() {
+    end_rollout_under_a_new_leader(release::latest_binary(), false);
+}
+
+#[test]
+#[ignore = "needs the older releases"]
+fn a_rollout_of_0_3_0_ends_under_a_new_leader_which_names_the_older_nodes() {
+    end_rollout_under_a_new_leader(release::binary("941f111"), true);
+}
+
+/// `counts_less` says that nodes of the release do not count all causes of failures, which the verdict must mention.
+fn end_rollout_under_a_new_leader(release: PathBuf, counts_less: bool) {
     let origins = ["first", "second"].map(Origin::start);
-    with_cluster_of(release::latest_binary(), 3, |cluster| {
+    with_cluster_of(release, 3, |cluster| {
         cluster
             .node(1)
             .admin()
@@ -238,10 +249,10 @@ fn a_rollout_of_the_latest_release_ends_under_a_new_leader_which_names_the_older
             let guard = wait_for("the roll-out ends", |guard| guard["state"] != "pending");
             (guard["state"] != "undone").then(|| guard.clone()).ok_or(guard)
         });
-        assert!(
-            guard["reason"]
-                .to_string()
-                .contains("some nodes run an earlier release"),
+        let reason = guard["reason"].to_string();
+        assert_eq!(
+            reason.contains("some nodes run an earlier release"),
+            counts_less,
             "{guard}"
         );
         assert_eq!(admin.get("/services/echo").json()["port"], port);

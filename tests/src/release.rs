@@ -9,6 +9,7 @@ pub mod interface;
 pub mod level_4;
 pub mod level_5;
 pub mod level_6;
+pub mod level_7;
 pub mod plugin_api;
 pub mod voter_change;
 

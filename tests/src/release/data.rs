@@ -1,7 +1,7 @@
 //! A small configuration with every kind of entity: how a release stores it, and how a later version is checked to
 //! have all of it.
 
-use super::{level_4, level_5, level_6, read};
+use super::{level_4, level_5, level_6, level_7, read};
 use crate::{
     deadline::{DEADLINE, eventually},
     node::Node,
@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 use std::{fs, path::Path, process::Command};
 
 /// Lists whose content is compared. Those that a release does not have are not recorded.
-const LISTS: [&str; 28] = [
+const LISTS: [&str; 29] = [
     "/services",
     "/routes",
     "/consumers",
@@ -42,6 +42,7 @@ const LISTS: [&str; 28] = [
     "/consumer_group_consumers",
     "/mtls-auths",
     "/tenants",
+    "/caller-blocks",
 ];
 
 /// The key of the recorded directories whose name starts with `encrypted`.
@@ -68,6 +69,7 @@ pub fn record(binary: &Path, settings: &[(&str, &str)], folder: &Path, name: &st
     let guard = (name == level_4::NAME).then(|| level_4::fill(&node));
     let rollout = (name == level_5::NAME).then(|| level_5::fill(&node));
     let route = (name == level_6::NAME).then(|| level_6::fill(&node));
+    let blocked_key = (name == level_7::NAME).then(|| level_7::fill(&node));
 
     let admin = node.admin();
     let responses = LISTS.map(|path| (path, admin.get(path)));
@@ -75,7 +77,10 @@ pub fn record(binary: &Path, settings: &[(&str, &str)], folder: &Path, name: &st
     let lists: Map<_, _> = responses
         .map(|(path, response)| ((*path).to_owned(), response.json()))
         .collect();
-    let contents = json!({"lists": lists, "admin_token": token, "guard": guard, "rollout": rollout, "route_with_defaults": route});
+    let contents = json!({
+        "lists": lists, "admin_token": token, "guard": guard, "rollout": rollout, "route_with_defaults": route,
+        "blocked_key": blocked_key,
+    });
     let text = serde_json::to_string_pretty(&contents).expect("JSON") + "\n";
     fs::write(folder.join(format!("{name}.json")), text).expect("a file");
     let snapshot = admin.get("/troop/snapshot");
@@ -258,6 +263,9 @@ pub fn check(node: &Node, contents: &Path, is_restored: bool) {
     }
     if let Some(route) = contents["route_with_defaults"].as_str() {
         level_6::check(node, route);
+    }
+    if let Some(key) = contents["blocked_key"].as_str() {
+        level_7::check(node, key);
     }
 
     // The indexes of unique names and of references are whole, too.

@@ -13,7 +13,7 @@ use crate::{
     wire::{self, Request},
 };
 use serde_json::{Value, json};
-use std::{collections::BTreeSet, path::Path};
+use std::{collections::BTreeSet, iter, path::Path};
 
 pub type Interface = BTreeSet<String>;
 
@@ -152,6 +152,13 @@ fn add_schemas(node: &Node, root: &Path, lines: &mut Interface) {
             &get(&format!("/schemas/{entity}")),
             lines,
         );
+        let whole = get(&format!("/schemas/{entity}?unlisted=1"));
+        add_accepted(&format!("accepts {entity} "), &whole, lines);
+        for name in whole["subschemas"]["names"].as_array().into_iter().flatten() {
+            let name = name.as_str().expect("a name");
+            let subschema = get(&format!("/schemas/{entity}?unlisted=1&subschema={name}"));
+            add_accepted(&format!("accepts {entity}/{name} "), &subschema, lines);
+        }
     }
     for plugin in get("/plugins/enabled")["enabled_plugins"]
         .as_array()
@@ -175,6 +182,25 @@ fn add_fields(prefix: &str, schema: &Value, lines: &mut Interface) {
         lines.insert(format!("{prefix}{name}"));
         for inner in [field, &field["elements"], &field["values"]] {
             add_fields(&format!("{prefix}{name}."), inner, lines);
+        }
+    }
+}
+
+/// Every field that can be stored, including those that Kong lacks, and each value of a field that has a fixed list of
+/// values: `accepts routes protocols = "ws"`. The test of the feature levels compares these lines with today's schemas.
+fn add_accepted(prefix: &str, schema: &Value, lines: &mut Interface) {
+    let fields = schema["fields"].as_array().into_iter().flatten();
+    for (name, field) in fields.filter_map(Value::as_object).flatten() {
+        lines.insert(format!("{prefix}{name}"));
+        let inner = |field: &&'_ Value| {
+            ["elements", "values"]
+                .into_iter()
+                .find(|part| field[part].is_object())
+        };
+        for part in iter::successors(Some(field), |outer| Some(&outer[inner(outer)?])) {
+            let values = part["one_of"].as_array().into_iter().flatten();
+            lines.extend(values.map(|value| format!("{prefix}{name} = {value}")));
+            add_accepted(&format!("{prefix}{name}."), part, lines);
         }
     }
 }
