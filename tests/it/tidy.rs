@@ -62,6 +62,24 @@ fn a_folder_of_the_node_imports_only_lower_folders() {
     }
 }
 
+/// The bodies of the Admin API change often, and every plugin would be compiled again each time.
+#[test]
+fn no_bundled_plugin_depends_on_the_types_of_the_admin_api() {
+    let members = Workspace::read().members;
+    let mut chains = vec![vec!["troop-plugins".to_owned()]];
+    let mut seen = BTreeSet::new();
+    while let Some(chain) = chains.pop() {
+        let member = members.iter().find(|member| Some(&member.name) == chain.last());
+        for import in member.expect("a member").workspace_imports(&["dependencies"]) {
+            assert_ne!(import, "troop-api-types", "through {chain:?}");
+            if seen.insert(import.clone()) {
+                chains.push([chain.clone(), vec![import]].concat());
+            }
+        }
+    }
+    assert!(seen.contains("troop-schema"), "{seen:?}");
+}
+
 /// Workspaces of their own, in no layer.
 const OUTSIDE: [&str; 1] = ["proto/generator"];
 

@@ -2,7 +2,8 @@
 
 use super::page::{check, table};
 use crate::plugins::bundled;
-use troop_api_types::{cluster::ReasonCode, reason::Reason};
+use troop_api_types::cluster::ReasonCode;
+use troop_reason::Reason;
 use troop_schema::{Code, Descriptors, feature_level::listing::features_of};
 use troop_store::feature_level::FEATURES;
 use troop_telemetry::{request_variables, session_variables};

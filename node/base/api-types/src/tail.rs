@@ -3,8 +3,6 @@
 
 use crate::{
     cluster::NodeId,
-    network::Network,
-    reason::Reason,
     traffic::{MissingNode, TrafficEntity},
 };
 use serde::{Deserialize, Serialize};
@@ -13,6 +11,8 @@ use std::{
     net::{IpAddr, SocketAddr},
     ops::RangeInclusive,
 };
+use troop_reason::Reason;
+use troop_stdx::Network;
 use uuid::Uuid;
 
 /// Selects the requests for `/troop/tail`. A field that is `None` matches all requests.

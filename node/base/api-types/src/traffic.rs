@@ -1,9 +1,11 @@
 //! The reports of `/troop/traffic/services`, `/routes`, `/targets`, `/consumers` and `/clients`: cluster-wide request
 //! statistics for up to the last hour. A request is counted once its response headers are known.
 
-use crate::{cluster::NodeId, network::Network, reason::Reason, signals::Signals};
+use crate::{cluster::NodeId, signals::Signals};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
+use troop_reason::Reason;
+use troop_stdx::Network;
 use uuid::Uuid;
 
 /// The longest window of a traffic report, in seconds. Nodes discard older counts.

@@ -6,10 +6,8 @@ use crate::{
     counts::Failure,
     risk::{Risk, Risk::*, Risks},
 };
-use troop_api_types::{
-    reason::Reason,
-    signals::{LATE_MS, Signal, Signal::*},
-};
+use troop_api_types::signals::{LATE_MS, Signal, Signal::*};
+use troop_reason::Reason;
 use troop_traffic::{Cause, Cause::*};
 
 /// The waiting time from which a request counts as hung. With shorter waits, a brief stall of a service cannot be told

@@ -3,10 +3,10 @@
 use crate::statistics::Share;
 use std::{collections::BTreeMap, sync::Arc};
 use troop_api_types::{
-    reason::Reason,
     signals::{LATE_MS, Signal, Signal::*},
     traffic::{TrafficError, TrafficReport, TrafficStats},
 };
+use troop_reason::Reason;
 use troop_traffic::Cause;
 
 /// The maximum length, in seconds, of the control window before the change ([`Sides::past`]).

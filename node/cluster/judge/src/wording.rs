@@ -8,10 +8,10 @@ use crate::{
     groups::Subject,
 };
 use troop_api_types::{
-    reason::Reason,
     signals::{LATE_MS, Signal::*},
     traffic::{TrafficRow, message_without_details},
 };
+use troop_reason::Reason;
 use troop_traffic::Cause;
 
 /// Describes a comparison in one sentence, for example "8 of 100 requests of route orders got 504, against 0 % without

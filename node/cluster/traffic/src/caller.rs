@@ -3,10 +3,8 @@
 use crate::cause::{Cause, ErrorKind};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
-use troop_api_types::{
-    reason::Reason,
-    traffic::{TrafficGroup, TrafficStats},
-};
+use troop_api_types::traffic::{TrafficGroup, TrafficStats};
+use troop_reason::Reason;
 use uuid::Uuid;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]

@@ -3,10 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
-use troop_api_types::{
-    reason::Reason,
-    traffic::{ErrorSource, TrafficError},
-};
+use troop_api_types::traffic::{ErrorSource, TrafficError};
+use troop_reason::Reason;
 use uuid::Uuid;
 
 /// The length limit of an error's detail. It fits a sentence with an address, and is needed because plugins may return

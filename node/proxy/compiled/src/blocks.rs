@@ -5,8 +5,8 @@
 
 use serde::Deserialize;
 use std::{cmp::Reverse, net::IpAddr, sync::Arc};
-use troop_api_types::network::Network;
 use troop_backends::Reference;
+use troop_stdx::Network;
 use troop_stdx::clock::now_ms;
 use uuid::Uuid;
 

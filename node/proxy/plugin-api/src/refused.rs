@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-pub use troop_api_types::reason::Reason;
+pub use troop_reason::Reason;
 
 /// Why a handler refuses a request. See [`Shared::explain_refusal`](crate::Shared::explain_refusal).
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use crate::{
     typedef,
 };
 use serde_json::Value;
-use troop_api_types::network::Network;
+use troop_stdx::Network;
 
 pub const CALLER_BLOCKS: &str = "caller_blocks";
 

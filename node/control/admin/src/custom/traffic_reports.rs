@@ -18,14 +18,12 @@ use std::{
     net::SocketAddr,
     ops::RangeInclusive,
 };
-use troop_api_types::{
-    network::Network,
-    traffic::{
-        TrafficEntity, TrafficGroup, TrafficQuery, TrafficReport, TrafficStats, WINDOW_MAX_S,
-        message_without_details, resolution_s,
-    },
+use troop_api_types::traffic::{
+    TrafficEntity, TrafficGroup, TrafficQuery, TrafficReport, TrafficStats, WINDOW_MAX_S,
+    message_without_details, resolution_s,
 };
 use troop_catalog::{Found, Selector};
+use troop_stdx::Network;
 use troop_stdx::clock::now_ms;
 use troop_store::{ReadView, read};
 use uuid::Uuid;

@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use std::sync::{Arc, atomic::Ordering};
 use troop_api_types::{
     guards::{RolloutNodeState, RolloutReport},
-    reason::Reason,
     traffic::TrafficReport,
 };
 use troop_catalog::level_marks;
+use troop_reason::Reason;
 use troop_store::{
     Key, MemoryStore, Op, RequestId, Revision, Txn, key::ROLLOUT_TABLE, read, state_machine::RESTORED_CHANNEL,
 };

@@ -1,7 +1,7 @@
 //! The arguments of `troop block`.
 
 use clap::{Args, Subcommand};
-use troop_api_types::network::Network;
+use troop_stdx::Network;
 
 use super::change::ChangeArgs;
 use super::key::seconds;

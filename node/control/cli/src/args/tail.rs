@@ -4,8 +4,8 @@ use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use clap::Args;
-use troop_api_types::network::Network;
 use troop_api_types::tail::parse_statuses;
+use troop_stdx::Network;
 
 use crate::target_args::Target;
 

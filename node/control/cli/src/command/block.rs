@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use serde_json::{Value, json};
-use troop_api_types::network::Network;
 use troop_schema::CALLER_BLOCKS;
+use troop_stdx::Network;
 use troop_stdx::escaped;
 
 use self::recent::Recent;

@@ -8,8 +8,9 @@ use std::{
     net::{Ipv4Addr, SocketAddr},
     sync::Arc,
 };
-use troop_api_types::{reason::Reason, signals::Signal};
+use troop_api_types::signals::Signal;
 use troop_impact::{Forwarding, Routing, SampledRequest};
+use troop_reason::Reason;
 use troop_router::{PartialRequest, PossibleRoute};
 use troop_traffic::{Cause, Decider, ErrorKind};
 use uuid::Uuid;

@@ -2,8 +2,8 @@
 //! with the most requests, so the estimate is a range.
 
 use serde::Serialize;
-use troop_api_types::network::Network;
 use troop_api_types::traffic::TrafficReport;
+use troop_stdx::Network;
 use troop_stdx::escaped;
 
 use crate::args::Target;

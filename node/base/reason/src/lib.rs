@@ -1,4 +1,7 @@
 //! Why a plugin refuses a request. The list is fixed, so that refusals can be counted and compared.
+//!
+//! Plugins and the Admin API both name these reasons. They are a crate of their own, so that no plugin depends on the types
+//! of the Admin API.
 
 use serde::{Deserialize, Serialize};
 
