@@ -1,8 +1,9 @@
-//! Tests that a field with its default value never raises the required cluster feature level, for every entity and for
-//! the configuration of every bundled plugin.
+//! Tests the cluster feature levels that every entity and every bundled plugin declares: what the latest release lacks
+//! needs a higher level than that release has, and a field with its default value never raises the level.
 
 use crate::bundled;
 use serde_json::{Value, json};
+use std::{collections::BTreeSet, fs, path::Path};
 use troop_schema::{Entity, Field, Kind, Registry, WriteContext, feature_level::need_of};
 
 /// A request body that sets one field to its default, and the same body without that field.
@@ -104,4 +105,102 @@ fn a_field_at_its_default_needs_no_feature_level() {
         raising.is_empty(),
         "declare the defaults of these fields: {raising:?}"
     );
+}
+
+/// Returns the lines of `interface.txt` that the latest release has, and the highest feature level of its data sets.
+fn latest_release() -> (BTreeSet<String>, u32) {
+    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released");
+    let folder = released.join(fs::read_to_string(released.join("latest")).unwrap().trim());
+    let interface = fs::read_to_string(folder.join("interface.txt")).unwrap();
+    let level = (4..).take_while(|level| folder.join(format!("level-{level}.json")).exists());
+    (
+        interface.lines().map(str::to_owned).collect(),
+        level.last().unwrap(),
+    )
+}
+
+/// Adds each field below `schema`, and each of its listed values, as a line of `interface.txt` and as a record that has it.
+fn accepted(schema: &Value, prefix: &str, found: &mut Vec<(String, Value)>) {
+    let fields = schema["fields"].as_array().into_iter().flatten();
+    for (name, field) in fields.filter_map(Value::as_object).flatten() {
+        let mut own = vec![(format!("{prefix}{name}"), json!("set"))];
+        own.extend(accepted_within(field, &format!("{prefix}{name}")));
+        found.extend(
+            own.into_iter()
+                .map(|(line, value)| (line, json!({ name: value }))),
+        );
+    }
+}
+
+fn accepted_within(field: &Value, path: &str) -> Vec<(String, Value)> {
+    let values = field["one_of"].as_array().into_iter().flatten();
+    let mut found = Vec::from_iter(values.map(|value| (format!("{path} = {value}"), value.clone())));
+    accepted(field, &format!("{path}."), &mut found);
+    if field["elements"].is_object() {
+        let inner = accepted_within(&field["elements"], path).into_iter();
+        found.extend(inner.map(|(line, value)| (line, json!([value]))));
+    }
+    if field["values"].is_object() {
+        let inner = accepted_within(&field["values"], path).into_iter();
+        found.extend(inner.map(|(line, value)| (line, json!({"key": value}))));
+    }
+    found
+}
+
+/// Returns what `registry` accepts, the `released` lines lack, and a node with the feature level `level` would be sent.
+fn without_level(registry: &Registry, released: &BTreeSet<String>, level: u32) -> Vec<String> {
+    let mut lacking = Vec::new();
+    for entity in registry
+        .entities()
+        .filter(|entity| !registry.is_of_plugin(entity.name()))
+    {
+        let whole = registry.document_with_unlisted(entity, None).unwrap();
+        let names = whole["subschemas"]["names"].as_array().into_iter().flatten();
+        for subschema in [None].into_iter().chain(names.map(Value::as_str)) {
+            let owner = Vec::from_iter([entity.name()].into_iter().chain(subschema)).join("/");
+            let (schema, mut found) = (
+                registry.document_with_unlisted(entity, subschema).unwrap(),
+                Vec::new(),
+            );
+            accepted(&schema, &format!("accepts {owner} "), &mut found);
+            for (line, mut record) in found.into_iter().filter(|(line, _)| !released.contains(line)) {
+                if let Some(name) = subschema {
+                    record["name"] = json!(name);
+                }
+                let need = need_of(
+                    entity.name(),
+                    record.as_object().unwrap(),
+                    registry.descriptors(),
+                    false,
+                );
+                lacking.extend(need.is_none_or(|(needed, _)| needed <= level).then_some(line));
+            }
+        }
+    }
+    lacking
+}
+
+#[test]
+fn what_the_latest_release_lacks_needs_a_higher_feature_level_than_it_has() {
+    let registry = Registry::new(bundled().iter().map(|plugin| plugin.schema()).collect()).unwrap();
+    let (mut released, level) = latest_release();
+    let lacking = without_level(&registry, &released, level);
+    assert!(
+        lacking.is_empty(),
+        "declare the level of these with `since` or `values_since`: {lacking:#?}"
+    );
+
+    // If the release had lacked these four and had level 6, the two that declare no higher level would be found.
+    let undeclared = [
+        "accepts routes strip_path",
+        "accepts plugins/acme config.dns_01.provider = \"httpreq\"",
+    ];
+    let declared = [
+        "accepts routes full_request_buffering",
+        "accepts plugins/acme config.dns_01.provider = \"route53\"",
+    ];
+    for line in undeclared.into_iter().chain(declared) {
+        assert!(released.remove(line), "{line}");
+    }
+    assert_eq!(without_level(&registry, &released, 6), undeclared);
 }

@@ -33,7 +33,7 @@ pub const FEATURES: [&[&str]; KNOWN_LEVEL as usize] = [
     ],
     &["roll-outs"],
     &["starting a roll-out while another roll-out waits for confirmation"],
-    &["blocks of callers"],
+    &[],
 ];
 /// A cluster rises to this level by itself.
 pub const AUTOMATIC_LEVEL: u32 = 3;

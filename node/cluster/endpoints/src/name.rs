@@ -1,7 +1,7 @@
 //! The host names that stand for endpoints: `web.shop.svc.troop.internal`, or `_http.web.shop.svc.troop.internal` with
 //! the name of a port. They are never looked up in DNS.
 
-use troop_schema::feature_level::ENDPOINTS_DOMAIN;
+use troop_schema::typedef::ENDPOINTS_DOMAIN;
 
 /// The suffix of [`ENDPOINTS_DOMAIN`] that is specific to troop, and that backends never see.
 const TROOP_SUFFIX: &str = ".troop.internal";

@@ -4,7 +4,10 @@
 //! lower level down to 4.
 
 use std::{ops::RangeInclusive, sync::LazyLock};
-use troop_schema::{Entity, Record, feature_level::need_of};
+use troop_schema::{
+    Entity, Record,
+    feature_level::{highest_marked, need_of},
+};
 use troop_store::{
     Ensure, Key, Op, ReadView, ViewError,
     feature_level::{AUTOMATIC_LEVEL, CLAIMS_LEVEL, KNOWN_LEVEL},
@@ -39,20 +42,20 @@ pub fn delete(level: u32, kind: &str, id: Uuid) -> Op {
 /// Returns the feature level that `record` needs, which is the level of the highest mark that it gets when it is
 /// written.
 pub fn level_of(entity: &Entity, record: &Record) -> u32 {
-    highest(entity, record, entity.is_scripted(record))
-}
-
-fn highest(entity: &Entity, record: &Record, is_scripted: bool) -> u32 {
-    let need = need_of(entity.name(), record, entity.descriptors(), is_scripted);
+    let need = need_of(
+        entity.name(),
+        record,
+        entity.descriptors(),
+        entity.is_scripted(record),
+    );
     need.map_or(AUTOMATIC_LEVEL, |(level, _)| level)
 }
 
 /// The operations that add the marks which the new record needs, and delete those which only the old record needed.
 pub(crate) fn of_write(entity: &Entity, id: Uuid, old: Option<&Record>, new: Option<&Record>) -> Vec<Op> {
     let after = new.map_or(AUTOMATIC_LEVEL, |new| level_of(entity, new));
-    // Assume that the old record used the bundled plugin, because an uploaded plugin may have replaced that plugin
-    // since the record was written.
-    let before = old.map_or(AUTOMATIC_LEVEL, |old| highest(entity, old, false));
+    let before = old.and_then(|old| highest_marked(entity.name(), old, entity.descriptors()));
+    let before = before.unwrap_or(AUTOMATIC_LEVEL);
     let op = |level| match level <= after {
         true => put(level, entity.name(), id),
         false => delete(level, entity.name(), id),

@@ -4,6 +4,7 @@
 //! `Unknown`.
 
 use crate::{
+    level_rules::LevelRule,
     plugin_lint::{InstanceLint, LintRule},
     record::{Record, value_at, values_at},
 };
@@ -85,15 +86,6 @@ pub enum Meaning {
     Budget,
     /// Whether tokens that this plugin instance issues are also valid for other instances.
     GlobalTokens,
-    /// Setting the field to any value requires feature level 4.
-    Level4,
-    /// Setting the field to the given value requires feature level 4.
-    Level4Value(&'static str),
-    /// Setting the field to any value requires feature level 5.
-    Level5,
-    /// The field requires feature level 5 if it meets all of the given conditions. Each condition is a path below the
-    /// field and a space-separated list of values, one of which must occur at that path.
-    Level5When(&'static [(&'static str, &'static str)]),
     /// A port that receives requests instead of the service's port.
     Port,
     /// The id of a CA certificate.
@@ -167,7 +159,7 @@ pub struct Descriptor {
     /// can be replaced by an uploaded Lua plugin of the same name.
     pub level: Option<u32>,
     /// The meanings of configuration fields, by their paths in `config`. A path continues through lists, as in
-    /// `rules.upstream_name`. The empty path stands for the whole configuration.
+    /// `rules.upstream_name`.
     pub fields: &'static [(&'static str, Meaning)],
     /// The names of the fields that most users fill in, separated by spaces.
     pub essential: &'static str,
@@ -269,19 +261,35 @@ impl Descriptor {
     }
 }
 
-/// The descriptors of all bundled plugins, keyed by plugin name.
+/// The descriptors of all bundled plugins, keyed by plugin name. Each comes with the feature levels that the fields of its
+/// plugin declare, which apply to stored instances also while the plugin is not enabled.
 #[derive(Clone, Debug, Default)]
-pub struct Descriptors(Arc<BTreeMap<&'static str, Descriptor>>);
+pub struct Descriptors(pub(crate) Arc<BTreeMap<&'static str, (Descriptor, Vec<LevelRule>)>>);
 
 impl FromIterator<(&'static str, Descriptor)> for Descriptors {
     fn from_iter<I: IntoIterator<Item = (&'static str, Descriptor)>>(named: I) -> Self {
-        Descriptors(Arc::new(named.into_iter().collect()))
+        let named = named.into_iter().map(|(name, one)| (name, (one, Vec::new())));
+        Descriptors(Arc::new(named.collect()))
     }
 }
 
 impl Descriptors {
     pub fn get(&self, name: &str) -> Descriptor {
-        self.0.get(name).copied().unwrap_or_default()
+        self.0
+            .get(name)
+            .map(|(descriptor, _)| *descriptor)
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn level_rules(&self, name: &str) -> &[LevelRule] {
+        self.0.get(name).map_or(&[], |(_, rules)| rules)
+    }
+
+    /// Returns these descriptors together with `others`, which replace those of the same name.
+    pub(crate) fn with(&self, others: &Descriptors) -> Descriptors {
+        let mut all = BTreeMap::clone(&self.0);
+        all.extend(BTreeMap::clone(&others.0));
+        Descriptors(Arc::new(all))
     }
 
     pub fn of_instance(&self, instance: &Record) -> Descriptor {
@@ -305,6 +313,6 @@ impl Descriptors {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, Descriptor)> {
-        self.0.iter().map(|(name, descriptor)| (*name, *descriptor))
+        self.0.iter().map(|(name, (descriptor, _))| (*name, *descriptor))
     }
 }

@@ -9,6 +9,7 @@ use crate::{
     field::{Auto, Field, Kind, OnDelete, Shape, Shorthand},
     field_errors::FieldErrors,
     layers::Layers,
+    level_requirement::{Requirement, Trigger},
     record::Record,
     transform::Transform,
 };
@@ -206,6 +207,14 @@ impl Entity {
     /// Makes lists below a parent start with the newest record.
     pub(crate) fn newest_first(mut self) -> Self {
         self.newest_first = true;
+        self
+    }
+
+    /// Declares the feature level that every record of the entity needs. Messages call such a record `called`, or else name
+    /// the entity.
+    pub(crate) fn since(mut self, level: u32, called: Option<&'static str>) -> Self {
+        let trigger = Trigger::Exists(called);
+        self.shape.requirements.push(Requirement { level, trigger });
         self
     }
 

@@ -10,6 +10,7 @@ use crate::{
     deprecation::Deprecation,
     field_errors::FieldError,
     function::Function,
+    level_requirement::{Conditions, Requirement, Trigger},
     masking_rule::Masking,
     record::Record,
     rule::{Custom, Pattern, Rule},
@@ -78,6 +79,7 @@ pub struct Field {
     pub(crate) reported_not_unique: bool,
     pub(crate) secret: bool,
     pub(crate) masking: Masking,
+    pub(crate) requirements: Vec<Requirement>,
     pub(crate) referenceable: bool,
     pub(crate) is_abstract: bool,
     pub(crate) never_null: bool,
@@ -110,6 +112,7 @@ impl Field {
             reported_not_unique: false,
             secret: false,
             masking: Masking::Derived,
+            requirements: Vec::new(),
             referenceable: false,
             is_abstract: false,
             never_null: false,
@@ -324,6 +327,25 @@ impl Field {
     }
 }
 
+/// Builder methods that declare the cluster feature level which a field needs.
+impl Field {
+    /// Declares that a record needs the feature level while it stores this field.
+    pub fn since(self, level: u32) -> Self {
+        self.requiring(level, Trigger::IsSet)
+    }
+
+    /// Declares that a record needs the feature level while this field has one of the `values`.
+    pub fn values_since(self, level: u32, values: impl IntoIterator<Item = &'static str>) -> Self {
+        let triggers = values.into_iter().map(Trigger::Has);
+        triggers.fold(self, |field, trigger| field.requiring(level, trigger))
+    }
+
+    pub(crate) fn requiring(mut self, level: u32, trigger: Trigger) -> Self {
+        self.requirements.push(Requirement { level, trigger });
+        self
+    }
+}
+
 /// Builder methods for a field's validation rules.
 impl Field {
     /// Adds a validation rule, replacing any existing rule of the same type.
@@ -474,6 +496,8 @@ pub struct Shape {
     /// Fields that are accepted but not stored. Each is removed if it is empty or has the given value, where `None`
     /// stands for any value.
     pub(crate) left_out: Vec<(&'static str, Option<Value>)>,
+    /// The feature levels that the record needs as a whole, in addition to those of its fields.
+    pub(crate) requirements: Vec<Requirement>,
     /// Whether this shape is the subschema of a Lua plugin.
     pub(crate) is_scripted: bool,
 }
@@ -490,6 +514,14 @@ impl Shape {
     /// Adds a shorthand. Shorthands are expanded in the order in which they were added.
     pub fn shorthand(mut self, shorthand: Shorthand) -> Self {
         self.shorthands.push(shorthand);
+        self
+    }
+
+    /// Declares that a record needs the feature level while it meets all `conditions`. Use it for a new combination of
+    /// values that older nodes know one by one.
+    pub fn since_when(mut self, level: u32, conditions: Conditions) -> Self {
+        let trigger = Trigger::Meets(conditions);
+        self.requirements.push(Requirement { level, trigger });
         self
     }
 

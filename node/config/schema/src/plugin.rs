@@ -12,12 +12,13 @@ use crate::{
     field_errors::{FieldError, FieldErrors},
     function::Function,
     layers::Layers,
+    level_rules::rules_of,
     record::Record,
     rule::{Custom, Rule},
     websocket::{self, handshake_protocol},
 };
 use serde_json::{Value, json};
-use std::borrow::Borrow;
+use std::{borrow::Borrow, sync::Arc};
 
 /// The protocols that a plugin supports if it does not declare any.
 pub(crate) const HTTP_PROTOCOLS: [&str; 4] = ["grpc", "grpcs", "http", "https"];
@@ -47,11 +48,12 @@ pub struct PluginSchema {
 
 impl Descriptors {
     pub fn of(schemas: impl IntoIterator<Item = impl Borrow<PluginSchema>>) -> Self {
-        let named = |schema: &PluginSchema| Some((schema.name, schema.descriptor?));
-        schemas
-            .into_iter()
-            .filter_map(|one| named(one.borrow()))
-            .collect()
+        let named = |schema: &PluginSchema| {
+            let descriptor = schema.descriptor?;
+            Some((schema.name, (descriptor, rules_of(&schema.config, &["config"]))))
+        };
+        let named = schemas.into_iter().filter_map(|one| named(one.borrow()));
+        Descriptors(Arc::new(named.collect()))
     }
 }
 

@@ -102,7 +102,7 @@ impl Registry {
     /// Adds the descriptors of bundled plugins that are replaced or not enabled, because the store may still have
     /// instances of them.
     pub fn with_descriptors(mut self, bundled: &Descriptors) -> Self {
-        let all: Descriptors = self.descriptors().iter().chain(bundled.iter()).collect();
+        let all = self.descriptors().with(bundled);
         self.entities[self.by_name["plugins"]].descriptors = all;
         self
     }

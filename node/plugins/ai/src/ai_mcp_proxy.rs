@@ -31,11 +31,7 @@ use troop_schema::{
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Unknown)
     .summary("APIs as MCP tools, and access lists for tools.")
     .level(4)
-    .fields(&[
-        ("allowed_origins", Meaning::Level5),
-        ("allowed_origins", Meaning::LiteralOrigins),
-        ("forward_client_token", Meaning::Level5),
-    ])
+    .fields(&[("allowed_origins", Meaning::LiteralOrigins)])
     .privilege(Privilege::SharesTools)
     .properties(&[Property::ProtectsByBody])
     .lint(lint);

@@ -5,7 +5,7 @@ use crate::{
     model_list,
     native::{ClientFormat, Prompt},
     request::{BodyLimit, is_messages_request, read_json, refusal},
-    schema::{ANTHROPIC_FORMAT, llm_format_field, max_body_field},
+    schema::{llm_format_with_levels, max_body_field},
     threads,
 };
 use serde::Deserialize;
@@ -16,7 +16,6 @@ use troop_schema::{Category, Check, Descriptor, Effect, Field, PluginSchema, Pro
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Transforms)
     .summary("Adds messages to each prompt.")
-    .fields(&[ANTHROPIC_FORMAT])
     .properties(&[Property::FailsClosed]);
 
 pub struct AiPromptDecorator;
@@ -73,7 +72,7 @@ impl Plugin for AiPromptDecorator {
                         .describe("Messages that are added to each chat request."),
                 ),
                 ("max_request_body_size", max_body_field()),
-                ("llm_format", llm_format_field()),
+                ("llm_format", llm_format_with_levels()),
             ],
         )
         .check(Check::AtLeastOneOf(vec![

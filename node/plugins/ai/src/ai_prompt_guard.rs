@@ -7,7 +7,7 @@ use crate::{
     model_list,
     native::ClientFormat,
     request::{BodyLimit, json_text, refusal},
-    schema::{ANTHROPIC_FORMAT, llm_format_field, max_body_field},
+    schema::{llm_format_with_levels, max_body_field},
     threads,
 };
 use ambiguity::{has_other_charset, is_ambiguous};
@@ -38,7 +38,6 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Authori
     .summary("Refuses some prompts.")
     .properties(&[Property::ProtectsByBody])
     .fields(&[
-        ANTHROPIC_FORMAT,
         ("allow_patterns", Meaning::Pattern),
         ("deny_patterns", Meaning::Pattern),
         ("allow_patterns", Meaning::UncheckedPattern),
@@ -92,7 +91,7 @@ impl Plugin for AiPromptGuard {
                          checked.",
                     ),
                 ),
-                ("llm_format", llm_format_field()),
+                ("llm_format", llm_format_with_levels()),
             ],
         )
         .check(Check::AtLeastOneOf(vec![

@@ -11,25 +11,17 @@ mod response;
 mod translated_request;
 mod upstream_request;
 
-use crate::schema::{ANTHROPIC_FORMAT, NEWER_PROVIDER, llm_format_field, max_body_field};
+use crate::schema::{NEWER_PROVIDERS, llm_format_with_levels, max_body_field};
 use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::read_part;
 use troop_schema::{
-    Category, Check, Descriptor, Effect, Field, InstanceLint, Match, Meaning, PluginSchema, Privilege,
-    values_at,
+    Category, Check, Descriptor, Effect, Field, InstanceLint, Match, PluginSchema, Privilege, values_at,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Forwards)
     .summary("One API for the models of several providers.")
-    .fields(&[
-        ANTHROPIC_FORMAT,
-        NEWER_PROVIDER,
-        endpoints::NEWER_ROUTE_TYPE,
-        ("model.options.cache_read_cost", Meaning::Level5),
-        ("model.options.cache_write_cost", Meaning::Level5),
-    ])
     .privilege(Privilege::CloudIdentity)
     .lint(lint);
 
@@ -68,14 +60,18 @@ impl Plugin for AiProxy {
             ),
             (
                 "llm_format",
-                llm_format_field().describe(
+                llm_format_with_levels().describe(
                     "API format in which clients send their requests. Formats other than `openai` require \
                      the route type `llm/v1/chat`. The formats `bedrock` and `gemini` work only with the \
                      provider of the same name.",
                 ),
             ),
         ];
-        PluginSchema::with_config("ai-proxy", endpoints::proxy_shape(fields, None))
+        // The targets of `ai-proxy-advanced` have the same fields, and have had these values from the start.
+        let shape = endpoints::proxy_shape(fields, None)
+            .since_when(5, &[("model.provider", NEWER_PROVIDERS)])
+            .since_when(5, &[("route_type", endpoints::ENDPOINTS)]);
+        PluginSchema::with_config("ai-proxy", shape)
             .config_rule(endpoints::has_endpoint)
             .check(
                 Check::conditional(FORMAT, Match::one_of(["anthropic", "bedrock", "gemini"]), "config.route_type", Match::eq("llm/v1/chat"))

@@ -12,29 +12,18 @@ mod targets;
 #[cfg(test)]
 mod tests;
 
-use crate::{
-    ai_proxy::endpoints::{DASHSCOPE, TRANSLATED_MESSAGES, TRANSLATED_RESPONSES},
-    schema::llm_format_field,
-};
+use crate::{ai_proxy::endpoints::TRANSLATED_MESSAGES, schema::llm_format_field};
 use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::refuse_foreign;
 use troop_schema::{
-    Category, Descriptor, Effect, Field, FieldError, Meaning, PluginSchema, Privilege, Property, Record,
-    Shape,
+    Category, Descriptor, Effect, Field, FieldError, PluginSchema, Privilege, Property, Record, Shape,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Forwards)
     .summary("Several models, with balancing and failover.")
     .level(4)
-    .fields(&[
-        ("", TRANSLATED_MESSAGES),
-        ("targets", TRANSLATED_RESPONSES),
-        ("targets", DASHSCOPE),
-        ("targets.model.options.cache_read_cost", Meaning::Level5),
-        ("targets.model.options.cache_write_cost", Meaning::Level5),
-    ])
     .privilege(Privilege::CloudIdentity)
     .properties(&[Property::ProtectsByBody])
     .essential("targets balancer")
@@ -88,6 +77,7 @@ impl Plugin for AiProxyAdvanced {
         // `embeddings` and `vectordb` are used only by the unsupported `semantic` algorithm. `genai_category` follows
         // from `route_type`.
         let shape = Shape::new(fields)
+            .since_when(5, TRANSLATED_MESSAGES)
             .leaving_out("embeddings", None)
             .leaving_out("vectordb", None)
             .leaving_out("genai_category", None);

@@ -18,11 +18,7 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Transfo
     .summary("A model changes responses.")
     .privilege(Privilege::CloudIdentity)
     .properties(&[Property::FailsClosed])
-    .fields(&[
-        ("transformation_extract_pattern", Meaning::Pattern),
-        ("llm.model.options.cache_read_cost", Meaning::Level5),
-        ("llm.model.options.cache_write_cost", Meaning::Level5),
-    ])
+    .fields(&[("transformation_extract_pattern", Meaning::Pattern)])
     .essential("prompt llm");
 
 pub struct AiResponseTransformer;

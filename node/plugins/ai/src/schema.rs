@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 use troop_plugins_shared::pattern;
-use troop_schema::{Branch, Check, Field, Masking, Match, Meaning, PluginSchema, Record, Shape, typedef};
+use troop_schema::{Branch, Check, Field, Masking, Match, PluginSchema, Record, Shape, typedef};
 
 /// The providers, in the order in which validation errors list them.
 const PROVIDERS: [&str; 9] = [
@@ -18,7 +18,7 @@ const PROVIDERS: [&str; 9] = [
     "huggingface",
 ];
 
-const NEWER_PROVIDERS: &str = "cerebras dashscope deepseek ollama vllm xai";
+pub(crate) const NEWER_PROVIDERS: &str = "cerebras dashscope deepseek ollama vllm xai";
 
 /// Returns `PROVIDERS` followed by the providers that later versions added, which reuse the same formats. The
 /// transformer plugins do not support the added providers.
@@ -26,12 +26,11 @@ pub(crate) fn newer_providers() -> impl Iterator<Item = &'static str> {
     PROVIDERS.into_iter().chain(NEWER_PROVIDERS.split(' '))
 }
 
-pub(crate) const NEWER_PROVIDER: (&str, Meaning) =
-    ("model.provider", Meaning::Level5When(&[("", NEWER_PROVIDERS)]));
-
-/// The value `anthropic` needs cluster feature level 5, because older nodes treat it as `openai`.
-pub(crate) const ANTHROPIC_FORMAT: (&str, Meaning) =
-    ("llm_format", Meaning::Level5When(&[("", "anthropic")]));
+/// Returns `llm_format` for a plugin that is older than Anthropic's format. That value needs cluster feature level 5,
+/// because older nodes treat it as `openai`.
+pub(crate) fn llm_format_with_levels() -> Field {
+    llm_format_field().values_since(5, ["anthropic"])
+}
 
 pub(crate) fn llm_format_field() -> Field {
     Field::string()
@@ -151,7 +150,13 @@ fn model() -> Field {
 fn options() -> Field {
     let text = |text| Field::string().describe(text);
     let cost = |text| Field::number().gt(0).describe(text);
-    let cache_cost = |text| Field::number().between(0, 1e12).unlisted().describe(text);
+    let cache_cost = |text| {
+        Field::number()
+            .between(0, 1e12)
+            .unlisted()
+            .since(5)
+            .describe(text)
+    };
     Field::record(vec![
         (
             "max_tokens",

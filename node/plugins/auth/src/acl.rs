@@ -5,12 +5,11 @@ mod handler;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::flag;
-use troop_schema::{Category, Check, Descriptor, Effect, Field, Meaning, PluginSchema, Property, Shape};
+use troop_schema::{Category, Check, Descriptor, Effect, Field, PluginSchema, Property, Shape};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
     .summary("Only some groups of consumers may pass.")
-    .properties(&[Property::NeedsCaller])
-    .fields(&[("include_consumer_groups", Meaning::Level4)]);
+    .properties(&[Property::NeedsCaller]);
 
 pub struct Acl;
 
@@ -66,6 +65,7 @@ fn schema() -> PluginSchema {
                 Field::boolean()
                     .default(false)
                     .unlisted()
+                    .since(4)
                     .describe("Whether `allow` and `deny` may also contain the names of consumer groups."),
             ),
         ]),

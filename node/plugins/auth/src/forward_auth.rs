@@ -17,10 +17,7 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authe
     .summary("Another server decides who may pass.")
     .level(4)
     .properties(&[Property::ProtectsByBody])
-    .fields(&[
-        ("response_headers_regex", Meaning::Pattern),
-        ("trust_forward_header", Meaning::Level5),
-    ]);
+    .fields(&[("response_headers_regex", Meaning::Pattern)]);
 
 pub struct ForwardAuth;
 
@@ -81,7 +78,7 @@ fn call_fields() -> Vec<(&'static str, Field)> {
         ),
         (
             "trust_forward_header",
-            Field::boolean().default(false).unlisted().describe(
+            Field::boolean().default(false).unlisted().since(5).describe(
                 "Whether `X-Forwarded-*` headers from a proxy in `trusted_ips` are passed to the \
                  authorization server.",
             ),

@@ -9,12 +9,11 @@ use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{anonymous, flag, hide_credentials, realm};
-use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, Property};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, Property};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .summary("Clients sign their requests.")
-    .properties(&[Property::ProtectsByBody])
-    .fields(&[("algorithms", Meaning::Level4Value("hmac-sha224"))]);
+    .properties(&[Property::ProtectsByBody]);
 
 pub struct HmacAuth;
 
@@ -62,6 +61,7 @@ fn schema() -> PluginSchema {
             (
                 "algorithms",
                 Field::array(Field::string().one_of(ALGORITHMS).or_unlisted(["hmac-sha224"]))
+                    .values_since(4, ["hmac-sha224"])
                     .default(json!(ALGORITHMS))
                     .describe("Signature algorithms that are accepted."),
             ),

@@ -7,11 +7,10 @@ use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{anonymous, flag, hide_credentials, realm, run_on_preflight};
-use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, typedef};
 
-const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
-    .summary("Clients send an API key.")
-    .fields(&[("key_in_bearer", Meaning::Level5)]);
+const DESCRIPTOR: Descriptor =
+    Descriptor::new(Category::Security, Effect::Authenticates).summary("Clients send an API key.");
 
 pub struct KeyAuth;
 
@@ -61,7 +60,7 @@ fn schema() -> PluginSchema {
             ),
             (
                 "key_in_bearer",
-                Field::boolean().default(false).unlisted().describe(
+                Field::boolean().default(false).unlisted().since(5).describe(
                     "Whether the key may be sent as `Authorization: Bearer KEY`. If the request also has a \
                      key under a name listed in `key_names`, that key is used instead.",
                 ),

@@ -26,14 +26,11 @@ use serde_json::Value;
 use std::sync::{Arc, OnceLock, Weak};
 use troop_plugin_api::{AdminEndpoints, CertificateSource, Handler, Misconfigured, Plugin, Records, Setup};
 use troop_plugins_shared::{config::secret, redis_client::RedisClients};
-use troop_schema::{
-    Category, Code, Descriptor, Effect, InstanceLint, Meaning, PluginSchema, Shape, values_at,
-};
+use troop_schema::{Category, Code, Descriptor, Effect, InstanceLint, PluginSchema, Shape, values_at};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .summary("People log in at an identity provider.")
     .level(3)
-    .fields(&[("consumer_groups_claim", Meaning::Level5)])
     .essential("issuer client_id client_secret redirect_uri scopes audience_required auth_methods")
     .lint(lint);
 

@@ -8,11 +8,10 @@ use std::sync::Arc;
 use troop_export::QueueOptions;
 use troop_plugin_api::{Misconfigured, Plugin, Scripts, Setup};
 use troop_plugins_shared::config::ssl_verify;
-use troop_schema::{Category, Descriptor, Effect, Field, FieldError, Meaning, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, FieldError, PluginSchema, typedef};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
     .summary("Each request is logged to an HTTP server.")
-    .fields(&[("ssl_verify", Meaning::Level4)])
     .essential("http_endpoint method headers");
 
 /// The number of parallel requests used to clear a backlog. It allows about 3,000 entries per second if the server

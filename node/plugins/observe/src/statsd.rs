@@ -10,17 +10,10 @@ use crate::{
 use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Plugin, Scripts};
-use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, Shape, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, Shape, typedef};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
     .summary("Metrics for StatsD.")
-    .fields(&[
-        ("metrics.name", Meaning::Level4Value("cache_datastore_hits_total")),
-        (
-            "metrics.name",
-            Meaning::Level4Value("cache_datastore_misses_total"),
-        ),
-    ])
     .essential("host port prefix");
 
 pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
@@ -72,6 +65,7 @@ fn metric() -> Field {
                 .required()
                 .one_of(metrics::NAMES)
                 .or_unlisted(metrics::ENTERPRISE_NAMES)
+                .values_since(4, metrics::ENTERPRISE_NAMES)
                 .describe(
                     "Metric to send. Latencies are in ms, and sizes are in bytes. `shdict_usage` is \
                      accepted but never sent.",

@@ -6,11 +6,10 @@ use crate::log_queue::{LogPlugin, QueueOptions, Read, fields_field};
 use std::sync::Arc;
 use troop_plugin_api::{Plugin, Scripts};
 use troop_plugins_shared::config::{flag, ssl_verify};
-use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, typedef};
 
-const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
-    .summary("Each request is logged over TCP.")
-    .fields(&[("ssl_verify", Meaning::Level4)]);
+const DESCRIPTOR: Descriptor =
+    Descriptor::new(Category::Telemetry, Effect::Observes).summary("Each request is logged over TCP.");
 
 pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
     let queue: Read<_> = |_, _| Ok(QueueOptions::single());

@@ -28,7 +28,6 @@ use troop_schema::{Category, Descriptor, Effect, Meaning, PluginSchema, Property
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Transforms)
     .summary("Certificates come from a CA such as Let's Encrypt.")
     .fields(&[
-        ("local_domains", Meaning::Level5),
         ("local_domains", Meaning::ServerName),
         ("domains", Meaning::ServerName),
         ("dns_01.provider", Meaning::CloudIdentity("route53")),

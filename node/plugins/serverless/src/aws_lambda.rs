@@ -8,12 +8,11 @@ use super::keepalive;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::ssl_verify;
-use troop_schema::{Category, Check, Descriptor, Effect, Field, Meaning, PluginSchema, Privilege, typedef};
+use troop_schema::{Category, Check, Descriptor, Effect, Field, PluginSchema, Privilege, typedef};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Forwards)
     .summary("Requests call a function of AWS.")
     .privilege(Privilege::CloudIdentity)
-    .fields(&[("ssl_verify", Meaning::Level4)])
     .essential("function_name aws_region aws_key aws_secret aws_assume_role_arn");
 
 pub struct AwsLambda;

@@ -58,7 +58,11 @@ pub fn flag(default: bool) -> Field {
 pub fn ssl_verify() -> Field {
     let about = "Whether the server's certificate is verified against the CAs in the node setting \
                  `trusted_certificates`.";
-    Field::boolean().default(false).unlisted().describe(about)
+    Field::boolean()
+        .default(false)
+        .unlisted()
+        .since(4)
+        .describe(about)
 }
 
 /// The field `anonymous` of authentication plugins.

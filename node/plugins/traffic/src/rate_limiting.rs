@@ -11,8 +11,8 @@ use troop_plugins_shared::{
     redis_fields,
 };
 use troop_schema::{
-    Category, Check, Descriptor, Effect, Field, FieldError, InstanceLint, Match, Meaning, PluginSchema,
-    Property, typedef,
+    Category, Check, Descriptor, Effect, Field, FieldError, InstanceLint, Match, PluginSchema, Property,
+    typedef,
 };
 use troop_telemetry::{Exposition, Kind};
 use uuid::Uuid;
@@ -20,7 +20,6 @@ use uuid::Uuid;
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Limits)
     .summary("Limits requests per second, minute or hour.")
     .properties(&[Property::KeepsStateByCaller])
-    .fields(&[("limit_by", Meaning::Level4Value("consumer-group"))])
     .essential("second minute hour day limit_by policy")
     .lint(|instance| InstanceLint::of_limit(instance, instance["config"]["limit_by"] == "path"));
 
@@ -120,6 +119,7 @@ fn schema() -> PluginSchema {
                 .default("consumer")
                 .one_of(["consumer", "credential", "ip", "service", "header", "path"])
                 .or_unlisted([handler::BY_GROUP])
+                .values_since(4, [handler::BY_GROUP])
                 .describe(limits::ABOUT_LIMIT_BY),
         ),
         (

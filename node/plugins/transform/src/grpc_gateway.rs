@@ -11,7 +11,7 @@ use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, t
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transforms)
     .properties(&[troop_schema::Property::SkipsEnvelopes])
     .summary("JSON requests reach a gRPC service.")
-    .fields(&[("proto", Meaning::File), ("json_format", Meaning::Level5)]);
+    .fields(&[("proto", Meaning::File)]);
 
 pub struct GrpcGateway;
 
@@ -29,7 +29,7 @@ impl Plugin for GrpcGateway {
             "Path of the gRPC service's `.proto` file on each node. The methods in the file must have the \
              `google.api.http` option.",
         );
-        let use_response_body = Field::boolean().default(false).unlisted().describe(
+        let use_response_body = Field::boolean().default(false).unlisted().since(6).describe(
             "If true, and a method's `google.api.http` option names a field in `response_body`, only that \
              field is returned. Otherwise the whole response message is returned.",
         );

@@ -12,7 +12,6 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transf
     .summary("Browsers reach a gRPC service.")
     .fields(&[
         ("proto", Meaning::File),
-        ("json_format", Meaning::Level5),
         ("allow_origin_header", Meaning::LiteralOrigins),
     ]);
 

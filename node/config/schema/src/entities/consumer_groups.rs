@@ -20,4 +20,6 @@ pub(crate) fn table() -> Entity {
         ],
     )
     .found_by("name")
+    // Memberships declare no level, because they cannot exist without a group.
+    .since(4, None)
 }

@@ -26,6 +26,7 @@ pub(crate) fn table() -> Entity {
             ("tags", typedef::tags()),
         ],
     )
+    .since(4, None)
     .at("mtls-auths")
     .nested_at("mtls-auth")
     .cached_by(vec!["subject_name", "ca_certificate"])

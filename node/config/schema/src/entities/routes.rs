@@ -101,6 +101,7 @@ fn fields() -> Vec<(&'static str, Field)> {
                 .between(1, 65535)
                 .default(443)
                 .unlisted()
+                .since(5)
                 .describe("Port to use in redirects to HTTPS."),
         ),
         (
@@ -129,8 +130,8 @@ fn fields() -> Vec<(&'static str, Field)> {
                 .default(false)
                 .describe("Whether the request is forwarded with the client's `Host` header."),
         ),
-        ("preserve_port", preserve_port().default(false)),
-        ("preserve_path", preserve_path().default(false)),
+        ("preserve_port", preserve_port()),
+        ("preserve_path", preserve_path()),
         (
             "request_buffering",
             Field::boolean()
@@ -140,7 +141,7 @@ fn fields() -> Vec<(&'static str, Field)> {
                            client is [slow](limits.md#buffering) or sends no `Content-Length`. Requests to a \
                            service that uses HTTP/2 are never buffered."),
         ),
-        ("full_request_buffering", full_request_buffering().default(false)),
+        ("full_request_buffering", full_request_buffering()),
         (
             "response_buffering",
             Field::boolean()
@@ -206,21 +207,21 @@ fn protocols() -> Field {
 }
 
 fn preserve_port() -> Field {
-    Field::boolean().unlisted().describe(
+    Field::boolean().default(false).unlisted().since(6).describe(
         "Whether `X-Forwarded-Host` and `X-Forwarded-Port` have the port from the client's `Host` header; \
          null means false.",
     )
 }
 
 fn preserve_path() -> Field {
-    Field::boolean().unlisted().describe(
+    Field::boolean().default(false).unlisted().since(6).describe(
         "Whether the path is forwarded exactly as the client sent it, including double slashes and \
          percent-encoding. A path with a `..` segment is then rejected with 400. Null means false.",
     )
 }
 
 fn full_request_buffering() -> Field {
-    Field::boolean().unlisted().describe(
+    Field::boolean().default(false).unlisted().since(7).describe(
         "Whether the gateway always receives the whole request body before forwarding it, however fast the client is and \
          whatever `request_buffering` says. A body that finds no room is [refused](limits.md#buffering). Null means false.",
     )
@@ -229,10 +230,13 @@ fn full_request_buffering() -> Field {
 fn alpn() -> Field {
     // The TLS handshake encodes the length of an ALPN name in one byte.
     let name = Field::string().matches("^[!-~]{1,255}$");
-    typedef::short_list(name, ALPN_NAMES_MAX).unlisted().describe(
-        "Application protocols (ALPN) that a `tls` route negotiates, in order of preference. If null, no \
+    typedef::short_list(name, ALPN_NAMES_MAX)
+        .unlisted()
+        .since(6)
+        .describe(
+            "Application protocols (ALPN) that a `tls` route negotiates, in order of preference. If null, no \
          protocol is negotiated.",
-    )
+        )
 }
 
 fn alpn_needs_tls(route: &Record) -> Result<(), String> {
@@ -249,7 +253,7 @@ fn alpn_needs_tls(route: &Record) -> Result<(), String> {
 }
 
 fn listeners() -> Field {
-    Field::set(typedef::utf8_name()).len_min(1).unlisted().describe(
+    Field::set(typedef::utf8_name()).len_min(1).unlisted().since(4).describe(
         "Names of the listeners on which the route is served. If null, the route is served on the ports of \
          `proxy_listen` and `stream_listen`.",
     )

@@ -43,13 +43,14 @@ pub(crate) fn table() -> Entity {
                 "protocol",
                 typedef::protocol()
                     .or_unlisted(websocket::PROTOCOLS)
+                    .values_since(4, websocket::PROTOCOLS)
                     .required()
                     .default("http")
                     .describe("Protocol between gateway and service."),
             ),
             (
                 "host",
-                typedef::host()
+                typedef::may_name_endpoints(typedef::host())
                     .required()
                     .describe("Host name or IP address of the service, or the name of an upstream."),
             ),
@@ -175,32 +176,48 @@ fn tls_sans() -> Field {
     ];
     let about = "Subject alternative names that are accepted in the service's certificate, in addition to \
                  the server name (SNI) that the gateway sends.";
-    Field::record(names).nullable().unlisted().describe(about)
+    Field::record(names)
+        .nullable()
+        .unlisted()
+        .since(4)
+        .describe(about)
 }
 
 fn tls_server_name() -> Field {
     let about = "Server name (SNI) that is sent to the service and expected in its certificate. If null, the \
                  name is taken from the `Host` header that the gateway sends to the service.";
-    typedef::sni().unlisted().describe(about)
+    typedef::sni().unlisted().since(4).describe(about)
 }
 
 fn http2() -> Field {
     let about = "Whether the gateway uses HTTP/2 instead of HTTP/1.1 towards the service. Without TLS, it \
                  uses prior knowledge (h2c). The gateway does not fall back to HTTP/1.1 if the service lacks \
                  HTTP/2.";
-    Field::boolean().default(false).unlisted().describe(about)
+    Field::boolean()
+        .default(false)
+        .unlisted()
+        .since(4)
+        .describe(about)
 }
 
 fn max_concurrent_requests() -> Field {
     let about = "Maximum number of concurrent requests from each node to the service; null means no limit.";
-    Field::integer().between(1, i32::MAX).unlisted().describe(about)
+    Field::integer()
+        .between(1, i32::MAX)
+        .unlisted()
+        .since(5)
+        .describe(about)
 }
 
 fn max_waiting_requests() -> Field {
     let about = "Maximum number of requests that queue on each node once `max_concurrent_requests` is \
                  reached. A request waits for at most `connect_timeout`. If the queue is full, new requests \
                  get a 503.";
-    Field::integer().between(0, i32::MAX).unlisted().describe(about)
+    Field::integer()
+        .between(0, i32::MAX)
+        .unlisted()
+        .since(5)
+        .describe(about)
 }
 
 fn waiting_needs_limit(service: &Record) -> Result<(), String> {

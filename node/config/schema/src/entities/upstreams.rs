@@ -113,11 +113,11 @@ pub(crate) fn table() -> Entity {
             ),
             (
                 "sticky_sessions_cookie",
-                typedef::cookie_name().unlisted().describe("Cookie that pins a client to a target if `algorithm` is `sticky-sessions`."),
+                typedef::cookie_name().unlisted().since(4).describe("Cookie that pins a client to a target if `algorithm` is `sticky-sessions`."),
             ),
             (
                 "sticky_sessions_cookie_path",
-                typedef::path().default("/").unlisted().describe("`Path` attribute of the cookie that the load balancer sets."),
+                typedef::path().default("/").unlisted().since(4).describe("`Path` attribute of the cookie that the load balancer sets."),
             ),
             (
                 "slots",
@@ -284,7 +284,7 @@ fn checks() -> Vec<Check> {
 fn ejection_time() -> Field {
     let about = "Seconds between trial requests to a target that passive checks have marked unhealthy. A \
                  successful trial request makes the target healthy again. 0 disables trial requests.";
-    seconds(0).unlisted().describe(about)
+    seconds(0).unlisted().since(5).describe(about)
 }
 
 fn max_ejection_percent() -> Field {
@@ -294,18 +294,23 @@ fn max_ejection_percent() -> Field {
         .between(0, 100)
         .default(100)
         .unlisted()
+        .since(5)
         .describe(about)
 }
 
 fn slow_start() -> Field {
     let about = "Time over which a new or recovered target ramps up from 10% to 100% of its weight, in \
                  seconds. 0 disables slow start.";
-    seconds(0).unlisted().describe(about)
+    seconds(0).unlisted().since(5).describe(about)
 }
 
 fn prefer_zone() -> Field {
     let about = "Whether a node prefers the healthy targets in its own zone.";
-    Field::boolean().default(false).unlisted().describe(about)
+    Field::boolean()
+        .default(false)
+        .unlisted()
+        .since(6)
+        .describe(about)
 }
 
 fn healthchecks() -> Field {

@@ -323,6 +323,7 @@ fn authorization() -> Fields {
             "consumer_groups_claim",
             texts()
                 .unlisted()
+                .since(5)
                 .describe("Path to the claim that lists the client's consumer groups."),
         ),
         (

@@ -19,7 +19,7 @@ const WEIGHT_MAX: u32 = 1_000_000;
 const RETRIES_MAX: u32 = 100;
 
 pub(super) fn fields() -> [(&'static str, Field); 4] {
-    let filters = filters::field().unlisted();
+    let filters = filters::field().unlisted().since(4);
     [
         ("backends", backends()),
         (
@@ -84,7 +84,7 @@ fn backends() -> Field {
             ),
         ),
     ]);
-    typedef::short_list(backend.custom(fails_only_on_purpose), BACKENDS_MAX).unlisted().describe(
+    typedef::short_list(backend.custom(fails_only_on_purpose), BACKENDS_MAX).unlisted().since(4).describe(
         "Services among which the route's traffic is split by weight. This is an alternative to `service`.",
     )
 }
@@ -135,6 +135,7 @@ fn timeouts() -> Field {
     ])
     .nullable()
     .unlisted()
+    .since(4)
     .describe(
         "Timeouts of this route. After a timeout the client gets a 504, or a truncated response if the \
          response has already begun.",
@@ -163,6 +164,7 @@ fn retry() -> Field {
     ])
     .nullable()
     .unlisted()
+    .since(4)
     .describe("Retry policy of this route. It overrides the service's `retries`.")
 }
 

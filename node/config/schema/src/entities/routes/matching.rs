@@ -35,6 +35,7 @@ pub(super) fn field() -> Field {
     Field::record(vec![("rules", rules), ("wildcard", wildcard), ("order", order)])
         .nullable()
         .unlisted()
+        .since(4)
         .describe(
             "Matching rules, as an alternative to `paths`, `methods` and `headers`. Routes with `match` \
              are tried after all other routes. Among routes with `match`, the most specific is tried \
