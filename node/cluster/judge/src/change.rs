@@ -7,13 +7,8 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use troop_catalog::{PLUGIN_CODE, PluginCode, parent_id};
 use troop_model::{ENTITIES, Model, Target};
-use troop_schema::Descriptors;
+use troop_schema::{Entity, Field, Hazard, Registry};
 use uuid::Uuid;
-
-/// The route fields that hold lists of values to match. A request must match one value from each list that is not empty.
-const MATCHED_LISTS: &str = "protocols methods hosts paths snis sources destinations";
-/// The route fields for which any change may alter which requests the route matches.
-const MATCHED_VALUES: &str = "headers expression match listeners priority regex_priority";
 
 /// One changed entity: its type, its id, and its versions before and after the change. Both versions are `None` for plugin code.
 pub type ChangedRecord<'e> = (&'e str, Uuid, Versions);
@@ -68,7 +63,7 @@ impl Change {
     /// Analyzes the change that consists of `records`. `model` may be from before or after the change. `visible` lists
     /// the routes that a restricted author can see.
     pub fn of(
-        plugins: &Descriptors,
+        registry: &Registry,
         model: &Model,
         records: &[&ChangedRecord<'_>],
         visible: Option<Ids>,
@@ -92,7 +87,7 @@ impl Change {
         for record in records {
             match record {
                 (PLUGIN_CODE, id, _) => change.add_code(*id),
-                (entity, _, versions) => change.add(record, &risks_of(plugins, entity, versions)),
+                _ => change.add(registry, record),
             }
         }
         for id in change.risks.keys() {
@@ -188,7 +183,8 @@ impl Change {
         }
     }
 
-    fn add(&mut self, (entity, id, versions): &ChangedRecord<'_>, risks: &Risks) {
+    fn add(&mut self, registry: &Registry, (entity, id, versions): &ChangedRecord<'_>) {
+        let (schema, risks) = (registry.entity(entity), &risks_of(registry, entity, versions));
         let Some(record) = versions.iter().flatten().last().filter(|_| !risks.is_empty()) else {
             return;
         };
@@ -208,7 +204,7 @@ impl Change {
         match (*entity, versions) {
             ("routes", [None, _]) => scope = Scope::NewRoutes,
             ("routes", [_, None]) => scope = Scope::DeletedRoute(*id),
-            ("routes", _) => self.add_matching(*id, versions),
+            ("routes", _) if let Some(routes) = schema => self.add_matching(routes, *id, versions),
             // Changing a listener can cut off the clients of any route, and refused connections appear in no count. So
             // every route must show traffic after the change.
             ("listeners", [Some(_), _]) => {
@@ -227,18 +223,36 @@ impl Change {
                 return;
             }
         }
-        let has_new_weight = changed_fields(versions).contains("weight");
-        let one_in = self.requests_per_pick(*id).filter(|_| has_new_weight);
+        let [old_weight, new_weight] = self
+            .models
+            .each_ref()
+            .map(|model| Some(model.target(*id)?.weight));
+        let one_in = self.requests_per_pick(*id).filter(|_| old_weight != new_weight);
         let changed = self.entity(scope, &name);
         changed.one_in = changed.one_in.max(one_in.unwrap_or(0));
-        changed.delays.extend(delays_of(versions));
+        changed.delays.extend(
+            schema
+                .into_iter()
+                .flat_map(|schema| delays_of(registry, schema, versions)),
+        );
     }
 
-    fn add_matching(&mut self, route: Uuid, versions: &Versions) {
-        let fields = changed_fields(versions);
-        let is_other = MATCHED_VALUES.split(' ').any(|name| fields.contains(name));
+    fn add_matching(&mut self, routes: &Entity, route: Uuid, versions: &Versions) {
+        let fields = changed_fields(routes, versions);
+        // A field that this router flavor lacks may still decide which requests match.
+        let hazard = |name: &str| {
+            routes
+                .field(name)
+                .map_or(Some(&Hazard::MatchedValue), Field::declared_hazard)
+        };
+        let is_other = fields
+            .iter()
+            .any(|name| hazard(name) == Some(&Hazard::MatchedValue));
         let (mut matches_less, mut matches_more) = (is_other, is_other);
-        for name in MATCHED_LISTS.split(' ').filter(|name| fields.contains(name)) {
+        for name in fields
+            .iter()
+            .filter(|name| hazard(name) == Some(&Hazard::MatchedList))
+        {
             let [old, new] =
                 values(versions, name).map(|value| value.as_array().map_or(&[][..], Vec::as_slice));
             matches_less |=

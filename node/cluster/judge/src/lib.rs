@@ -23,4 +23,4 @@ pub use counts::{Counts, LATEST_S, PAST_S, Phase, Report, Sides};
 pub use coverage::EXTENSION_MAX_S;
 pub use finding::Verdict;
 pub use judgement::{Judgement, judge, routes_needing_callers};
-pub use risk::{Versions, changed_fields, is_about_callers};
+pub use risk::{Versions, changed_fields};

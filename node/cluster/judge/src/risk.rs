@@ -1,44 +1,17 @@
-//! Classifies the ways in which a changed entity can make requests fail. An entity type that is not listed here is
-//! assumed to carry most of the risks.
+//! Finds the ways in which a changed entity can make requests fail, from what its schema and the changed fields declare.
 
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use troop_schema::{Category, Descriptors, Effect, Meaning, Property, Record};
+pub(crate) use troop_schema::Risk;
+use troop_schema::{
+    Category, Descriptors, Effect, Entity, EntityRisks, Field, Hazard, Kind, Meaning, Property, Record,
+    Registry,
+};
 
 /// The versions of an entity before and after a change.
 pub type Versions = [Option<Record>; 2];
 
 pub(crate) type Risks = BTreeSet<Risk>;
-
-/// The limit fields of the `rate-limiting` plugin, with their window lengths in seconds. `second` is omitted because
-/// such a limit is reached without delay.
-const WINDOWS: [(&str, u64); 3] = [("minute", 60), ("hour", 3_600), ("day", 86_400)];
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Risk {
-    /// An instance of the plugin with this name, or its code, has changed.
-    Plugin(String),
-    /// The change includes plugin code, or entities whose effect is unknown.
-    Unknown,
-    /// Authentication or authorization plugins may reject a caller that they accepted before.
-    Credentials,
-    /// The route matches or accepts different requests than before.
-    Rules,
-    /// Requests go to different backend addresses, or the connections to them are configured differently.
-    Backend,
-    /// The service may get more load, because a rate limit or a cache that shielded it has changed.
-    Load,
-    /// The request that is sent to the service may be different.
-    Request,
-    /// The response that is sent to the client may be different.
-    Response,
-    /// A timeout has been shortened.
-    Timeout,
-    /// Clients may be presented with different TLS certificates.
-    Certificates,
-    /// Health checks or CORS may fail. No response status reveals such failures, so nodes of release 0.3.0 do not count them.
-    Silent,
-}
 
 /// A changed setting that causes failures only after requests have been running or arriving for some time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,33 +22,29 @@ pub(crate) enum Delay {
     RateLimit(u64, u64),
 }
 
-pub(crate) fn risks_of(plugins: &Descriptors, entity: &str, versions: &Versions) -> Risks {
-    use Risk::*;
-    let (is_new, mut risks) = (versions[0].is_none(), Risks::new());
-    let has_shorter_timeout = !is_new && !shorter_timeouts(versions).is_empty();
-    for field in changed_fields(versions) {
-        let [old, new] = values(versions, field).map(Value::as_u64);
-        risks.extend(match (entity, field) {
-            _ if is_new && (entity == "consumers" || is_credential(entity)) => vec![],
-            // Changing a consumer or its ACL groups also changes the request, because both are sent to the service in headers.
-            ("consumers" | "acls", _) if !is_new && versions[1].is_some() => vec![Credentials, Request],
-            _ if is_about_callers(entity) => vec![Credentials],
-            ("services" | "routes", _) if field.contains("timeout") && has_shorter_timeout => vec![Timeout],
-            ("services" | "routes", _) if field.contains("timeout") => vec![],
-            ("services", "retries") if new > old => vec![],
-            ("services", "path") => vec![Request],
-            ("services", "enabled" | "name" | "protocol") => vec![Backend, Rules],
-            ("upstreams", "healthchecks") => vec![Backend, Silent],
-            ("services" | "upstreams" | "targets", _) => vec![Backend],
-            ("routes", "service" | "backends" | "retry") => vec![Backend, Rules],
-            ("routes", "filters") => vec![Rules, Request, Response, Silent],
-            ("routes", _) => vec![Rules, Request],
-            ("certificates", _) if is_new => vec![Backend],
-            ("certificates" | "snis", _) => vec![Backend, Certificates],
-            ("ca_certificates", _) => vec![Backend, Credentials, Certificates],
-            ("plugins", _) => of_plugin(plugins, versions),
-            _ => vec![Unknown, Credentials, Rules, Request, Response],
-        });
+pub(crate) fn risks_of(registry: &Registry, entity: &str, versions: &Versions) -> Risks {
+    let Some(entity) = registry.entity(entity) else {
+        return Risks::from_iter(EntityRisks::default().updated);
+    };
+    let declared = entity.declared_risks();
+    let of_entity = match versions {
+        _ if entity.name() == "plugins" => &of_plugin(registry.descriptors(), versions),
+        [None, _] => &declared.created,
+        [_, None] => &declared.deleted,
+        _ => &declared.updated,
+    };
+    let mut risks = Risks::new();
+    for name in changed_fields(entity, versions) {
+        let (field, pair) = (entity.field(name), values(versions, name));
+        match field.and_then(|field| Some((field, field.declared_hazard()?))) {
+            Some((_, Hazard::Risks(of_field))) => risks.extend(of_field.iter().cloned()),
+            Some((_, Hazard::UnlessRaised)) if pair[1].as_u64() > pair[0].as_u64() => {}
+            Some((field, Hazard::Timeout)) => {
+                let is_shortened = versions[0].is_some() && !shorter_timeouts(field, pair).is_empty();
+                risks.extend(is_shortened.then_some(Risk::Timeout));
+            }
+            _ => risks.extend(of_entity.iter().cloned()),
+        }
     }
     risks
 }
@@ -101,35 +70,60 @@ fn of_plugin(plugins: &Descriptors, versions: &Versions) -> Vec<Risk> {
     risks
 }
 
-pub(crate) fn delays_of(versions: &Versions) -> Vec<Delay> {
-    let [old, mut new] = values(versions, "config").map(rate_limits);
+pub(crate) fn delays_of(registry: &Registry, entity: &Entity, versions: &Versions) -> Vec<Delay> {
+    let fields = entity
+        .field_names()
+        .filter_map(|name| Some((name, entity.field(name)?)));
+    let timeouts = fields
+        .filter(|(_, field)| field.declared_hazard() == Some(&Hazard::Timeout))
+        .flat_map(|(name, field)| shorter_timeouts(field, values(versions, name)));
+    let instances = versions
+        .each_ref()
+        .map(|version| version.as_ref().filter(|_| entity.name() == "plugins"));
+    let [old, mut new] = instances
+        .map(|instance| rate_limits(registry, instance?))
+        .map(Option::unwrap_or_default);
     new.retain(|window_s, requests| old.get(window_s).is_none_or(|before| *requests < *before));
-    let limit = |(window_s, requests)| Delay::RateLimit(requests, window_s);
-    let timeouts = shorter_timeouts(versions).into_iter().map(Delay::Timeout);
-    timeouts.chain(new.into_iter().map(limit)).collect()
+    let limits = new
+        .into_iter()
+        .map(|(window_s, requests)| Delay::RateLimit(requests, window_s));
+    timeouts.map(Delay::Timeout).chain(limits).collect()
 }
 
-/// Returns the rate limits in a plugin's configuration, as a map from window length in seconds to allowed requests.
-fn rate_limits(config: &Value) -> BTreeMap<u64, u64> {
+/// Returns the rate limits of a plugin instance, as a map from window length in seconds to allowed requests.
+fn rate_limits(registry: &Registry, instance: &Record) -> Option<BTreeMap<u64, u64>> {
+    let (plugin, config) = (
+        registry.plugin(instance.get("name")?.as_str()?)?,
+        instance.get("config")?,
+    );
     let list = |name: &str| config[name].as_array().into_iter().flatten();
-    let listed = list("window_size").map(Value::as_u64).zip(list("limit"));
-    let named = WINDOWS.map(|(name, window_s)| (Some(window_s), &config[name]));
+    let mut limits = Vec::new();
+    for (name, field) in plugin.config().fields() {
+        match field.declared_hazard() {
+            Some(Hazard::RateLimit { window_s }) => limits.push((Some(*window_s), &config[name])),
+            Some(Hazard::RateLimits { windows }) => {
+                limits.extend(list(windows).map(Value::as_u64).zip(list(name)))
+            }
+            _ => {}
+        }
+    }
     let limit = |(window_s, requests): (Option<u64>, &Value)| Some((window_s?, requests.as_f64()? as u64));
-    listed.chain(named).filter_map(limit).collect()
+    Some(limits.into_iter().filter_map(limit).collect())
 }
 
-/// Returns the new values, in milliseconds, of the service or route timeouts that the change shortens. A timeout that
-/// is removed from a route counts as 0, because the route may inherit a shorter timeout from its service.
-fn shorter_timeouts(versions: &Versions) -> Vec<u64> {
-    let of_service = ["connect_timeout", "read_timeout", "write_timeout"].map(|name| values(versions, name));
-    let of_route = ["request", "attempt", "connect", "read", "write"];
-    let of_route = of_route.map(|name| values(versions, "timeouts").map(|timeouts| &timeouts[name]));
-    let shorter = |pair: [&Value; 2]| match pair.map(Value::as_u64) {
+/// Returns the new values, in milliseconds, of the timeouts in `field` that the change shortens. A timeout that is
+/// removed counts as 0, because a route may inherit a shorter timeout from its service.
+fn shorter_timeouts(field: &Field, pair: [&Value; 2]) -> Vec<u64> {
+    if let Kind::Record(shape) = field.kind() {
+        let members = shape.fields();
+        return members
+            .flat_map(|(name, member)| shorter_timeouts(member, pair.map(|record| &record[name])))
+            .collect();
+    }
+    Vec::from_iter(match pair.map(Value::as_u64) {
         [old, Some(new)] => old.is_none_or(|old| new < old).then_some(new),
         [old, None] => old.and(Some(0)),
-    };
-    let all = of_service.into_iter().chain(of_route);
-    all.filter_map(shorter).collect()
+    })
 }
 
 /// Returns the values of `field` before and after the change. A missing value is returned as null.
@@ -140,19 +134,11 @@ pub(crate) fn values<'v>(versions: &'v Versions, field: &str) -> [&'v Value; 2] 
         .map(|version| value(version).unwrap_or(&Value::Null))
 }
 
-pub fn is_about_callers(entity: &str) -> bool {
-    entity.starts_with("consumer") || matches!(entity, "acls" | "keys") || is_credential(entity)
-}
-
-fn is_credential(entity: &str) -> bool {
-    entity.ends_with("_credentials") || matches!(entity, "jwt_secrets" | "oauth2_tokens" | "sessions")
-}
-
-/// Returns the names of the fields that the change modifies, except tags and timestamps, which affect no request.
-pub fn changed_fields(versions: &Versions) -> BTreeSet<&str> {
+/// Returns the names of the fields that the change modifies, except those that affect no request, such as tags.
+pub fn changed_fields<'v>(entity: &Entity, versions: &'v Versions) -> BTreeSet<&'v str> {
     let differs = |name: &&str| {
         let [old, new] = values(versions, name);
-        old != new && !matches!(*name, "tags" | "created_at" | "updated_at")
+        old != new && entity.field(name).is_none_or(Field::affects_requests)
     };
     let names = versions.iter().flatten().flat_map(|record| record.keys());
     names.map(String::as_str).filter(differs).collect()

@@ -8,6 +8,7 @@ use crate::{
     descriptor::Descriptors,
     field::{Auto, Field, Kind, OnDelete, Shape, Shorthand},
     field_errors::FieldErrors,
+    hazard::{Admission, EntityRisks, Risk},
     layers::Layers,
     level_requirement::{Requirement, Trigger},
     record::Record,
@@ -97,6 +98,8 @@ pub struct Entity {
     made_at_run_time: bool,
     is_configuration: bool,
     workspaces: bool,
+    risks: EntityRisks,
+    admission: Option<Admission>,
     methods: Option<Arc<dyn Any + Send + Sync>>,
     pub(crate) descriptors: Descriptors,
 }
@@ -134,6 +137,8 @@ impl Entity {
             made_at_run_time: false,
             is_configuration: true,
             workspaces: true,
+            risks: EntityRisks::default(),
+            admission: None,
             methods: None,
             descriptors: Descriptors::default(),
         }
@@ -216,6 +221,33 @@ impl Entity {
         let trigger = Trigger::Exists(called);
         self.shape.requirements.push(Requirement { level, trigger });
         self
+    }
+
+    /// Declares the risks of creating, updating or deleting a record.
+    pub(crate) fn risks(mut self, risks: &[Risk]) -> Self {
+        self.risks = EntityRisks::always(risks);
+        self
+    }
+
+    pub(crate) fn risks_when_created(mut self, risks: &[Risk]) -> Self {
+        self.risks.created = risks.to_vec();
+        self
+    }
+
+    pub(crate) fn risks_when_updated(mut self, risks: &[Risk]) -> Self {
+        self.risks.updated = risks.to_vec();
+        self
+    }
+
+    /// Declares that the records decide which callers are admitted.
+    pub(crate) fn admits(mut self, admission: Admission) -> Self {
+        self.admission = Some(admission);
+        self.risks(&[Risk::Credentials])
+    }
+
+    /// Declares that the records are credentials. A new credential makes no request fail.
+    pub(crate) fn of_credentials(self) -> Self {
+        self.admits(Admission::Grant).risks_when_created(&[])
     }
 
     pub(crate) fn shorthand(mut self, shorthand: Shorthand) -> Self {
@@ -416,6 +448,15 @@ impl Entity {
         let is_set = |field: &&str| record.get(*field).is_some_and(|value| !value.is_null());
         let extension = self.key_extension.filter(is_set);
         Some(self.unique_together()?.iter().copied().chain(extension).collect())
+    }
+
+    pub fn declared_risks(&self) -> &EntityRisks {
+        &self.risks
+    }
+
+    /// Returns the part that the records play in admitting callers, or `None` if they play none.
+    pub fn admission(&self) -> Option<Admission> {
+        self.admission
     }
 
     pub fn has_ttl(&self) -> bool {

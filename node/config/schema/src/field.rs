@@ -10,6 +10,7 @@ use crate::{
     deprecation::Deprecation,
     field_errors::FieldError,
     function::Function,
+    hazard::{Hazard, Risk},
     level_requirement::{Conditions, Requirement, Trigger},
     masking_rule::Masking,
     record::Record,
@@ -79,6 +80,7 @@ pub struct Field {
     pub(crate) reported_not_unique: bool,
     pub(crate) secret: bool,
     pub(crate) masking: Masking,
+    hazard: Option<Hazard>,
     pub(crate) requirements: Vec<Requirement>,
     pub(crate) referenceable: bool,
     pub(crate) is_abstract: bool,
@@ -112,6 +114,7 @@ impl Field {
             reported_not_unique: false,
             secret: false,
             masking: Masking::Derived,
+            hazard: None,
             requirements: Vec::new(),
             referenceable: false,
             is_abstract: false,
@@ -327,8 +330,19 @@ impl Field {
     }
 }
 
-/// Builder methods that declare the cluster feature level which a field needs.
+/// Builder methods that declare what a field needs from the cluster, and what a change of it can cause.
 impl Field {
+    /// Declares what a change of the field can cause, if that differs from what its entity declares.
+    pub fn hazard(mut self, hazard: Hazard) -> Self {
+        self.hazard = Some(hazard);
+        self
+    }
+
+    /// Declares that any change of the field carries these risks. With none, the field affects no request.
+    pub fn risks(self, risks: &[Risk]) -> Self {
+        self.hazard(Hazard::Risks(risks.to_vec()))
+    }
+
     /// Declares that a record needs the feature level while it stores this field.
     pub fn since(self, level: u32) -> Self {
         self.requiring(level, Trigger::IsSet)
@@ -452,6 +466,16 @@ impl Field {
     /// Returns whether the field was marked with [`Field::secret`].
     pub fn is_secret(&self) -> bool {
         self.secret
+    }
+
+    pub fn declared_hazard(&self) -> Option<&Hazard> {
+        self.hazard.as_ref()
+    }
+
+    /// Returns whether a change of the field can affect a request. Tags and timestamps cannot.
+    pub fn affects_requests(&self) -> bool {
+        let is_timestamp = matches!(self.auto, Some(Auto::CreatedAt | Auto::UpdatedAt));
+        !is_timestamp && !matches!(&self.hazard, Some(Hazard::Risks(risks)) if risks.is_empty())
     }
 
     pub fn kind(&self) -> &Kind {

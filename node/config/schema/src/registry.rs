@@ -211,7 +211,15 @@ fn add_plugin_entities(
             let name = entity.name();
             return Err(RegistryError::DuplicateEntity { plugin, name });
         }
-        entities.push(entity.clone());
+        // The schema of a plugin's entity cannot say that it holds credentials. Kong's plugins give such an entity a consumer,
+        // and a unique or secret field by which a request is recognized.
+        let has_consumer = entity.foreigns().any(|foreign| foreign.reference == "consumers");
+        let mut fields = entity.shape().fields().map(|(_, field)| field);
+        let identifies = fields.any(|field| field.kind_is_string() && (field.unique || field.secret));
+        entities.push(match has_consumer && identifies {
+            true => entity.clone().of_credentials(),
+            false => entity.clone(),
+        });
     }
     for (plugin, entity) in of_plugins() {
         let is_unknown = |reference: &str| entities.iter().all(|known| known.name() != reference);

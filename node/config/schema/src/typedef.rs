@@ -102,7 +102,7 @@ pub fn utf8_name() -> Field {
 
 pub fn tags() -> Field {
     let tags = Field::set(Field::string().custom(words::tag));
-    tags.describe("Tags for filtering lists of entities.")
+    tags.risks(&[]).describe("Tags for filtering lists of entities.")
 }
 
 /// Returns a field for a host name or IP address without a port.

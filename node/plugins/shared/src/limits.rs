@@ -28,7 +28,7 @@ use serde_json::Value;
 use siphasher::sip::SipHasher13;
 use std::{borrow::Borrow, fmt, hash::Hasher, io::Write as _, ops::Deref};
 use troop_plugin_api::{Edits, Exchange, Misconfigured, Scope};
-use troop_schema::{Field, typedef};
+use troop_schema::{Field, Hazard, typedef};
 use uuid::Uuid;
 
 /// The property of a request that is used as the key of its rate limit counter.
@@ -264,7 +264,17 @@ pub fn hide_client_headers() -> Field {
 
 /// One schema field per period.
 pub fn fields() -> Vec<(&'static str, Field)> {
-    let field = |period: Period| Field::number().gt(0).describe(period.about_limit());
+    let field = |period: Period| {
+        let limit = Field::number().gt(0).describe(period.about_limit());
+        // A limit for a second is reached without delay, and no roll-out waits for that of a month or a year.
+        let window_s = match period {
+            Period::Minute => 60,
+            Period::Hour => 3_600,
+            Period::Day => 86_400,
+            Period::Second | Period::Month | Period::Year => return limit,
+        };
+        limit.hazard(Hazard::RateLimit { window_s })
+    };
     Period::ALL
         .into_iter()
         .map(|period| (period.name(), field(period)))

@@ -1,7 +1,12 @@
 //! The groups of consumers for the `acl` plugin. A group name is unique only per consumer, so it can be used instead of
 //! the id only in Admin API paths below a consumer.
 
-use crate::{entity::Entity, field::Field, typedef};
+use crate::{
+    entity::Entity,
+    field::Field,
+    hazard::{Admission, Risk},
+    typedef,
+};
 
 pub(crate) fn table() -> Entity {
     Entity::table(
@@ -22,6 +27,9 @@ pub(crate) fn table() -> Entity {
             ("tags", typedef::tags()),
         ],
     )
+    .admits(Admission::Grant)
+    // The service gets the consumer's groups in a header.
+    .risks_when_updated(&[Risk::Credentials, Risk::Request])
     .found_below_by("group")
     .cached_by(vec!["consumer", "group"])
 }

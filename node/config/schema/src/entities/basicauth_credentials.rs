@@ -36,6 +36,7 @@ pub(crate) fn table() -> Entity {
             ("tags", typedef::tags()),
         ],
     )
+    .of_credentials()
     .at("basic-auths")
     .nested_at("basic-auth")
     .found_by("username")

@@ -4,8 +4,8 @@
 //! service is written, but a CA certificate cannot be deleted while it is referenced.
 
 use crate::{
-    check::Check, entity::Entity, field::Field, field_errors::FieldError, pki::Certificate, record::Record,
-    transform::Transform, typedef, write_context::WriteContext,
+    check::Check, entity::Entity, field::Field, field_errors::FieldError, hazard::Risk, pki::Certificate,
+    record::Record, transform::Transform, typedef, write_context::WriteContext,
 };
 use serde_json::Value;
 
@@ -32,6 +32,7 @@ pub(crate) fn table() -> Entity {
             ("tags", typedef::tags()),
         ],
     )
+.risks(&[Risk::Backend, Risk::Credentials, Risk::Certificates])
     .check(Check::custom(vec!["cert"], is_single_valid_ca))
     .transform(Transform {
         input: "cert",

@@ -7,6 +7,7 @@ use crate::{
     check::Check,
     entity::{Entity, NamedChildren},
     field::Field,
+    hazard::Risk,
     pki::{Certificate, PkiError, PublicKey},
     record::Record,
     typedef,
@@ -53,6 +54,9 @@ pub(crate) fn table() -> Entity {
             ),
         ],
     )
+    .risks(&[Risk::Backend, Risk::Certificates])
+    // No client gets a certificate before one of its SNIs exists.
+    .risks_when_created(&[Risk::Backend])
     .named_by(NamedChildren {
         field: "snis",
         entity: "snis",

@@ -1,7 +1,7 @@
 //! Memberships of consumers in consumer groups. The id is derived from the consumer and the group, so each pair can
 //! exist only once.
 
-use crate::{entity::Entity, typedef};
+use crate::{entity::Entity, hazard::Admission, typedef};
 
 /// The name of the entity that links a consumer to a consumer group.
 pub const MEMBERSHIPS: &str = "consumer_group_consumers";
@@ -25,5 +25,6 @@ pub(crate) fn table() -> Entity {
             ),
         ],
     )
+    .admits(Admission::Grant)
     .keyed_by(vec!["consumer_group", "consumer"])
 }

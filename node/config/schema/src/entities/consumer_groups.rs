@@ -1,6 +1,6 @@
 //! Consumer groups: sets of consumers that plugin instances can be scoped to.
 
-use crate::{entity::Entity, field::Field, typedef};
+use crate::{entity::Entity, field::Field, hazard::Admission, typedef};
 
 pub(crate) fn table() -> Entity {
     Entity::table(
@@ -19,6 +19,7 @@ pub(crate) fn table() -> Entity {
             ("tags", typedef::tags()),
         ],
     )
+    .admits(Admission::Caller)
     .found_by("name")
     // Memberships declare no level, because they cannot exist without a group.
     .since(4, None)

@@ -1,6 +1,12 @@
 //! Consumers: the clients that plugins authenticate. At least one of `username` and `custom_id` must be set.
 
-use crate::{check::Check, entity::Entity, field::Field, typedef};
+use crate::{
+    check::Check,
+    entity::Entity,
+    field::Field,
+    hazard::{Admission, Risk},
+    typedef,
+};
 
 pub(crate) fn table() -> Entity {
     Entity::table(
@@ -24,6 +30,10 @@ pub(crate) fn table() -> Entity {
             ("tags", typedef::tags()),
         ],
     )
+    .admits(Admission::Caller)
+    .risks_when_created(&[])
+    // The service gets the consumer's names in headers.
+    .risks_when_updated(&[Risk::Credentials, Risk::Request])
     .found_by("username")
     .check(Check::AtLeastOneOf(vec!["custom_id", "username"]))
 }

@@ -30,6 +30,7 @@ pub(crate) fn table() -> Entity {
             ("tags", typedef::tags()),
         ],
     )
+    .of_credentials()
     .at("hmac-auths")
     .nested_at("hmac-auth")
     .found_by("username")

@@ -58,6 +58,7 @@ pub(crate) fn table() -> Entity {
             ("tags", typedef::tags()),
         ],
     )
+.of_credentials()
     .at("jwts")
     .nested_at("jwt")
     .found_by("key")

@@ -30,6 +30,7 @@ pub(crate) fn table() -> Entity {
             ("tags", typedef::tags()),
         ],
     )
+    .of_credentials()
     .at("key-auths")
     .nested_at("key-auth")
     .found_by("key")

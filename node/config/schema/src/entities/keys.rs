@@ -6,6 +6,7 @@ use crate::{
     entity::Entity,
     field::{Field, Shape},
     field_errors::FieldError,
+    hazard::Admission,
     masking_rule::Masking,
     pki::{PublicKey, jwk},
     record::Record,
@@ -48,6 +49,7 @@ pub(crate) fn table() -> Entity {
             ("updated_at", typedef::updated_at()),
         ],
     )
+    .admits(Admission::Grant)
     .found_by("name")
     .cached_by(vec!["kid", "set"])
     .names_first()

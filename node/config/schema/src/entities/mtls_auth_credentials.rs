@@ -26,6 +26,7 @@ pub(crate) fn table() -> Entity {
             ("tags", typedef::tags()),
         ],
     )
+    .of_credentials()
     .since(4, None)
     .at("mtls-auths")
     .nested_at("mtls-auth")

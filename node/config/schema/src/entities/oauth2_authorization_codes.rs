@@ -63,6 +63,7 @@ pub(crate) fn table() -> Entity {
             ),
         ],
     )
+    .of_credentials()
     .with_ttl()
     .made_at_run_time()
     .without_endpoints()

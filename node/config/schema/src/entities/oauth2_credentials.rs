@@ -68,6 +68,7 @@ pub(crate) fn table() -> Entity {
             ),
         ],
     )
+    .of_credentials()
     .at("oauth2")
     .found_by("client_id")
     .cached_by(vec!["client_id"])

@@ -65,6 +65,7 @@ pub(crate) fn table() -> Entity {
             ),
         ],
     )
+    .of_credentials()
     .found_by("access_token")
     .cached_by(vec!["access_token"])
     .with_ttl()

@@ -13,6 +13,7 @@ use crate::{
     check::{Branch, Check, Match},
     entity::Entity,
     field::{Field, Shape},
+    hazard::{Hazard, Risk},
     masking_rule::Masking,
     record::Record,
     rule::Rule,
@@ -34,6 +35,7 @@ pub(crate) fn table(flavor: Flavor) -> Entity {
     fields.push(("match", matching::field()));
     fields.extend(forwarding::fields());
     let table = Entity::table("routes", fields)
+        .risks(&[Risk::Rules, Risk::Request])
         .found_by("name")
         .check(snis_need_tls())
         .check(Check::custom(vec!["protocols", "alpn"], alpn_needs_tls))
@@ -154,12 +156,13 @@ fn fields() -> Vec<(&'static str, Field)> {
         (
             "service",
             Field::foreign("services")
+.risks(&[Risk::Backend, Risk::Rules])
                 .describe("Service that the requests are forwarded to. It can be null, for example if the \
                            route has `backends` or a plugin generates the responses."),
         ),
         (
             "snis",
-            Field::set(typedef::wildcard_host())
+            Field::set(typedef::wildcard_host()).hazard(Hazard::MatchedList)
                 .describe("The route matches only if the client requests one of these server names (SNI) \
                            in the TLS handshake. If null, any name matches. This field requires that \
                            `protocols` contains a protocol with TLS."),
@@ -174,7 +177,7 @@ fn fields() -> Vec<(&'static str, Field)> {
         ("headers", headers()),
         (
             "regex_priority",
-            Field::integer().default(0).describe(
+            Field::integer().default(0).hazard(Hazard::MatchedValue).describe(
                 "Priority among routes with a regular expression in `paths`; the highest priority is \
                  tried first.",
             ),
@@ -191,6 +194,7 @@ fn fields() -> Vec<(&'static str, Field)> {
 
 fn protocols() -> Field {
     typedef::protocols_with_websocket()
+        .hazard(Hazard::MatchedList)
         .len_min(1)
         .required()
         .default(json!(["http", "https"]))
@@ -253,7 +257,7 @@ fn alpn_needs_tls(route: &Record) -> Result<(), String> {
 }
 
 fn listeners() -> Field {
-    Field::set(typedef::utf8_name()).len_min(1).unlisted().since(4).describe(
+    Field::set(typedef::utf8_name()).len_min(1).unlisted().since(4).hazard(Hazard::MatchedValue).describe(
         "Names of the listeners on which the route is served. If null, the route is served on the ports of \
          `proxy_listen` and `stream_listen`.",
     )
@@ -279,29 +283,36 @@ fn endpoints() -> Field {
     let port = typedef::port().describe("Port to match. If null, any port matches.");
     let end = Shape::new(vec![("ip", ip), ("port", port)]);
     let end = end.check(Check::AtLeastOneOf(vec!["ip", "port"]));
-    Field::set(Field::record_of(end))
+    Field::set(Field::record_of(end)).hazard(Hazard::MatchedList)
 }
 
 fn methods() -> Field {
-    Field::set(typedef::http_method()).describe("HTTP methods to match. If null, any method matches.")
+    Field::set(typedef::http_method())
+        .hazard(Hazard::MatchedList)
+        .describe("HTTP methods to match. If null, any method matches.")
 }
 
 fn hosts() -> Field {
-    Field::array(typedef::route_host()).describe(
-        "Host names to match. A name may start or end with the wildcard `*`. If null, any host matches.",
-    )
+    Field::array(typedef::route_host())
+        .hazard(Hazard::MatchedList)
+        .describe(
+            "Host names to match. A name may start or end with the wildcard `*`. If null, any host matches.",
+        )
 }
 
 fn paths() -> Field {
-    Field::array(typedef::router_path()).describe(
-        "Path prefixes to match. A path that starts with `~` is a regular expression. If null, \
+    Field::array(typedef::router_path())
+        .hazard(Hazard::MatchedList)
+        .describe(
+            "Path prefixes to match. A path that starts with `~` is a regular expression. If null, \
          any path matches.",
-    )
+        )
 }
 
 fn headers() -> Field {
     typedef::headers(typedef::header_name_except_host())
         .masked(Masking::Condition)
+        .hazard(Hazard::MatchedValue)
         .describe(
             "Headers that the request must have, each with one of the listed values. A value that starts \
              with `~*` is a regular expression. With `router_flavor = traditional`, a regular expression \

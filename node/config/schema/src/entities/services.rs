@@ -6,6 +6,7 @@ use crate::{
     check::{Check, Match},
     entity::Entity,
     field::{Field, Shorthand},
+    hazard::{Hazard, Risk},
     record::{Record, value_at},
     typedef, websocket,
 };
@@ -21,22 +22,27 @@ const TLS_ONLY: [&str; 6] = [
     "tls_server_name",
 ];
 
+/// The risks of a field that decides whether the routes of the service are served, or whether their `backends` find it.
+const DECIDES_ROUTING: &[Risk] = &[Risk::Backend, Risk::Rules];
+
 const CONCURRENT: &str = "max_concurrent_requests";
 const WAITING: &str = "max_waiting_requests";
 
 pub(crate) fn table() -> Entity {
-    let table = Entity::table(
-        "services",
-        vec![
+    let table =
+        Entity::table(
+            "services",
+            vec![
             ("id", typedef::id()),
             ("created_at", typedef::created_at()),
             ("updated_at", typedef::updated_at()),
-            ("name", typedef::unique_name().describe("Name of the service.")),
+            ("name", typedef::unique_name().risks(DECIDES_ROUTING).describe("Name of the service.")),
             (
                 "retries",
                 Field::integer()
                     .between(0, 32767)
                     .default(5)
+.hazard(Hazard::UnlessRaised)
                     .describe("Maximum number of retries per request."),
             ),
             (
@@ -46,6 +52,7 @@ pub(crate) fn table() -> Entity {
                     .values_since(4, websocket::PROTOCOLS)
                     .required()
                     .default("http")
+.risks(DECIDES_ROUTING)
                     .describe("Protocol between gateway and service."),
             ),
             (
@@ -64,24 +71,28 @@ pub(crate) fn table() -> Entity {
             (
                 "path",
                 typedef::path()
+.risks(&[Risk::Request])
                     .describe("Optional prefix that is added to the path of each forwarded request."),
             ),
             (
                 "connect_timeout",
                 typedef::timeout_above_zero()
                     .default(60000)
+.hazard(Hazard::Timeout)
                     .describe("Timeout for connecting to the service, in ms."),
             ),
             (
                 "write_timeout",
                 typedef::timeout_above_zero()
                     .default(60000)
+.hazard(Hazard::Timeout)
                     .describe("Timeout between two successive writes to the service, in ms."),
             ),
             (
                 "read_timeout",
                 typedef::timeout_above_zero()
                     .default(60000)
+.hazard(Hazard::Timeout)
                     .describe("Timeout between two successive reads from the service, in ms."),
             ),
             ("tags", typedef::tags()),
@@ -123,26 +134,28 @@ pub(crate) fn table() -> Entity {
                 "enabled",
                 Field::boolean()
                     .required()
-                    .default(true)
+.default(true)
+.risks(DECIDES_ROUTING)
                     .describe("Whether the routes of the service are active."),
             ),
         ],
-    )
-    .found_by("name")
-    .shorthand(Shorthand::new("url", url(), expand_url))
-    .check(Check::custom(vec![CONCURRENT, WAITING], waiting_needs_limit))
-    .check(Check::conditional(
-        "protocol",
-        Match::one_of(["tcp", "tls", "udp", "grpc", "grpcs"]),
-        "path",
-        Match::eq(Value::Null),
-    ))
-    .check(Check::conditional(
-        "protocol",
-        Match::not_one_of(["http", "https"]),
-        "http2",
-        Match::eq(Value::Null),
-    ));
+        )
+        .risks(&[Risk::Backend])
+        .found_by("name")
+        .shorthand(Shorthand::new("url", url(), expand_url))
+        .check(Check::custom(vec![CONCURRENT, WAITING], waiting_needs_limit))
+        .check(Check::conditional(
+            "protocol",
+            Match::one_of(["tcp", "tls", "udp", "grpc", "grpcs"]),
+            "path",
+            Match::eq(Value::Null),
+        ))
+        .check(Check::conditional(
+            "protocol",
+            Match::not_one_of(["http", "https"]),
+            "http2",
+            Match::eq(Value::Null),
+        ));
     TLS_ONLY.into_iter().fold(table, |table, field| {
         table.check(Check::conditional(
             "protocol",

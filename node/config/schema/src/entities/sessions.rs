@@ -25,6 +25,7 @@ pub(crate) fn table() -> Entity {
             ("created_at", typedef::created_at()),
         ],
     )
+    .of_credentials()
     .found_by("session_id")
     .cached_by(vec!["session_id"])
     .with_ttl()

@@ -3,7 +3,7 @@
 //! A name may begin or end with `*`, and belongs to exactly one certificate. If several names match, the most specific
 //! name wins.
 
-use crate::{entity::Entity, typedef};
+use crate::{entity::Entity, hazard::Risk, typedef};
 
 pub(crate) fn table() -> Entity {
     Entity::table(
@@ -28,6 +28,7 @@ pub(crate) fn table() -> Entity {
             ),
         ],
     )
+    .risks(&[Risk::Backend, Risk::Certificates])
     .found_by("name")
     .pathless("certificate")
 }

@@ -7,6 +7,7 @@ use crate::{
     entity::Entity,
     field::{Field, OnDelete},
     field_errors::{FieldError, FieldErrors},
+    hazard::Risk,
     record::Record,
     typedef,
 };
@@ -61,6 +62,7 @@ pub(crate) fn table() -> Entity {
             ("tags", typedef::tags()),
         ],
     )
+    .risks(&[Risk::Backend])
     .found_by("target")
     .cached_by(vec!["upstream", "target"])
     .nested_only()

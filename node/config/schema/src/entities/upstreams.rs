@@ -8,6 +8,7 @@ use crate::{
     entity::Entity,
     field::{Field, Shorthand},
     field_errors::FieldError,
+    hazard::Risk,
     record::Record,
     typedef,
 };
@@ -128,7 +129,7 @@ pub(crate) fn table() -> Entity {
             ),
             (
                 "healthchecks",
-                healthchecks().describe("Health checks of the targets."),
+                healthchecks().risks(&[Risk::Backend, Risk::Silent]).describe("Health checks of the targets."),
             ),
             ("ejection_time", ejection_time()),
             ("max_ejection_percent", max_ejection_percent()),
@@ -156,6 +157,7 @@ pub(crate) fn table() -> Entity {
             ),
         ],
     )
+.risks(&[Risk::Backend])
     .found_by("name")
     .shorthand(Shorthand::new(
         "algorithm",

@@ -5,8 +5,8 @@ use super::plugin_secrets::PluginSecrets;
 use serde_json::Value;
 use std::collections::HashSet;
 use troop_catalog::parent_id;
-use troop_judge::{Versions, changed_fields, is_about_callers};
-use troop_schema::{Record, Registry};
+use troop_judge::{Versions, changed_fields};
+use troop_schema::{Admission, Entity, Record, Registry};
 use uuid::Uuid;
 
 /// Identifies an entity by its type name and its id.
@@ -21,6 +21,7 @@ pub(super) struct Revocations {
 struct Written {
     id: RecordId,
     revokes: bool,
+    is_about_callers: bool,
     /// The plugin name, if this entity is a plugin instance that the change creates or deletes. It is used to detect
     /// one instance replacing another.
     plugin: Option<String>,
@@ -47,7 +48,8 @@ impl Revocations {
         };
         self.records.push(Written {
             id: (entity.name(), id),
-            revokes: revokes(entity.name(), versions) || (is_plugin && self.secrets.add(registry, versions)),
+            is_about_callers: entity.admission().is_some(),
+            revokes: revokes(entity, versions) || (is_plugin && self.secrets.add(registry, versions)),
             plugin: only_version
                 .and_then(|record| record.get("name"))
                 .and_then(Value::as_str)
@@ -81,7 +83,7 @@ impl Revocations {
             });
             let must_stay = |record: &&Written| {
                 let (is_created, is_deleted) = (record.parents[0].is_none(), record.parents[1].is_none());
-                let replaces = is_about_callers(record.id.0)
+                let replaces = record.is_about_callers
                     && record
                         .parents_in(1)
                         .any(|parent_record| owners.contains(&parent_record));
@@ -112,9 +114,9 @@ impl Written {
 }
 
 /// Returns whether undoing the change to this entity would restore access that the change took away.
-fn revokes(entity: &str, versions: &Versions) -> bool {
-    match (entity, versions) {
-        (_, [None, _]) | ("consumers" | "consumer_groups", [_, Some(_)]) => false,
-        _ => is_about_callers(entity) && !changed_fields(versions).is_empty(),
+fn revokes(entity: &Entity, versions: &Versions) -> bool {
+    match (entity.admission(), versions) {
+        (None, _) | (_, [None, _]) | (Some(Admission::Caller), [_, Some(_)]) => false,
+        _ => !changed_fields(entity, versions).is_empty(),
     }
 }

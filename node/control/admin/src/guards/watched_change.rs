@@ -6,9 +6,9 @@ use crate::{context::ApiContext, error::ApiError, history::changed_at};
 use serde_json::Value;
 use std::sync::Arc;
 use troop_catalog::PLUGIN_CODE;
-use troop_judge::{Change, ChangedRecord, is_about_callers};
+use troop_judge::{Change, ChangedRecord};
 use troop_model::ENTITIES;
-use troop_schema::{Descriptors, Meaning, Record};
+use troop_schema::{Descriptors, Entity, Meaning, Record};
 use troop_stdx::clock::now_ms;
 use troop_store::{Key, ReadView};
 use troop_writer::{
@@ -88,7 +88,7 @@ impl WatchedChange {
             model.ids("routes").filter(is_seen).collect()
         });
         let change_of =
-            |part: &[&ChangedRecord<'_>]| Change::of(plugins, &model, part, Option::clone(&visible));
+            |part: &[&ChangedRecord<'_>]| Change::of(api.registry(), &model, part, Option::clone(&visible));
         let mut revocations = Revocations::default();
         for (entity, id, versions) in records {
             revocations.add(api.registry(), entity, *id, versions);
@@ -99,6 +99,12 @@ impl WatchedChange {
                 .iter()
                 .filter(|changed_record| !kept.contains(&(changed_record.0, changed_record.1))),
         );
+        let is_about_callers = |entity: &str| {
+            api.registry()
+                .entity(entity)
+                .and_then(Entity::admission)
+                .is_some()
+        };
         Ok(WatchedChange {
             change: change_of(&all),
             is_compiled: all.iter().any(|changed_record| {

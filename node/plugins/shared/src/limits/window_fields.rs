@@ -4,7 +4,9 @@ use super::window::Rate;
 use crate::redis_fields;
 use serde::Deserialize;
 use serde_json::Value;
-use troop_schema::{Check, Field, FieldError, InstanceLint, Match, PluginSchema, Shape, typedef, values_at};
+use troop_schema::{
+    Check, Field, FieldError, Hazard, InstanceLint, Match, PluginSchema, Shape, typedef, values_at,
+};
 
 /// The maximum number of windows per limit list. Each window costs every request one counter and two response headers.
 pub const WINDOWS_MAX: usize = 32;
@@ -38,7 +40,14 @@ pub fn window_size() -> Field {
 pub fn lists(about_limit: &'static str) -> [(&'static str, Field); 2] {
     let list = |elements| Field::array(elements).required().len_min(1).or_single();
     [
-        ("limit", list(limit()).describe(about_limit)),
+        (
+            "limit",
+            list(limit())
+                .hazard(Hazard::RateLimits {
+                    windows: "window_size",
+                })
+                .describe(about_limit),
+        ),
         (
             "window_size",
             list(window_size()).describe(

@@ -6,6 +6,7 @@
 use crate::{
     check::{Branch, Check},
     field::Field,
+    hazard::Hazard,
     masking_rule::{MASK, Masking},
     record::Record,
     secret_texts::with_secret_operands,
@@ -33,11 +34,13 @@ const MATCH_FIELDS: [&str; 7] = [
 pub(super) fn fields() -> [(&'static str, Field); 2] {
     let expression = Field::string()
         .masked(Masking::Expression)
+        .hazard(Hazard::MatchedValue)
         .describe("Expression that the request must match, instead of `hosts`, `paths` and so on.");
     let priority = Field::integer()
         .between(0.0, PRIORITY_MAX)
         .required()
         .default(0)
+        .hazard(Hazard::MatchedValue)
         .describe("Priority among routes with an `expression`; the highest priority is tried first.");
     [("expression", expression), ("priority", priority)]
 }

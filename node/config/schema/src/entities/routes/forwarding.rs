@@ -5,6 +5,7 @@ use crate::{
     check::Check,
     field::Field,
     field_errors::{FieldError, FieldErrors},
+    hazard::{Hazard, Risk},
     record::{Record, is_empty, value_at},
     typedef,
     validation_error::text,
@@ -19,7 +20,12 @@ const WEIGHT_MAX: u32 = 1_000_000;
 const RETRIES_MAX: u32 = 100;
 
 pub(super) fn fields() -> [(&'static str, Field); 4] {
-    let filters = filters::field().unlisted().since(4);
+    let filters = filters::field().unlisted().since(4).risks(&[
+        Risk::Rules,
+        Risk::Request,
+        Risk::Response,
+        Risk::Silent,
+    ]);
     [
         ("backends", backends()),
         (
@@ -84,7 +90,7 @@ fn backends() -> Field {
             ),
         ),
     ]);
-    typedef::short_list(backend.custom(fails_only_on_purpose), BACKENDS_MAX).unlisted().since(4).describe(
+    typedef::short_list(backend.custom(fails_only_on_purpose), BACKENDS_MAX).unlisted().since(4).risks(&[Risk::Backend, Risk::Rules]).describe(
         "Services among which the route's traffic is split by weight. This is an alternative to `service`.",
     )
 }
@@ -136,6 +142,7 @@ fn timeouts() -> Field {
     .nullable()
     .unlisted()
     .since(4)
+    .hazard(Hazard::Timeout)
     .describe(
         "Timeouts of this route. After a timeout the client gets a 504, or a truncated response if the \
          response has already begun.",
@@ -165,6 +172,7 @@ fn retry() -> Field {
     .nullable()
     .unlisted()
     .since(4)
+    .risks(&[Risk::Backend, Risk::Rules])
     .describe("Retry policy of this route. It overrides the service's `retries`.")
 }
 

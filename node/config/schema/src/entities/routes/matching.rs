@@ -5,6 +5,7 @@ use crate::{
     check::Check,
     field::{Field, Shape},
     field_errors::FieldError,
+    hazard::Hazard,
     masking_rule::Masking,
     record::{Record, is_empty, value_at},
     typedef,
@@ -36,6 +37,7 @@ pub(super) fn field() -> Field {
         .nullable()
         .unlisted()
         .since(4)
+        .hazard(Hazard::MatchedValue)
         .describe(
             "Matching rules, as an alternative to `paths`, `methods` and `headers`. Routes with `match` \
              are tried after all other routes. Among routes with `match`, the most specific is tried \
