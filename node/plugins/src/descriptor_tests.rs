@@ -74,3 +74,13 @@ fn a_plugin_that_is_replaced_or_not_enabled_keeps_its_descriptor() {
         assert!(replaced.descriptors().get(name).is_privileged(), "{name}");
     }
 }
+
+#[test]
+fn no_bundled_plugin_leaves_its_masking_to_the_names_of_its_fields() {
+    let guessed = crate::bundled().into_iter().flat_map(|plugin| {
+        let paths = plugin.schema().fields_masked_by_name().into_iter();
+        paths.map(move |path| format!("{path} of {}", plugin.name()))
+    });
+    let guessed = Vec::from_iter(guessed);
+    assert!(guessed.is_empty(), "declare how these are masked: {guessed:#?}");
+}

@@ -557,6 +557,10 @@ impl Entity {
         &self.shape
     }
 
+    pub(crate) fn shape_mut(&mut self) -> &mut Shape {
+        &mut self.shape
+    }
+
     /// Returns the subschemas if a string field selects them, as for plugins. Returns nothing for routes, whose
     /// subschema is selected by a list.
     pub(crate) fn subschemas_by_name(&self) -> impl Iterator<Item = Subschema<'_>> {

@@ -5,6 +5,7 @@
 //! rejected unless `len_min(0)` is set. A [`Shape`] is a set of fields with shorthands and checks.
 
 use crate::{
+    access::Access,
     check::Check,
     conversion::Conversion,
     deprecation::Deprecation,
@@ -80,6 +81,7 @@ pub struct Field {
     pub(crate) reported_not_unique: bool,
     pub(crate) secret: bool,
     pub(crate) masking: Masking,
+    pub(crate) access: Option<Access>,
     hazard: Option<Hazard>,
     pub(crate) requirements: Vec<Requirement>,
     pub(crate) referenceable: bool,
@@ -114,6 +116,7 @@ impl Field {
             reported_not_unique: false,
             secret: false,
             masking: Masking::Derived,
+            access: None,
             hazard: None,
             requirements: Vec::new(),
             referenceable: false,

@@ -12,6 +12,8 @@
 //! This crate does not read the store: unique names and existing references are checked in `troop-catalog`.
 //! Time and random bytes come from a [`WriteContext`].
 
+mod access;
+mod access_facts;
 mod check;
 mod conversion;
 mod defaults;
@@ -57,6 +59,7 @@ mod transform;
 mod troop_fields;
 pub mod ttl;
 pub mod typedef;
+mod undeclared_fields;
 mod validate;
 mod validation_error;
 mod validator_writes;
@@ -65,6 +68,7 @@ mod warning_code;
 mod websocket;
 mod write_context;
 
+pub use access_facts::AccessValues;
 pub use check::{Branch, Check, Match};
 pub use conversion::{Conversion, Convert};
 pub use descriptor::{Category, Descriptor, Descriptors, Effect, Meaning, Privilege, Property};

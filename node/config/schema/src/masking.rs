@@ -1,8 +1,8 @@
 //! Decides which values are hidden from readers who may not see secrets, and in diffs, histories, events and errors.
 //!
 //! Kong's schemas mark few fields as `encrypted`, and third-party plugins hardly any. So troop also masks fields that
-//! accept vault references, header values, fields that are named like a secret, and credentials in URLs. Names and
-//! vault references stay readable. `/schemas` reports none of this.
+//! accept vault references, header values, and credentials in URLs. Each field declares its `Masking`; for other people's
+//! plugins, `undeclared_fields.rs` fills it in. Names and vault references stay readable. `/schemas` reports none of this.
 
 mod messages;
 mod parts;

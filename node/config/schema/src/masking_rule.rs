@@ -8,11 +8,11 @@ pub const MASK: &str = "******";
 /// own.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Masking {
-    /// The whole value is masked if the field accepts vault references or is named like a secret. Otherwise only
+    /// The whole value is masked if the field accepts vault references. Otherwise only
     /// credentials in a URL are masked.
     #[default]
     Derived,
-    /// Nothing is masked, even if the field accepts vault references or is named like a secret.
+    /// Nothing is masked, even if the field accepts vault references.
     Never,
     Whole,
     /// Like [`Masking::Whole`], for the value of a header whose name is in the sibling field `name`.

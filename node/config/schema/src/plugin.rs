@@ -15,6 +15,7 @@ use crate::{
     level_rules::rules_of,
     record::Record,
     rule::{Custom, Rule},
+    undeclared_fields::{guess_access, guess_masking},
     websocket::{self, handshake_protocol},
 };
 use serde_json::{Value, json};
@@ -87,6 +88,30 @@ impl PluginSchema {
     pub fn described(mut self, descriptor: Descriptor) -> Self {
         self.descriptor = Some(descriptor);
         self
+    }
+
+    /// Fills in the facts that the fields do not declare, from their names. A [`Registry`](crate::Registry) does this for
+    /// every plugin. A plugin with a descriptor is taken to declare all fields that decide about access.
+    pub fn with_guessed_facts(mut self) -> Self {
+        guess_masking(&mut self.config);
+        guess_masking(&mut self.others);
+        for entity in &mut self.entities {
+            guess_masking(entity.shape_mut());
+        }
+        if !self.is_described() {
+            guess_access(&mut self.config);
+        }
+        self
+    }
+
+    /// Returns the paths of the fields that are masked only because of their names.
+    pub fn fields_masked_by_name(&self) -> Vec<String> {
+        let shapes = [&self.config, &self.others]
+            .into_iter()
+            .chain(self.entities.iter().map(Entity::shape));
+        shapes
+            .flat_map(|shape| guess_masking(&mut shape.clone()))
+            .collect()
     }
 
     /// Returns whether the plugin has a descriptor. Bundled plugins do, but a Lua plugin that replaces a bundled plugin

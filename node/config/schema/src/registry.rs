@@ -62,7 +62,7 @@ impl Registry {
     pub fn of_flavor(flavor: Flavor, plugins: Vec<PluginSchema>) -> Result<Self, RegistryError> {
         let mut by_plugin = BTreeMap::new();
         for plugin in plugins {
-            if let Some(duplicate) = by_plugin.insert(plugin.name(), plugin) {
+            if let Some(duplicate) = by_plugin.insert(plugin.name(), plugin.with_guessed_facts()) {
                 return Err(RegistryError::DuplicatePlugin(duplicate.name().into()));
             }
         }

@@ -144,6 +144,7 @@ pub fn path() -> Field {
         .starts_with("/")
         .match_none([("//", "must not have empty segments")])
         .custom(path::path)
+        .masked(Masking::Url)
 }
 
 /// Returns the field for an entry of a route's `paths`: a normalized prefix, or `~` followed by a regular expression.
@@ -244,7 +245,7 @@ pub fn cidr_v4() -> Field {
 
 /// Returns a field for a URL that must have a scheme and a host.
 pub fn url() -> Field {
-    Field::string().custom(address::url)
+    Field::string().custom(address::url).masked(Masking::Url)
 }
 
 /// Returns a field for a PEM certificate, optionally followed by its chain, or a vault reference.

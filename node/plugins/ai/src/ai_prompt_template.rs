@@ -14,7 +14,7 @@ use troop_plugins_shared::{
     log_fields,
     stop::{Stop, finish},
 };
-use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, Property};
+use troop_schema::{Category, Descriptor, Effect, Field, Masking, PluginSchema, Property};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Transforms)
     .summary("Clients fill in prepared prompts.")
@@ -42,7 +42,7 @@ impl Plugin for AiPromptTemplate {
             ),
             (
                 "template",
-                Field::string().required().describe(
+                Field::string().required().masked(Masking::Url).describe(
                     "The whole request body in JSON, with placeholders such as `{{topic}}` for the client's \
                      values.",
                 ),

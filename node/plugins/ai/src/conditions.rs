@@ -8,7 +8,7 @@ use serde_json::Value;
 use std::{net::IpAddr, sync::Arc};
 use troop_plugin_api::{ConsumerGroup, ConsumerGroups, Exchange, Misconfigured, PluginError};
 use troop_plugins_shared::config::wrong;
-use troop_schema::{Field, FieldError, typedef};
+use troop_schema::{Field, FieldError, Masking, typedef};
 
 const KINDS: [&str; 7] = [
     "consumer",
@@ -32,7 +32,7 @@ pub(crate) fn field(partitions: bool) -> Field {
         ),
         (
             "key",
-            Field::string().describe(
+            Field::string().masked(Masking::Whole).describe(
                 "What is compared with `values`. For the type `header`, give the name of the header. For \
                  `consumer`, give `id`, `username` or `custom_id`. For `consumer_group`, give `id` or \
                  `name`. If null, `values` may contain both ids and names of consumers or groups.",
@@ -40,7 +40,7 @@ pub(crate) fn field(partitions: bool) -> Field {
         ),
         (
             "values",
-            Field::array(Field::string()).describe(
+            Field::array(Field::string()).masked(Masking::Whole).describe(
                 "The condition is met if the request property selected by `type` has one of these values. \
                  For the type `ip`, a value can be a CIDR range. For the type `path`, a value also matches \
                  all paths below it. If null, any value matches.",

@@ -241,7 +241,7 @@ fn options() -> Field {
         ),
         (
             "upstream_path",
-            text("Path that replaces the provider's default path."),
+            text("Path that replaces the provider's default path.").masked(Masking::Url),
         ),
         ("gemini", gemini()),
         ("bedrock", bedrock()),
@@ -294,7 +294,7 @@ fn gemini() -> Field {
     Field::record(vec![
         (
             "api_endpoint",
-            text("Host of Vertex AI, such as `us-central1-aiplatform.googleapis.com`."),
+            text("Host of Vertex AI, such as `us-central1-aiplatform.googleapis.com`.").masked(Masking::Url),
         ),
         ("project_id", text("Project on Google Cloud.")),
         (

@@ -40,11 +40,13 @@ fn schema() -> PluginSchema {
             (
                 "allow",
                 Field::array(Field::string())
+                    .allow_list()
                     .describe("Groups whose consumers are allowed. Cannot be combined with `deny`."),
             ),
             (
                 "deny",
                 Field::array(Field::string())
+                    .deny_list()
                     .describe("Groups whose consumers are refused. Cannot be combined with `allow`."),
             ),
             (

@@ -58,7 +58,7 @@ fn call_fields() -> Vec<(&'static str, Field)> {
     vec![
         (
             "url",
-            url(UrlTemplate::of_authorizer).required().describe(
+            url(UrlTemplate::of_authorizer).required().masked(Masking::Url).describe(
                 "URL of the authorization server. Variables such as `$host` are allowed only in the query. \
                  As the one exception, the path may end with `$request_uri` if no query follows.",
             ),
@@ -159,7 +159,7 @@ fn decision_fields() -> Vec<(&'static str, Field)> {
         ),
         (
             "signin_url",
-            url(UrlTemplate::of_signin).describe(
+            url(UrlTemplate::of_signin).masked(Masking::Url).describe(
                 "URL to which the client is redirected when the authorization server returns 401. The URL \
                  may contain variables such as `$host`. If null, the client gets the 401.",
             ),

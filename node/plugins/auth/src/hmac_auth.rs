@@ -9,7 +9,7 @@ use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{anonymous, flag, hide_credentials, realm};
-use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, Property};
+use troop_schema::{Category, Descriptor, Effect, Field, Masking, PluginSchema, Property};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .summary("Clients sign their requests.")
@@ -56,6 +56,7 @@ fn schema() -> PluginSchema {
                 "enforce_headers",
                 Field::array(Field::string())
                     .default(json!([]))
+                    .masked(Masking::AfterName)
                     .describe("Headers that signatures must cover."),
             ),
             (

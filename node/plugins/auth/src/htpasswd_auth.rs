@@ -41,6 +41,7 @@ impl Plugin for HtpasswdAuth {
         let file = Field::string()
             .required()
             .referenceable()
+            .credential()
             .custom(|text| Ok(Users::parse(text.as_str().unwrap_or_default()).map(drop)?))
             .describe("Contents of an htpasswd file, with one line `NAME:HASH` for each user.");
         let fields = vec![

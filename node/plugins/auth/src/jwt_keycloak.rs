@@ -23,7 +23,7 @@ use troop_plugins_shared::{
     config::{anonymous, flag, named_header, run_on_preflight, wrong},
     named_file,
 };
-use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, Masking, Meaning, PluginSchema};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .summary("Clients send a token of Keycloak.")
@@ -86,6 +86,8 @@ fn fields() -> Vec<(&'static str, Field)> {
             texts()
                 .required()
                 .len_min(1)
+                .allow_list()
+                .masked(Masking::Url)
                 .describe("Issuers whose tokens are accepted, such as `https://idp.example/realms/shop`."),
         ),
         (
@@ -119,6 +121,7 @@ fn fields() -> Vec<(&'static str, Field)> {
             "well_known_template",
             Field::string()
                 .default("%s/.well-known/openid-configuration")
+                .masked(Masking::Url)
                 .describe("URL of the discovery document; `%s` is replaced with the issuer's URL."),
         ),
         (

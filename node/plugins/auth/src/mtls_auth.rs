@@ -108,6 +108,7 @@ fn trust_fields() -> Fields {
             Field::array(typedef::uuid())
                 .required()
                 .len_min(1)
+                .allow_list()
                 .describe("Ids of the CA certificates against which client certificates are verified."),
         ),
         (

@@ -83,6 +83,7 @@ fn schema() -> PluginSchema {
                 .unique()
                 .auto(Auto::Token)
                 .secret()
+                .credential()
                 .describe(
                     "Secret with which your login page requests codes and tokens on behalf of a user. If \
                      omitted, a random secret is generated.",

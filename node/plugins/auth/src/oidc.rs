@@ -18,7 +18,9 @@ use std::sync::Arc;
 use troop_jose::PUBLIC_KEY_ALGORITHMS;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{Milliseconds, is_header_name, secret};
-use troop_schema::{Category, Code, Descriptor, Effect, Field, InstanceLint, Meaning, PluginSchema, typedef};
+use troop_schema::{
+    Category, Code, Descriptor, Effect, Field, InstanceLint, Masking, Meaning, PluginSchema, typedef,
+};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .summary("OpenID Connect, with the settings that Kong's plugin of this name has.")
@@ -277,7 +279,7 @@ fn browser() -> Fields {
         ),
         (
             "redirect_uri_path",
-            Field::string().starts_with("/").describe(
+            Field::string().starts_with("/").masked(Masking::Url).describe(
                 "Path on the requested host to which the provider redirects the browser after login. If \
                  null, a login that starts at `/app` returns to `/app/`, and a login that starts at `/app/` \
                  returns to `/app`.",
@@ -285,7 +287,7 @@ fn browser() -> Fields {
         ),
         (
             "session_secret",
-            Field::string().referenceable().secret().describe(
+            Field::string().referenceable().secret().credential().describe(
                 "Secret that encrypts cookies. If null, the cluster generates keys and rotates them every \
                  week.",
             ),
@@ -294,12 +296,14 @@ fn browser() -> Fields {
             "logout_path",
             Field::string()
                 .default("/logout")
+                .masked(Masking::Url)
                 .describe("Request path that logs the user out."),
         ),
         (
             "redirect_after_logout_uri",
             Field::string()
                 .default("/")
+                .masked(Masking::Url)
                 .describe("URL to which the browser is redirected after logout."),
         ),
         (
@@ -315,7 +319,7 @@ fn browser() -> Fields {
         ),
         (
             "recovery_page_path",
-            Field::string().describe(
+            Field::string().masked(Masking::Url).describe(
                 "Page to which the browser is redirected after a provider error. If null, the client gets a \
                  500.",
             ),

@@ -26,7 +26,9 @@ use troop_plugins_shared::{
     config::{flag, named_header, secret, wrong},
     named_file,
 };
-use troop_schema::{Category, Descriptor, Effect, Field, InstanceLint, Meaning, PluginSchema, typedef};
+use troop_schema::{
+    Category, Descriptor, Effect, Field, InstanceLint, Masking, Meaning, PluginSchema, typedef,
+};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .summary("OpenID Connect, with the settings that Kong's plugin of this name has.")
@@ -180,14 +182,16 @@ fn clients() -> Fields {
             secret(
                 "Secret that encrypts cookies. If null, the cluster generates keys and rotates them every \
                  week.",
-            ),
+            )
+            .credential(),
         ),
         (
             "cookie_block_key_hex",
             secret(
                 "Secret that is combined with `cookie_hash_key_hex` to derive the key that encrypts \
                  cookies.",
-            ),
+            )
+            .credential(),
         ),
         (
             "session_lifetime_seconds",
@@ -245,6 +249,7 @@ fn clients() -> Fields {
             "logout_path",
             Field::string()
                 .default("/logout")
+                .masked(Masking::Url)
                 .describe("Request path that logs the user out."),
         ),
         (

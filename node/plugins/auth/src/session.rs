@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_schema::{
-    Auto, Category, Descriptor, Effect, Field, InstanceLint, PluginSchema, Property, Record, Shorthand,
-    typedef,
+    Auto, Category, Descriptor, Effect, Field, InstanceLint, Masking, PluginSchema, Property, Record,
+    Shorthand, typedef,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Transforms)
@@ -72,6 +72,7 @@ fn schema() -> PluginSchema {
                     .auto(Auto::UnreportedToken)
                     .secret()
                     .referenceable()
+                    .credential()
                     .describe(
                         "Secret from which the cookies' encryption key is derived. If omitted, a random \
                          secret is generated.",
@@ -129,7 +130,7 @@ fn schema() -> PluginSchema {
             ("cookie_name", text("session", "Name of the cookie.")),
             (
                 "cookie_path",
-                text("/", "Path for which browsers send the cookie."),
+                text("/", "Path for which browsers send the cookie.").masked(Masking::Url),
             ),
             (
                 "cookie_domain",

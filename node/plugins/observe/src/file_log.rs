@@ -6,7 +6,7 @@ use crate::log_queue::{LogPlugin, QueueOptions, Read, fields_field};
 use std::sync::Arc;
 use troop_plugin_api::{Plugin, Scripts};
 use troop_plugins_shared::config::flag;
-use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, Privilege, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, Masking, PluginSchema, Privilege, typedef};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
     .summary("Each request is logged to a file.")
@@ -28,6 +28,7 @@ fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
                     .required()
                     .matches(r"^[^*&%\\`]+$")
                     .err("not a valid filename")
+                    .masked(Masking::Url)
                     .describe("Path of the log file on each node."),
             ),
             (

@@ -11,7 +11,7 @@ use crate::{
 use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Node, Plugin, Setup};
-use troop_schema::{Category, Descriptor, Effect, Field, FieldError, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, FieldError, Masking, PluginSchema, typedef};
 use troop_telemetry::Exposition;
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
@@ -76,7 +76,13 @@ fn static_tags() -> Field {
                 .not_one_of(RESERVED_TAGS)
                 .describe("Name of the tag."),
         ),
-        ("value", Field::string().required().describe("Value of the tag.")),
+        (
+            "value",
+            Field::string()
+                .required()
+                .masked(Masking::Whole)
+                .describe("Value of the tag."),
+        ),
     ]);
     let distinct = |tags: &Value| {
         let names = tags.as_array().into_iter().flatten().map(|tag| &tag["name"]);

@@ -40,14 +40,14 @@ fn schema() -> PluginSchema {
         vec![
             (
                 "allow",
-                patterns().describe(
+                patterns().allow_list().describe(
                     "A client is allowed if its `User-Agent` matches one of these regular expressions. This \
                      list takes precedence over `deny` and the built-in list of known bots.",
                 ),
             ),
             (
                 "deny",
-                patterns().describe(
+                patterns().deny_list().describe(
                     "A client is rejected if its `User-Agent` matches one of these regular expressions, or \
                      belongs to a known bot.",
                 ),

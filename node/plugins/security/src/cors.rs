@@ -8,7 +8,8 @@ use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::{config::flag, pattern};
 use troop_schema::{
-    Category, Code, Descriptor, Effect, Field, FieldError, InstanceLint, Meaning, PluginSchema, values_at,
+    Category, Code, Descriptor, Effect, Field, FieldError, InstanceLint, Masking, Meaning, PluginSchema,
+    values_at,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Transforms)
@@ -55,14 +56,14 @@ fn schema() -> PluginSchema {
             ),
             (
                 "headers",
-                Field::array(Field::string()).describe(
+                Field::array(Field::string()).masked(Masking::AfterName).describe(
                     "Headers that cross-origin requests may have. If null, every header that a preflight \
                      asks for is allowed.",
                 ),
             ),
             (
                 "exposed_headers",
-                Field::array(Field::string()).describe(
+                Field::array(Field::string()).masked(Masking::AfterName).describe(
                     "Response headers that cross-origin scripts may read, in addition to the CORS-safelisted \
                      headers.",
                 ),

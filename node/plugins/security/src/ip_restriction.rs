@@ -37,7 +37,7 @@ fn schema() -> PluginSchema {
         vec![
             (
                 "allow",
-                Field::array(typedef::ip_or_cidr()).describe(
+                Field::array(typedef::ip_or_cidr()).allow_list().describe(
                     "IP addresses and ranges of allowed clients. If null, all clients that are not in \
                      `deny` are allowed.",
                 ),
@@ -45,6 +45,7 @@ fn schema() -> PluginSchema {
             (
                 "deny",
                 Field::array(typedef::ip_or_cidr())
+                    .deny_list()
                     .describe("IP addresses and ranges of clients to refuse, even if `allow` contains them."),
             ),
             (

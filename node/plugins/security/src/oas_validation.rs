@@ -74,7 +74,7 @@ fn fields() -> Vec<(&'static str, Field)> {
         ),
         (
             "custom_base_path",
-            Field::string().starts_with("/").describe(
+            Field::string().starts_with("/").masked(Masking::Url).describe(
                 "Base path that replaces the paths in the OpenAPI document's `servers`, if \
                  `include_base_path` is on.",
             ),

@@ -30,7 +30,7 @@ impl Plugin for StandardWebhooks {
             vec![
                 (
                     "secret_v1",
-                    Field::string().required().secret().referenceable().describe(
+                    Field::string().required().secret().referenceable().credential().describe(
                         "Webhook signing secret. The plugin uses this text as the HMAC key exactly as you \
                          enter it. It neither removes a `whsec_` prefix nor decodes Base64.",
                     ),

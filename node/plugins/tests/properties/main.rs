@@ -5,6 +5,7 @@
 mod accepted;
 mod affected;
 mod changes;
+mod credentials;
 mod following;
 mod node;
 mod refusals;

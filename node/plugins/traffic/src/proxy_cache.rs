@@ -24,7 +24,9 @@ use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{AdminEndpoints, Handler, Misconfigured, Node, Plugin, Setup};
 use troop_plugins_shared::config::flag;
-use troop_schema::{Category, Check, Descriptor, Effect, Field, PluginSchema, Property, Record, typedef};
+use troop_schema::{
+    Category, Check, Descriptor, Effect, Field, Masking, PluginSchema, Property, Record, typedef,
+};
 use troop_telemetry::{Exposition, metric};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Transforms)
@@ -201,7 +203,7 @@ fn schema() -> PluginSchema {
             ),
             (
                 "vary_headers",
-                Field::array(Field::string()).describe(
+                Field::array(Field::string()).masked(Masking::AfterName).describe(
                     "Request headers that are part of the cache key, in addition to the headers in the \
                      response's `Vary`.",
                 ),

@@ -101,7 +101,12 @@ fn entries(entry: Field, edition: Edition, masking: Masking) -> Field {
 fn removed() -> Field {
     Field::record(vec![
         ("body", list(Field::string()).describe("Body fields to remove.")),
-        ("headers", list(removed_header()).describe("Headers to remove.")),
+        (
+            "headers",
+            list(removed_header())
+                .masked(Masking::AfterName)
+                .describe("Headers to remove."),
+        ),
         (
             "querystring",
             list(Field::string()).describe("Query arguments to remove."),
@@ -138,7 +143,8 @@ fn replaced(scripts: &Arc<dyn Scripts>, edition: Edition) -> Field {
     let uri = Field::string().custom(move |value| check_template(text(value), &*checker));
     members.push((
         "uri",
-        uri.describe("Replaces the path of the request to the service. If null, the path is unchanged."),
+        uri.masked(Masking::Url)
+            .describe("Replaces the path of the request to the service. If null, the path is unchanged."),
     ));
     Field::record(members).describe("Values to replace if they are present in the request.")
 }
@@ -154,6 +160,7 @@ fn members(scripts: &Arc<dyn Scripts>, edition: Edition) -> Vec<(&'static str, F
         (
             "headers",
             entries(header(scripts), edition, Masking::AfterName)
+                .masked(Masking::AfterName)
                 .describe("Names and new values of headers, each in the form `name:value`."),
         ),
         (

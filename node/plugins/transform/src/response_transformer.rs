@@ -75,7 +75,12 @@ fn removed() -> Vec<(&'static str, Field)> {
             "json",
             list(Field::string()).describe("JSON body fields to remove."),
         ),
-        ("headers", list(Field::string()).describe("Headers to remove.")),
+        (
+            "headers",
+            list(Field::string())
+                .masked(Masking::AfterName)
+                .describe("Headers to remove."),
+        ),
     ]
 }
 
@@ -110,7 +115,9 @@ fn values() -> Vec<(&'static str, Field)> {
         ),
         (
             "headers",
-            list(named()).describe("Names and new values of headers, each in the form `name:value`."),
+            list(named())
+                .masked(Masking::AfterName)
+                .describe("Names and new values of headers, each in the form `name:value`."),
         ),
     ]
 }

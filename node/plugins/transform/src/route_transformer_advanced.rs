@@ -11,7 +11,9 @@ use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Scripts, Setup};
 use troop_plugins_shared::config::{flag, refuse_foreign};
-use troop_schema::{Category, Check, Code, Descriptor, Effect, Field, InstanceLint, Meaning, PluginSchema};
+use troop_schema::{
+    Category, Check, Code, Descriptor, Effect, Field, InstanceLint, Masking, Meaning, PluginSchema,
+};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Reroutes)
     .summary("Templates give another host, port or path.")
@@ -82,7 +84,7 @@ impl Plugin for RouteTransformerAdvanced {
             ),
             (
                 "path",
-                path.describe(
+                path.masked(Masking::Url).describe(
                     "Replaces the whole path of the request to the service. The value may contain `$(...)` \
                      template expressions. If null, the path is unchanged.",
                 ),

@@ -344,7 +344,7 @@ fn intern(name: &str) -> &'static str {
 }
 
 fn with_schema(plugin: Arc<dyn Plugin>) -> (Arc<dyn Plugin>, Arc<PluginSchema>) {
-    let schema = Arc::new(plugin.schema());
+    let schema = Arc::new(plugin.schema().with_guessed_facts());
     (plugin, schema)
 }
 

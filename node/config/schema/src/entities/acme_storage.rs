@@ -3,6 +3,7 @@
 use crate::{
     entity::Entity,
     field::{Auto, Field},
+    masking_rule::Masking,
     typedef,
 };
 
@@ -17,6 +18,7 @@ pub(crate) fn table() -> Entity {
                     .required()
                     .unique()
                     .auto(Auto::Token)
+                    .masked(Masking::Whole)
                     .describe("Key under which the value is stored."),
             ),
             (

@@ -7,6 +7,7 @@ use crate::{
     entity::Entity,
     field::{Field, Shorthand},
     hazard::{Hazard, Risk},
+    masking_rule::Masking,
     record::{Record, value_at},
     typedef, websocket,
 };
@@ -241,7 +242,9 @@ fn waiting_needs_limit(service: &Record) -> Result<(), String> {
 }
 
 fn url() -> Field {
-    Field::string().describe("Sets `protocol`, `host`, `port` and `path` at once. Not returned in responses.")
+    Field::string()
+        .masked(Masking::Url)
+        .describe("Sets `protocol`, `host`, `port` and `path` at once. Not returned in responses.")
 }
 
 /// Expands the `url` shorthand into `protocol`, `host`, `port` and `path`. Kong: a part that the URL lacks becomes null

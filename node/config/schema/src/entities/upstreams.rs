@@ -9,6 +9,7 @@ use crate::{
     field::{Field, Shorthand},
     field_errors::FieldError,
     hazard::Risk,
+    masking_rule::Masking,
     record::Record,
     typedef,
 };
@@ -432,6 +433,7 @@ fn active() -> Field {
         (
             "headers",
             typedef::headers(typedef::header_name())
+                .masked(Masking::Whole)
                 .describe("Additional headers to send with active health checks."),
         ),
         (

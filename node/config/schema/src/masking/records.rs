@@ -41,25 +41,15 @@ impl Field {
         )
     }
 
-    fn masking_by_name(&self, name: &str) -> Masking {
-        match &self.kind {
-            _ if secret_texts::names_a_secret(name) => Masking::Whole,
-            Kind::Map(..) if secret_texts::names_headers(name) => Masking::Whole,
-            Kind::Array(_) | Kind::Set(_) if secret_texts::names_headers(name) => Masking::AfterName,
-            // A unique field is not masked, because that would make different records indistinguishable.
-            _ if self.unique => Masking::Never,
-            _ if secret_texts::names_a_url(name) => Masking::Url,
-            _ => Masking::Derived,
-        }
-    }
-
-    /// Returns the masking that applies to this field. `outer` is the default that follows from the field's name, or
-    /// from the list or map that contains it.
+    /// Returns the masking that applies to this field. `outer` is the masking of the list or map that
+    /// contains it.
     fn masking_below(&self, outer: Masking) -> Masking {
         let is_choice = || self.rules.iter().any(|rule| matches!(rule, Rule::OneOf(_)));
         match self.masking {
-            Masking::Derived if self.referenceable => Masking::Whole,
-            Masking::Derived if is_choice() => Masking::Never,
+            Masking::Derived | Masking::Url if self.referenceable => Masking::Whole,
+            Masking::Derived | Masking::Url if outer == Masking::Whole && !is_choice() => outer,
+            // A unique field is not masked, because that would make different records indistinguishable.
+            Masking::Derived if is_choice() || self.unique => Masking::Never,
             Masking::Derived => outer,
             explicit => explicit,
         }
@@ -106,9 +96,8 @@ impl Registry {
 impl Entity {
     /// Returns whether the identifying field `name` is itself a secret, as an API key is.
     pub fn is_secret_key(&self, name: &str) -> bool {
-        let is_hidden = |field: &Field| {
-            field.secret || field.masking_below(field.masking_by_name(name)) == Masking::Whole
-        };
+        let is_hidden =
+            |field: &Field| field.secret || field.masking_below(Masking::Derived) == Masking::Whole;
         self.run_time_key() == Some(name) || self.field(name).is_some_and(is_hidden)
     }
 
@@ -218,7 +207,7 @@ impl<'a> Walk<'a> {
         for (name, value) in record.iter_mut().filter(|(_, value)| !value.is_null()) {
             let outer = self.enter(name);
             match field_of(layers, name) {
-                Some((name, field)) => self.value(field, field.masking_by_name(name), &beside, value),
+                Some(field) => self.value(field, Masking::Derived, &beside, value),
                 // The plugin's schema has changed and does not have this field any more, so it is masked in case it is
                 // a secret.
                 None if is_nested => self.hide_whole(None, value),
@@ -307,17 +296,13 @@ fn may_hold_misplaced_secret(field: &Field, masking: Masking, value: &Value) -> 
     }
 }
 
-/// Returns the name and definition of the field for the member `name`. A deprecated name resolves to the field that
-/// replaces it.
-fn field_of<'a>(layers: Layers<'a>, name: &'a str) -> Option<(&'a str, &'a Field)> {
-    if let Some(field) = layers.field(name) {
-        return Some((name, field));
-    }
-    let shorthand = layers.shorthands().find(|shorthand| shorthand.name == name)?;
-    let replacement = shorthand
-        .new_path()
-        .and_then(|path| Some((path.rsplit('.').next()?, layers.field_at(path)?)));
-    replacement.or(Some((name, &shorthand.field)))
+/// Returns the definition of the field for the member `name`. A deprecated name resolves to the field that replaces it.
+fn field_of<'a>(layers: Layers<'a>, name: &str) -> Option<&'a Field> {
+    layers.field(name).or_else(|| {
+        let shorthand = layers.shorthands().find(|shorthand| shorthand.name == name)?;
+        let replacement = shorthand.new_path().and_then(|path| layers.field_at(path));
+        Some(replacement.unwrap_or(&shorthand.field))
+    })
 }
 
 #[cfg(test)]

@@ -96,7 +96,13 @@ mod tests {
 
     #[test]
     fn an_added_value_is_hidden_if_its_name_or_its_length_suggests_a_credential() {
-        let plugin = PluginSchema::new("p", vec![("headers", Field::array(Field::string()))]);
+        let plugin = PluginSchema::new(
+            "p",
+            vec![(
+                "headers",
+                Field::array(Field::string()).masked(Masking::AfterName),
+            )],
+        );
         for (entry, expected) in [
             ("client_secret:abc", Some("abc")),
             ("x-tenant: 12345678", Some("12345678")),

@@ -242,7 +242,7 @@ fn request_of_tool() -> Fields {
         ),
         (
             "path",
-            Field::string().describe(
+            Field::string().masked(Masking::Url).describe(
                 "Path that the plugin requests from the gateway when a client calls the tool. Write path \
                  parameters as `{name}`. A path without a leading slash is relative to the path of the route \
                  on which the tool is defined.",

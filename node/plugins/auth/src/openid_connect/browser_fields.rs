@@ -7,7 +7,7 @@ use super::{
 use crate::openid::config::texts;
 use serde_json::json;
 use troop_plugins_shared::config::flag;
-use troop_schema::{Field, typedef};
+use troop_schema::{Field, Masking, typedef};
 
 pub(super) fn of_browsers() -> Fields {
     [browser(), refusals()].concat()
@@ -20,7 +20,7 @@ fn browser() -> Fields {
     vec![
         (
             "session_secret",
-            Field::string().referenceable().secret().describe(
+            Field::string().referenceable().secret().credential().describe(
                 "Secret that encrypts cookies. If null, the cluster generates keys and rotates them every \
                  week.",
             ),
@@ -48,6 +48,7 @@ fn browser() -> Fields {
             "session_cookie_path",
             Field::string()
                 .default("/")
+                .masked(Masking::Url)
                 .describe("Path of the session cookie."),
         ),
         (
@@ -120,7 +121,7 @@ fn browser() -> Fields {
         ),
         (
             "authorization_query_args_values",
-            texts().describe(
+            texts().masked(Masking::Whole).describe(
                 "Values of the arguments named in `authorization_query_args_names`, in the same order.",
             ),
         ),
@@ -161,7 +162,7 @@ fn browser() -> Fields {
         ),
         (
             "login_redirect_uri",
-            texts().describe(
+            texts().masked(Masking::Url).describe(
                 "URL to which the browser is redirected after login, if `login_action` is `redirect`.",
             ),
         ),
@@ -190,7 +191,9 @@ fn browser() -> Fields {
         ),
         (
             "logout_redirect_uri",
-            texts().describe("URL to which the provider redirects the browser after logout."),
+            texts()
+                .masked(Masking::Url)
+                .describe("URL to which the provider redirects the browser after logout."),
         ),
     ]
 }
@@ -211,15 +214,21 @@ fn refusals() -> Fields {
         ),
         (
             "unauthorized_redirect_uri",
-            texts().describe("URL to which clients are redirected instead of getting a 401."),
+            texts()
+                .masked(Masking::Url)
+                .describe("URL to which clients are redirected instead of getting a 401."),
         ),
         (
             "forbidden_redirect_uri",
-            texts().describe("URL to which clients are redirected instead of getting a 403."),
+            texts()
+                .masked(Masking::Url)
+                .describe("URL to which clients are redirected instead of getting a 403."),
         ),
         (
             "unexpected_redirect_uri",
-            texts().describe("URL to which clients are redirected instead of getting a 500."),
+            texts()
+                .masked(Masking::Url)
+                .describe("URL to which clients are redirected instead of getting a 500."),
         ),
         (
             "display_errors",

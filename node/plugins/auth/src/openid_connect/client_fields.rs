@@ -23,6 +23,12 @@ fn clients() -> Fields {
             "client_secret",
             Field::array(Field::string().referenceable().secret())
                 .or_single()
+                // With that setting, whoever knows the secret can sign a token that is accepted.
+                .credential_if(|config| {
+                    config
+                        .get("enable_hs_signatures")
+                        .is_some_and(|is_on| is_on == true)
+                })
                 .describe("Client secrets, one for each entry of `client_id`."),
         ),
         (
@@ -75,7 +81,9 @@ fn clients() -> Fields {
         ),
         (
             "token_post_args_values",
-            texts().describe("Values of the arguments named in `token_post_args_names`, in the same order."),
+            texts()
+                .masked(Masking::Whole)
+                .describe("Values of the arguments named in `token_post_args_names`, in the same order."),
         ),
     ]
 }
@@ -134,21 +142,24 @@ fn certificates() -> Fields {
         ),
         (
             "mtls_token_endpoint",
-            url("URL of the token endpoint for mutual TLS. If null, it is read from the discovery document."),
+            url("URL of the token endpoint for mutual TLS. If null, it is read from the discovery document.")
+                .masked(Masking::Url),
         ),
         (
             "mtls_introspection_endpoint",
             url(
                 "URL of the introspection endpoint for mutual TLS. If null, it is read from the discovery \
                  document.",
-            ),
+            )
+            .masked(Masking::Url),
         ),
         (
             "mtls_revocation_endpoint",
             url(
                 "URL of the revocation endpoint for mutual TLS. If null, it is read from the discovery \
                  document.",
-            ),
+            )
+            .masked(Masking::Url),
         ),
     ]
 }

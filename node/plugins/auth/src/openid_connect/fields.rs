@@ -70,35 +70,41 @@ fn provider() -> Fields {
         ),
         (
             "http_proxy",
-            url("HTTP proxy for `http` requests to the provider."),
+            url("HTTP proxy for `http` requests to the provider.").masked(Masking::Url),
         ),
         (
             "https_proxy",
-            url("HTTP proxy for `https` requests to the provider."),
+            url("HTTP proxy for `https` requests to the provider.").masked(Masking::Url),
         ),
         (
             "authorization_endpoint",
-            url("URL of the authorization endpoint. If null, it is read from the discovery document."),
+            url("URL of the authorization endpoint. If null, it is read from the discovery document.")
+                .masked(Masking::Url),
         ),
         (
             "token_endpoint",
-            url("URL of the token endpoint. If null, it is read from the discovery document."),
+            url("URL of the token endpoint. If null, it is read from the discovery document.")
+                .masked(Masking::Url),
         ),
         (
             "introspection_endpoint",
-            url("URL of the token introspection endpoint. If null, it is read from the discovery document."),
+            url("URL of the token introspection endpoint. If null, it is read from the discovery document.")
+                .masked(Masking::Url),
         ),
         (
             "userinfo_endpoint",
-            url("URL of the user info endpoint. If null, it is read from the discovery document."),
+            url("URL of the user info endpoint. If null, it is read from the discovery document.")
+                .masked(Masking::Url),
         ),
         (
             "revocation_endpoint",
-            url("URL of the token revocation endpoint. If null, it is read from the discovery document."),
+            url("URL of the token revocation endpoint. If null, it is read from the discovery document.")
+                .masked(Masking::Url),
         ),
         (
             "end_session_endpoint",
-            url("URL of the provider's logout endpoint. If null, it is read from the discovery document."),
+            url("URL of the provider's logout endpoint. If null, it is read from the discovery document.")
+                .masked(Masking::Url),
         ),
         (
             "extra_jwks_uris",
@@ -108,7 +114,9 @@ fn provider() -> Fields {
         ),
         (
             "issuers_allowed",
-            texts().describe("Issuers other than `issuer` whose tokens are also accepted."),
+            texts()
+                .allow_list()
+                .describe("Issuers other than `issuer` whose tokens are also accepted."),
         ),
         (
             "using_pseudo_issuer",
@@ -134,7 +142,7 @@ fn provider() -> Fields {
         ),
         (
             "cache_tokens_salt",
-            Field::string().describe(
+            Field::string().masked(Masking::Whole).describe(
                 "An arbitrary string that you can change to clear the cached tokens on all nodes. Any other \
                  change to the plugin's `config` clears them too.",
             ),

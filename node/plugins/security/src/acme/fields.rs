@@ -3,7 +3,7 @@
 use super::dns;
 use serde_json::Value;
 use troop_plugins_shared::{config::flag, redis_fields};
-use troop_schema::{Check, Field, FieldError, Match, PluginSchema, Shape, Shorthand, typedef};
+use troop_schema::{Check, Field, FieldError, Masking, Match, PluginSchema, Shape, Shorthand, typedef};
 use troop_web::local_names::{LOCAL_DOMAINS, is_local};
 
 pub(super) const LETS_ENCRYPT: [&str; 2] = [
@@ -208,7 +208,7 @@ fn storage_config() -> Field {
         ("https", switch(false)),
         ("host", typedef::host().describe(UNUSED)),
         ("port", port()),
-        ("kv_path", text()),
+        ("kv_path", text().masked(Masking::Url)),
         ("timeout", number()),
         ("token", token()),
     ];
@@ -221,9 +221,9 @@ fn storage_config() -> Field {
         ("tls_verify", switch(true)),
         ("tls_server_name", text()),
         ("auth_method", method),
-        ("auth_path", text()),
+        ("auth_path", text().masked(Masking::Url)),
         ("auth_role", text()),
-        ("jwt_path", text()),
+        ("jwt_path", text().masked(Masking::Url)),
     ]);
     record(vec![
         (

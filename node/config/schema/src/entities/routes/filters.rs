@@ -156,7 +156,7 @@ fn path() -> Field {
         ),
         (
             "template",
-            Field::string().describe(
+            Field::string().masked(Masking::Url).describe(
                 "Template that replaces the whole path and may include a query. `$1` to `$9` insert the \
                  capture groups of the matched path, and `$$` inserts a literal `$`.",
             ),

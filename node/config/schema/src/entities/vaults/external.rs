@@ -3,6 +3,7 @@
 use crate::{
     check::{Check, Match},
     field::{Field, Shape},
+    masking_rule::Masking,
     typedef,
 };
 
@@ -51,7 +52,9 @@ pub(super) fn hashicorp() -> Shape {
         ("kube_role", text("Role for the method `kubernetes`.")),
         (
             "kube_auth_path",
-            text("Path of that method.").default("kubernetes"),
+            text("Path of that method.")
+                .default("kubernetes")
+                .masked(Masking::Url),
         ),
         (
             "kube_api_token_file",
@@ -59,7 +62,9 @@ pub(super) fn hashicorp() -> Shape {
         ),
         (
             "approle_auth_path",
-            text("Path of the method `approle`.").default("approle"),
+            text("Path of the method `approle`.")
+                .default("approle")
+                .masked(Masking::Url),
         ),
         ("approle_role_id", credential("Role id for that method.")),
         ("approle_secret_id", credential("Secret id for that method.")),

@@ -176,6 +176,21 @@ async fn a_guard_undoes_everything_but_a_revocation() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_guard_undoes_an_edit_of_a_script_although_scripts_are_masked() {
+    let old = changed(
+        document(true, false),
+        "quiet script",
+        (0, 6.0),
+        &mut SmallRng::seed_from_u64(0),
+    );
+    let mut new = old.clone();
+    new["services"][0]["plugins"][4]["config"]["access"] = json!(["-- 100"]);
+    let mut run = Run::start(3, &old, quiet_traffic()).await;
+    let guard = run.change(&new, "guard=30s").await;
+    check(&mut run, guard, "undone", "the plugin pre-function fails").await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_harmless_guard_outlives_a_bad_change_beside_it() {
     for argument in ["rollout=30s", "guard=30s"] {
         let (mut run, harmless) = (start(vec![shop(90.0, &EVEN)]).await, with("request header", 0));

@@ -13,7 +13,7 @@ use serde_json::Value;
 use std::{sync::Arc, time::Duration};
 use troop_admin::Options;
 use troop_api_types::guards::{RolloutNodeState, RolloutReport};
-use troop_schema::{Field, Flavor, PluginSchema};
+use troop_schema::{Field, Flavor, Masking, PluginSchema};
 use troop_store::{MemoryStore, read};
 use troop_traffic::Routing;
 use troop_writer::guards::StoredGuard;
@@ -47,7 +47,8 @@ pub struct Run {
 impl Run {
     pub async fn start(nodes: usize, document: &Value, traffic: Traffic) -> Run {
         let store = Arc::new(MemoryStore::new());
-        let script = PluginSchema::new("pre-function", vec![("access", Field::array(Field::string()))]);
+        let scripts = Field::array(Field::string().masked(Masking::Whole));
+        let script = PluginSchema::new("pre-function", vec![("access", scripts)]);
         let admin =
             TestAdmin::with_plugins(Flavor::default(), vec![script], store.clone(), Options::default());
         let loaded = admin.post("/config", document.clone()).await;

@@ -2,7 +2,7 @@
 //! same providers.
 
 use super::provider::{DEFAULT_PROPAGATION_TIMEOUT_S, DEFAULT_TSIG_ALGORITHM};
-use troop_schema::{Check, Field, Match, typedef};
+use troop_schema::{Check, Field, Masking, Match, typedef};
 
 pub(crate) fn field() -> Field {
     let provider = Field::string()
@@ -45,6 +45,7 @@ fn of_name_server() -> Vec<(&'static str, Field)> {
         (
             "tsig_key",
             Field::string()
+                .masked(Masking::Whole)
                 .describe("Name of the TSIG key with which the `rfc2136` provider signs DNS updates."),
         ),
         (
