@@ -212,8 +212,7 @@ async fn a_harmless_guard_outlives_a_bad_change_just_before_it() {
     let harmless = changed(bad, "request header", (0, 0.0), &mut SmallRng::seed_from_u64(0));
     let guard = run.change(&harmless, "guard=30s").await;
     check(&mut run, other, "undone", "").await;
-    // The nodes of this test serve whole documents, so they cannot go on with the second change without the first.
-    assert_eq!(run.guard(guard).await["state"], "pending");
+    check(&mut run, guard, "passed", "").await;
 }
 
 /// Six clients send six requests a second in all, of which 7 % fail anyway. The first client is a browser, and the second

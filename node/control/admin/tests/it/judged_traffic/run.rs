@@ -34,6 +34,10 @@ pub struct Run {
     pub second: i64,
     /// Each document that was written, after the revision of that write. The first one is the original.
     documents: Vec<(u64, Proxy)>,
+    /// For each document, the configuration that was in effect before it was written, and the document itself.
+    edits: Vec<[Value; 2]>,
+    /// The configuration that all nodes serve.
+    in_effect: Value,
     /// The index of the document that all nodes serve, and the revision at which they compiled it.
     served: (usize, u64),
     /// The roll-out that is staged, with the share of each node.
@@ -63,6 +67,8 @@ impl Run {
             traffic,
             second: -PAST_S,
             documents: vec![(0, Proxy::of(document))],
+            edits: vec![[document.clone(), document.clone()]],
+            in_effect: document.clone(),
             served: (0, 0),
             staged: None,
             worlds: Default::default(),
@@ -89,6 +95,7 @@ impl Run {
         assert!(made.status < 400, "{made:?}");
         let revision = made.header("x-troop-guard").parse().ok()?;
         self.documents.push((revision, Proxy::of(document)));
+        self.edits.push([self.in_effect.clone(), document.clone()]);
         self.decide().await;
         Some(revision)
     }
@@ -117,8 +124,8 @@ impl Run {
 
     async fn decide(&mut self) {
         self.admin.admin.check_guards(true).await;
-        // The newest change that is in effect decides, and each one is made on top of those before it.
-        let (mut served, mut compiled) = (0, 0);
+        // The nodes serve the original with the edits of all changes that are in effect.
+        let (mut served, mut compiled, mut in_effect) = (0, 0, self.edits[0][1].clone());
         for (at, (revision, _)) in self.documents.iter().enumerate().skip(1) {
             let guard = self.guard(*revision).await;
             let began = match guard["rollout"].is_object() {
@@ -129,11 +136,17 @@ impl Run {
                 Some(_) if guard["state"] == "undone" => {
                     compiled = compiled.max(guard["ended_revision"].as_u64().unwrap())
                 }
-                Some(began) => (served, compiled) = (at, compiled.max(began)),
+                Some(began) => {
+                    (served, compiled) = (at, compiled.max(began));
+                    repeat_edit(&self.edits[at][0], &self.edits[at][1], &mut in_effect);
+                }
                 None => {}
             }
         }
-        self.served = (served, compiled);
+        if in_effect != self.in_effect {
+            self.documents[served].1 = Proxy::of(&in_effect);
+        }
+        (self.served, self.in_effect) = ((served, compiled), in_effect);
         let nodes = 1..=self.traffic.clients[0].weights.len() as u64;
         let staged = read(&*self.store, StoredGuard::rollout).unwrap();
         self.staged = staged.map(|guard| {
@@ -194,5 +207,27 @@ impl Run {
         }
         nodes.end_second();
         self.second += 1;
+    }
+}
+
+/// Changes in `current` what differs between `before` and `after`, and nothing else.
+fn repeat_edit(before: &Value, after: &Value, current: &mut Value) {
+    match (before, after, current) {
+        _ if before == after => {}
+        (Value::Object(before), Value::Object(after), Value::Object(current)) => {
+            current.retain(|name, _| after.contains_key(name) || !before.contains_key(name));
+            for (name, new) in after.iter().filter(|(name, new)| before.get(*name) != Some(new)) {
+                let old = before.get(name).unwrap_or(&Value::Null);
+                repeat_edit(old, new, current.entry(name).or_insert(Value::Null));
+            }
+        }
+        (Value::Array(before), Value::Array(after), Value::Array(current))
+            if before.len() == after.len() && after.len() == current.len() =>
+        {
+            for ((old, new), element) in before.iter().zip(after).zip(current) {
+                repeat_edit(old, new, element);
+            }
+        }
+        (_, _, current) => current.clone_from(after),
     }
 }
