@@ -186,7 +186,10 @@ impl Catalog {
             .map_or(Ok(()), |f| self.registry.validate_value(f, value));
         match validated {
             Ok(()) => Ok(()),
-            Err(FieldError::Text(text)) => Err(CatalogError::UniqueKey { field, text }),
+            Err(FieldError::Text(text)) => Err(CatalogError::UniqueKey {
+                field,
+                text: text.to_string(),
+            }),
             Err(other) => Err(CatalogError::UniqueKey {
                 field,
                 text: other.to_json().to_string(),

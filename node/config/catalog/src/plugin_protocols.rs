@@ -84,6 +84,6 @@ fn are_alike(one: &Value, other: &Value) -> bool {
     one.as_str().map(handshake_protocol) == other.as_str().map(handshake_protocol)
 }
 
-fn mismatch(text: &str) -> CatalogError {
+fn mismatch(text: &'static str) -> CatalogError {
     CatalogError::Schema(ValidationError::of("protocols", text))
 }

@@ -85,7 +85,7 @@ fn place(one: &Validated<'_>, fields: &str) -> (String, Vec<PathSegment>) {
 /// dropped if it would mix indexes and names at the same level.
 fn with_error(errors: Option<FieldError>, error_path: &[PathSegment], text: &str) -> FieldError {
     match (error_path, errors) {
-        ([], None) => text.into(),
+        ([], None) => text.to_owned().into(),
         ([PathSegment::Index(_), ..], None) => {
             with_error(Some(FieldError::List(Vec::new())), error_path, text)
         }

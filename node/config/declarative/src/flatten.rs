@@ -112,7 +112,9 @@ fn categorise(errors: &mut Vec<Value>, field_errors: &FieldErrors, parent_path: 
 
 fn one(errors: &mut Vec<Value>, error: &FieldError, field: &str) {
     match error {
-        FieldError::Text(text) => errors.push(json!({ "type": "field", "field": field, "message": text })),
+        FieldError::Text(text) => {
+            errors.push(json!({ "type": "field", "field": field, "message": text.as_str() }))
+        }
         FieldError::Fields(inner) => categorise(errors, inner, field),
         FieldError::List(list) => {
             for (at, inner) in list.iter().enumerate() {
@@ -126,7 +128,7 @@ fn one(errors: &mut Vec<Value>, error: &FieldError, field: &str) {
 
 fn whole(errors: &mut Vec<Value>, error: &FieldError) {
     match error {
-        FieldError::Text(text) => errors.push(json!({ "type": "entity", "message": text })),
+        FieldError::Text(text) => errors.push(json!({ "type": "entity", "message": text.as_str() })),
         FieldError::List(list) => list.iter().flatten().for_each(|inner| whole(errors, inner)),
         FieldError::Fields(inner) => inner.iter().for_each(|(_, inner)| whole(errors, inner)),
     }

@@ -4,7 +4,7 @@
 //! A conditional check applies in addition to the field's own rules, so an invalid field is reported twice. A check is
 //! skipped if one of its fields holds a vault reference, because that value is not known yet.
 
-use crate::{function::Function, record::Record, rule::Rule};
+use crate::{function::Function, message::Message, record::Record, rule::Rule};
 use serde_json::Value;
 
 /// The conditions that a conditional check places on one field, in addition to the field's own rules.
@@ -101,7 +101,7 @@ pub enum Check {
         /// The paths of the fields that `validate` reads.
         sources: Vec<&'static str>,
         /// The validation function, which returns an error message if the record is invalid.
-        validate: Function<Record, Result<(), String>>,
+        validate: Function<Record, Result<(), Message>>,
     },
 }
 
@@ -140,11 +140,21 @@ impl Check {
         self
     }
 
+    /// Creates a check whose messages may quote anything, so that they are searched for the record's secrets.
     pub fn custom(
         sources: Vec<&'static str>,
         validate: impl Fn(&Record) -> Result<(), String> + Send + Sync + 'static,
     ) -> Self {
-        let validate = Function::new(validate);
+        let validate = Function::new(move |record| validate(record).map_err(Message::from));
+        Check::Custom { sources, validate }
+    }
+
+    /// Like [`Check::custom`], for a check whose messages quote nothing that could be a secret. They stay whole.
+    pub fn in_own_words(
+        sources: Vec<&'static str>,
+        validate: impl Fn(&Record) -> Result<(), String> + Send + Sync + 'static,
+    ) -> Self {
+        let validate = Function::new(move |record| validate(record).map_err(Message::own));
         Check::Custom { sources, validate }
     }
 

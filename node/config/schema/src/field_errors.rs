@@ -3,7 +3,7 @@
 //!
 //! Errors that involve several fields are listed under the key [`ENTITY`].
 
-use crate::record::Record;
+use crate::{message::Message, record::Record};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ pub const ENTITY: &str = "@entity";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FieldError {
-    Text(String),
+    Text(Message),
     /// The errors of an array's elements by index, with `None` for valid elements.
     List(Vec<Option<FieldError>>),
     Fields(FieldErrors),
@@ -32,15 +32,9 @@ impl FieldError {
     }
 }
 
-impl From<String> for FieldError {
-    fn from(text: String) -> Self {
-        FieldError::Text(text)
-    }
-}
-
-impl From<&str> for FieldError {
-    fn from(text: &str) -> Self {
-        FieldError::Text(text.to_owned())
+impl<T: Into<Message>> From<T> for FieldError {
+    fn from(message: T) -> Self {
+        FieldError::Text(message.into())
     }
 }
 
@@ -90,7 +84,7 @@ impl FieldErrors {
     }
 
     /// Appends an error about the entity as a whole.
-    pub fn add_entity_error(&mut self, text: impl Into<String>) {
+    pub fn add_entity_error(&mut self, text: impl Into<Message>) {
         let text = Some(FieldError::Text(text.into()));
         match self.0.get_mut(ENTITY) {
             Some(FieldError::List(list)) => list.push(text),

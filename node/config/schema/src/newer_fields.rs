@@ -9,6 +9,7 @@ use crate::{
     field::{Field, Kind},
     field_errors::{FieldError, FieldErrors},
     layers::Layers,
+    message::Message,
     record::{Record, is_blank},
     validation_error::text,
 };
@@ -104,7 +105,7 @@ impl Owner {
             }
             FieldError::Text(message) => match self.find(path).filter(|_| message.starts_with(text::UNKNOWN))
             {
-                Some(newer) => format!("{}; {}", text::UNKNOWN, newer.instead).into(),
+                Some(newer) => Message::own(format!("{}; {}", text::UNKNOWN, newer.instead)).into(),
                 None => error.clone(),
             },
         }

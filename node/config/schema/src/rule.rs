@@ -3,7 +3,7 @@
 //! Only the first rule that a value violates is reported, so clients can observe the order of evaluation. The variants
 //! are declared in that order, and [`Rule::rank`] returns it.
 
-use crate::{field_errors::FieldError, function::Function, validation_error::text};
+use crate::{field_errors::FieldError, function::Function, message::Message, validation_error::text};
 use regex::Regex;
 use serde_json::Value;
 use std::sync::{Arc, OnceLock};
@@ -140,7 +140,7 @@ impl Rule {
             Rule::Gt(bound) => ensure(number(value) > *bound, || text::gt(*bound)),
             Rule::Timestamp => ensure(number(value) > 0.0, || text::TIMESTAMP.into()),
             Rule::Uuid => ensure(is_uuid(value), || text::UUID.into()),
-            Rule::IsRegex => ensure(
+            Rule::IsRegex => ensure_quoting(
                 value.is_string() && crate::pattern::validate(value).is_ok(),
                 || text::not_a_regex(value),
             ),
@@ -155,8 +155,8 @@ impl Rule {
                 let begins = value.as_str().is_some_and(|text| text.starts_with(head));
                 ensure(begins, || text::starts_with(head))
             }
-            Rule::NotMatch(pattern) => ensure(!pattern.is_in(value), || text::invalid(value)),
-            Rule::Match(pattern) => ensure(pattern.is_in(value), || text::invalid(value)),
+            Rule::NotMatch(pattern) => ensure_quoting(!pattern.is_in(value), || text::invalid(value)),
+            Rule::Match(pattern) => ensure_quoting(pattern.is_in(value), || text::invalid(value)),
             Rule::MatchNone(patterns) => first_text(patterns.iter().find(|(p, _)| p.is_in(value))),
             Rule::MatchAll(patterns) => first_text(patterns.iter().find(|(p, _)| !p.is_in(value))),
             Rule::MatchAny(patterns, err) => {
@@ -172,12 +172,13 @@ impl Rule {
     }
 }
 
+/// Fails with a message that quotes only the schema, and not the value.
 fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), FieldError> {
-    if holds {
-        Ok(())
-    } else {
-        Err(FieldError::Text(otherwise()))
-    }
+    ensure_quoting(holds, || Message::own(otherwise()))
+}
+
+fn ensure_quoting(holds: bool, otherwise: impl FnOnce() -> Message) -> Result<(), FieldError> {
+    if holds { Ok(()) } else { Err(otherwise().into()) }
 }
 
 fn first_text(broken: Option<&(Pattern, &'static str)>) -> Result<(), FieldError> {

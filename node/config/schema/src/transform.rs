@@ -5,6 +5,7 @@
 
 use crate::{
     field_errors::FieldErrors,
+    message::Message,
     record::{Record, is_empty, value_at},
     validation_error::text,
     write_context::WriteContext,
@@ -76,7 +77,7 @@ impl Transform {
         }
         let seen = if moved { sent.fields } else { record };
         if is_empty(value_at(seen, self.input)) != is_empty(value_at(seen, needs)) {
-            errors.add_entity_error(text::mutually_required(&[self.input, needs]));
+            errors.add_entity_error(Message::own(text::mutually_required(&[self.input, needs])));
         }
     }
 

@@ -9,6 +9,7 @@ use crate::{
     field::{Field, Kind, Shape},
     field_errors::{FieldError, FieldErrors},
     layers::Layers,
+    message::Message,
     record::{Record, is_empty, value_at},
     registry::Registry,
     rule::Rule,
@@ -57,10 +58,7 @@ impl<'r> Validator<'r> {
                 None if layers.base.left_out.iter().any(|(known, _)| known == name) => {
                     errors.set(
                         name,
-                        format!(
-                            "{}; only its default is supported, so leave it out",
-                            text::UNKNOWN
-                        ),
+                        Message::own(text::UNKNOWN).words("; only its default is supported, so leave it out"),
                     );
                 }
                 None => errors.set(name, text::UNKNOWN),
@@ -103,7 +101,7 @@ impl<'r> Validator<'r> {
         if let Some(Rule::Eq(Value::Null)) = rules.clone().next() {
             return Err(with_field_message(
                 field,
-                FieldError::Text(text::eq(&Value::Null)),
+                Message::own(text::eq(&Value::Null)).into(),
             ));
         }
         if field.is_abstract {
@@ -193,9 +191,9 @@ fn null<'r>(
 ) -> Result<(), FieldError> {
     match rules.find(|r| matches!(r, Rule::Eq(_) | Rule::Ne(Value::Null))) {
         Some(Rule::Eq(wanted)) if !wanted.is_null() => {
-            Err(with_field_message(field, text::eq(wanted).into()))
+            Err(with_field_message(field, Message::own(text::eq(wanted)).into()))
         }
-        Some(Rule::Ne(refused)) => Err(with_field_message(field, text::ne(refused).into())),
+        Some(Rule::Ne(refused)) => Err(with_field_message(field, Message::own(text::ne(refused)).into())),
         _ if required => Err(text::REQUIRED.into()),
         _ => Ok(()),
     }
@@ -239,7 +237,7 @@ impl Checks<'_> {
         }
     }
 
-    fn validate(&self, check: &Check, errors: &mut FieldErrors) -> Result<(), String> {
+    fn validate(&self, check: &Check, errors: &mut FieldErrors) -> Result<(), Message> {
         match check {
             Check::AtLeastOneOf(fields) => ensure(self.filled(fields) > 0, || {
                 text::at_least_one_of(fields, self.validator.updating)
@@ -267,7 +265,7 @@ impl Checks<'_> {
                 then_err,
             } => {
                 if self.field_result(if_field, if_match).is_err() {
-                    let required = FieldError::Text(text::REQUIRED.to_owned());
+                    let required = FieldError::from(text::REQUIRED);
                     let is_missing = |field| errors.at(field) == Some(&required);
                     // Kong: if `if_field` is missing but `then_field` is not, the check replaces the usual "required"
                     // error with its own message.
@@ -278,7 +276,7 @@ impl Checks<'_> {
                 }
                 self.field_result(then_field, then_match).map_err(|error| {
                     errors.set_path(then_field, error);
-                    then_err.map_or_else(|| text::conditional(if_field), str::to_owned)
+                    Message::own(then_err.map_or_else(|| text::conditional(if_field), str::to_owned))
                 })
             }
             Check::ConditionalAtLeastOneOf(branches) => self.branches(branches),
@@ -305,7 +303,7 @@ impl Checks<'_> {
             .any(|(sibling, field)| field.instead_of == Some(name) && !is_empty(&self.value(parent)[sibling]))
     }
 
-    fn branches(&self, branches: &[Branch]) -> Result<(), String> {
+    fn branches(&self, branches: &[Branch]) -> Result<(), Message> {
         let taken = branches
             .iter()
             .find(|branch| self.field_result(branch.if_field, &branch.if_match).is_ok());
@@ -364,6 +362,10 @@ impl Checks<'_> {
     }
 }
 
-fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), String> {
-    if holds { Ok(()) } else { Err(otherwise()) }
+fn ensure(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), Message> {
+    if holds {
+        Ok(())
+    } else {
+        Err(Message::own(otherwise()))
+    }
 }

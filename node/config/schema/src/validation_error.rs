@@ -88,14 +88,14 @@ fn numbered(list: &[Option<FieldError>]) -> impl Iterator<Item = (usize, &FieldE
 
 fn flat(error: &FieldError) -> String {
     match error {
-        FieldError::Text(text) => text.clone(),
+        FieldError::Text(text) => text.to_string(),
         deeper => lua::pretty(deeper),
     }
 }
 
 /// The texts of Kong's validation error messages.
 pub(crate) mod text {
-    use crate::lua;
+    use crate::{lua, message::Message};
     use serde_json::Value;
 
     pub(crate) const REQUIRED: &str = "required field missing";
@@ -165,12 +165,12 @@ pub(crate) mod text {
         format!("should start with: {head}")
     }
 
-    pub(crate) fn invalid(value: &Value) -> String {
-        format!("invalid value: {}", lua::text(value))
+    pub(crate) fn invalid(value: &Value) -> Message {
+        Message::quoting("invalid value: ", &lua::text(value), "")
     }
 
-    pub(crate) fn not_a_regex(value: &Value) -> String {
-        format!("not a valid regex: {}", lua::text(value))
+    pub(crate) fn not_a_regex(value: &Value) -> Message {
+        Message::quoting("not a valid regex: ", &lua::text(value), "")
     }
 
     pub(crate) fn contains(value: &Value) -> String {
@@ -217,14 +217,12 @@ pub(crate) mod text {
         format!("values of these fields must be distinct: {}", quoted(fields))
     }
 
-    pub(crate) fn names_disagree(old: (&str, &Value), new: (&str, &Value)) -> String {
-        format!(
-            "both deprecated and new field are used but their values mismatch: {} = {} vs {} = {}",
-            old.0,
-            lua::text(old.1),
-            new.0,
-            lua::text(new.1)
-        )
+    pub(crate) fn names_disagree(old: (&str, &Value), new: (&str, &Value)) -> Message {
+        Message::own("both deprecated and new field are used but their values mismatch: ")
+            .words(&format!("{} = ", old.0))
+            .value(&lua::text(old.1))
+            .words(&format!(" vs {} = ", new.0))
+            .value(&lua::text(new.1))
     }
 
     pub(crate) fn conditional(if_field: &str) -> String {

@@ -344,7 +344,7 @@ fn checks() -> Vec<Check> {
         }])
     };
     vec![
-        Check::custom(vec!["model", "auth"], check_override),
+        Check::in_own_words(vec!["model", "auth"], check_override),
         Check::MutuallyRequired(vec!["auth.header_name", "auth.header_value"]),
         Check::MutuallyRequired(vec!["auth.param_name", "auth.param_value", "auth.param_location"]),
         needs(
@@ -382,7 +382,7 @@ fn checks() -> Vec<Check> {
             vec!["model.options.upstream_url"],
             "must set 'model.options.upstream_url' for self-hosted providers/models",
         ),
-        Check::custom(vec!["route_type", "model", "logging"], |record| {
+        Check::in_own_words(vec!["route_type", "model", "logging"], |record| {
             let text = |path: &[&str]| {
                 let first = record.get(path[0])?;
                 path[1..].iter().try_fold(first, |value, name| value.get(name))

@@ -10,7 +10,7 @@ use troop_plugins_shared::{
     config::{anonymous, hide_credentials, realm, refuse_foreign},
     secret_cache::SecretCache,
 };
-use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, Message, PluginSchema};
 use users::Users;
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
@@ -42,7 +42,11 @@ impl Plugin for HtpasswdAuth {
             .required()
             .referenceable()
             .credential()
-            .custom(|text| Ok(Users::parse(text.as_str().unwrap_or_default()).map(drop)?))
+            .custom(|text| {
+                Ok(Users::parse(text.as_str().unwrap_or_default())
+                    .map(drop)
+                    .map_err(Message::own)?)
+            })
             .describe("Contents of an htpasswd file, with one line `NAME:HASH` for each user.");
         let fields = vec![
             ("htpasswd", file),

@@ -235,7 +235,7 @@ fn schema() -> PluginSchema {
             "config.aws_key",
             "config.aws_secret",
         ]))
-        .check(Check::custom(vec!["config.proxy_url"], |record| {
+        .check(Check::in_own_words(vec!["config.proxy_url"], |record| {
             let url = record
                 .get("config")
                 .and_then(|config| config["proxy_url"].as_str());

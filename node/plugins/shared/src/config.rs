@@ -4,7 +4,7 @@ use http::HeaderName;
 use serde::Deserialize;
 use std::time::{Duration, TryFromFloatSecsError};
 use troop_plugin_api::Misconfigured;
-use troop_schema::{Field, FieldError};
+use troop_schema::{Field, FieldError, Message};
 
 pub use troop_plugin_api::plugin::{read_part, refuse_foreign};
 
@@ -92,6 +92,6 @@ pub fn run_on_preflight() -> Field {
 pub fn is_header_name(name: &str) -> Result<(), FieldError> {
     match HeaderName::try_from(name) {
         Ok(_) => Ok(()),
-        Err(_) => Err(format!("'{name}' is not a valid header").into()),
+        Err(_) => Err(Message::quoting("'", name, "' is not a valid header").into()),
     }
 }

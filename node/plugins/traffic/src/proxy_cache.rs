@@ -232,7 +232,7 @@ fn schema() -> PluginSchema {
         ],
     )
     .protocols(typedef::PROTOCOLS)
-    .check(Check::custom(
+    .check(Check::in_own_words(
         vec!["config.memory.dictionary_name"],
         has_dictionary,
     ))

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Scripts, Setup};
 use troop_plugins_shared::config::is_header_name;
 use troop_schema::{
-    Category, Code, Descriptor, Effect, Field, FieldError, InstanceLint, Masking, Meaning, PluginSchema,
-    typedef, values_at,
+    Category, Code, Descriptor, Effect, Field, FieldError, InstanceLint, Masking, Meaning, Message,
+    PluginSchema, typedef, values_at,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transforms)
@@ -181,7 +181,7 @@ fn members(scripts: &Arc<dyn Scripts>, edition: Edition) -> Vec<(&'static str, F
 fn value(scripts: &Arc<dyn Scripts>) -> Field {
     let scripts = Arc::clone(scripts);
     Field::string().custom(move |value| match split(text(value)) {
-        (name, None | Some("")) => Err(format!("key '{name}' has no value").into()),
+        (name, None | Some("")) => Err(Message::quoting("key '", name, "' has no value").into()),
         _ => has_template(value, &*scripts),
     })
 }
@@ -208,8 +208,11 @@ fn has_template(value: &Value, scripts: &dyn Scripts) -> Result<(), FieldError> 
 }
 
 pub(super) fn check_template(text: &str, scripts: &dyn Scripts) -> Result<(), FieldError> {
-    template::check(text, scripts)
-        .map_err(|why| format!("value '{text}' is not in supported format, error:{why}").into())
+    template::check(text, scripts).map_err(|why| {
+        Message::quoting("value '", text, "' is not in supported format, error:")
+            .relaying(why)
+            .into()
+    })
 }
 
 fn lint(instance: &Value) -> InstanceLint {

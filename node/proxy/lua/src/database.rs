@@ -130,7 +130,7 @@ impl RecordKey {
                 return Ok(Selector::Id(id));
             }
         }
-        let wrong = |text: &str| CatalogError::InvalidPrimaryKey(FieldErrors::of("id", text));
+        let wrong = |text: &str| CatalogError::InvalidPrimaryKey(FieldErrors::of("id", text.to_owned()));
         let id = key.get("id").ok_or_else(|| wrong("missing primary key"))?;
         let id = id
             .as_str()

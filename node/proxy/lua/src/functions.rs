@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_schema::{
-    Category, Check, Code, Descriptor, Effect, Field, FieldError, InstanceLint, Masking, PluginSchema,
-    Privilege, typedef,
+    Category, Check, Code, Descriptor, Effect, Field, FieldError, InstanceLint, Masking, Message,
+    PluginSchema, Privilege, typedef,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Unknown)
@@ -53,7 +53,9 @@ impl Functions {
 
 fn check(script: &Value, plugin: &str) -> Result<(), FieldError> {
     match syntax_error(script.as_str().unwrap_or_default()) {
-        Some(error) => Err(format!("error parsing {plugin}: {error}").into()),
+        Some(error) => Err(Message::own(format!("error parsing {plugin}: "))
+            .relaying(error)
+            .into()),
         None => Ok(()),
     }
 }

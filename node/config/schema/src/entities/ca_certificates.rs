@@ -33,7 +33,7 @@ pub(crate) fn table() -> Entity {
         ],
     )
 .risks(&[Risk::Backend, Risk::Credentials, Risk::Certificates])
-    .check(Check::custom(vec!["cert"], is_single_valid_ca))
+    .check(Check::in_own_words(vec!["cert"], is_single_valid_ca))
     .transform(Transform {
         input: "cert",
         needs: None,

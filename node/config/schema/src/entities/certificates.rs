@@ -65,12 +65,12 @@ pub(crate) fn table() -> Entity {
         missing: "SNI not found",
     })
     .check(Check::MutuallyRequired(vec!["cert_alt", "key_alt"]))
-    .check(Check::custom(vec!["cert", "key"], key_matches))
-    .check(Check::custom(
+    .check(Check::in_own_words(vec!["cert", "key"], key_matches))
+    .check(Check::in_own_words(
         vec!["cert_alt", "key_alt"],
         alternative_key_matches,
     ))
-    .check(Check::custom(vec!["cert", "cert_alt"], key_types_differ))
+    .check(Check::in_own_words(vec!["cert", "cert_alt"], key_types_differ))
 }
 
 fn key_matches(record: &Record) -> Result<(), String> {

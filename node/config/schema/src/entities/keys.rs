@@ -8,6 +8,7 @@ use crate::{
     field_errors::FieldError,
     hazard::Admission,
     masking_rule::Masking,
+    message::Message,
     pki::{PublicKey, jwk},
     record::Record,
     typedef,
@@ -55,7 +56,7 @@ pub(crate) fn table() -> Entity {
     .names_first()
     .check(Check::MutuallyExclusive(vec!["jwk", "pem"]))
     .check(Check::AtLeastOneOf(vec!["jwk", "pem"]))
-    .check(Check::custom(vec!["jwk", "kid"], jwk_is_valid))
+    .check(Check::in_own_words(vec!["jwk", "kid"], jwk_is_valid))
 }
 
 fn pair() -> Shape {
@@ -92,7 +93,7 @@ fn loadable(value: &Value) -> Result<(), FieldError> {
     let private = half("private_key")
         .map(PublicKey::from_private_pem)
         .transpose()
-        .map_err(|error| FieldError::from(format!("could not load private key: {error}")))?;
+        .map_err(|error| Message::own(format!("could not load private key: {error}")))?;
     match (public, private) {
         (Some(public), Some(private)) if public != private => {
             Err("public key does not match private key".into())

@@ -29,11 +29,11 @@ pub(crate) fn table() -> Entity {
     let table = Entity::table("listeners", [address_fields(), tls_fields()].concat())
         .since(4, None)
         .found_by("name")
-        .check(Check::custom(
+        .check(Check::in_own_words(
             vec!["verify_client", "ca_certificates"],
             ca_certificates_fit_verification,
         ))
-        .check(Check::custom(
+        .check(Check::in_own_words(
             vec!["quic", "proxy_protocol"],
             quic_has_no_proxy_header,
         ));
@@ -156,7 +156,7 @@ fn hostname() -> Field {
 }
 
 fn only_for(field: &'static str, protocols: &'static [&'static str]) -> Check {
-    Check::custom(vec!["protocol", field], move |listener| {
+    Check::in_own_words(vec!["protocol", field], move |listener| {
         let protocol = listener.get("protocol").and_then(Value::as_str);
         match protocol {
             Some(protocol) if is_set(listener, field) && !protocols.contains(&protocol) => {

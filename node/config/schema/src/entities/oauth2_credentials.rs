@@ -8,6 +8,7 @@ use crate::{
     field::{Auto, Field},
     field_errors::FieldError,
     masking_rule::Masking,
+    message::Message,
     password,
     record::Record,
     transform::{Hash, Transform},
@@ -88,9 +89,9 @@ pub(crate) fn table() -> Entity {
 fn redirect_uri(value: &Value) -> Result<(), FieldError> {
     let uri = value.as_str().unwrap_or_default();
     if typedef::validate_url(value).is_err() {
-        Err(format!("cannot parse '{uri}'").into())
+        Err(Message::quoting("cannot parse '", uri, "'").into())
     } else if uri.contains('#') {
-        Err(format!("fragment not allowed in '{uri}'").into())
+        Err(Message::quoting("fragment not allowed in '", uri, "'").into())
     } else {
         Ok(())
     }

@@ -38,7 +38,7 @@ pub(crate) fn table(flavor: Flavor) -> Entity {
         .risks(&[Risk::Rules, Risk::Request])
         .found_by("name")
         .check(snis_need_tls())
-        .check(Check::custom(vec!["protocols", "alpn"], alpn_needs_tls))
+        .check(Check::in_own_words(vec!["protocols", "alpn"], alpn_needs_tls))
         .check(matching::check());
     let mut table = forwarding::checks().into_iter().fold(table, Entity::check);
     if flavor != Flavor::Traditional {

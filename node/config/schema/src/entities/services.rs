@@ -144,7 +144,10 @@ pub(crate) fn table() -> Entity {
         .risks(&[Risk::Backend])
         .found_by("name")
         .shorthand(Shorthand::new("url", url(), expand_url))
-        .check(Check::custom(vec![CONCURRENT, WAITING], waiting_needs_limit))
+        .check(Check::in_own_words(
+            vec![CONCURRENT, WAITING],
+            waiting_needs_limit,
+        ))
         .check(Check::conditional(
             "protocol",
             Match::one_of(["tcp", "tls", "udp", "grpc", "grpcs"]),

@@ -1,5 +1,6 @@
-//! Masks secrets in validation error messages. Rules, parsers and plugins quote the values that they reject, and need
-//! not know which are secrets, because every validation error passes through this file.
+//! Masks secrets in validation errors. A [`Message`] knows where a value was put into it, so rules need not know which
+//! values are secrets, and troop's own words are never touched. Only text that is relayed from a parser or a plugin has
+//! to be searched, which [`MessageMask`] does.
 //!
 //! A field's error is searched only for that field's secrets. Otherwise a client could get its own text quoted, and
 //! learn from the masking how a stored secret in another field begins.
@@ -11,7 +12,9 @@ use super::{
 use crate::{
     field_errors::{FieldError, FieldErrors},
     layers::Layers,
+    lua,
     masking_rule::MASK,
+    message::{Message, Origin},
     record::Record,
 };
 use serde_json::Value;
@@ -21,7 +24,7 @@ use std::{cmp::Reverse, collections::BTreeSet};
 /// tests compare the exact errors for `print(` and `$(1 + )`.
 const CODE_MIN_BYTES: usize = 8;
 
-/// Masks a set of secrets in messages.
+/// Masks a set of secrets in text that somebody else has worded.
 #[derive(Default)]
 pub struct MessageMask {
     /// The secrets and their individual lines, longest first.
@@ -34,10 +37,11 @@ pub struct MessageMask {
 impl MessageMask {
     pub fn new<'s>(secrets: impl IntoIterator<Item = &'s str>) -> Self {
         let mut mask = MessageMask::default();
-        for secret in secrets.into_iter().map(str::trim) {
-            if secret.len() < CODE_MIN_BYTES && (secret.ends_with('(') || secret.starts_with("$(")) {
-                continue;
-            }
+        for secret in secrets
+            .into_iter()
+            .map(str::trim)
+            .filter(|secret| !is_bare_code(secret))
+        {
             let lines = secret.lines().map(str::trim).chain([secret]);
             mask.texts.extend(lines.filter(is_long).map(str::to_owned));
             let words = secret.split(|sign| !is_in_word(sign));
@@ -93,6 +97,10 @@ impl MessageMask {
     }
 }
 
+fn is_bare_code(text: &str) -> bool {
+    text.len() < CODE_MIN_BYTES && (text.ends_with('(') || text.starts_with("$("))
+}
+
 fn is_long(text: &&str) -> bool {
     text.len() >= SECRET_MIN_BYTES
 }
@@ -135,7 +143,10 @@ fn of_fields(errors: &FieldErrors, value: &Value, shown: &Value) -> FieldErrors 
             None => {
                 let secrets = secrets(value, shown).into_iter();
                 let mask = MessageMask::new(secrets.filter(|secret| value.get(secret).is_none()));
-                each_text(error, &|text| mask.without_texts(text))
+                each_message(error, &|text, origin| match origin {
+                    Origin::Value => shown_value(text, value, shown),
+                    Origin::Relayed => mask.without_texts(text),
+                })
             }
         };
         masked.set(name, error);
@@ -159,23 +170,65 @@ fn of_value(error: &FieldError, value: &Value, shown: &Value) -> FieldError {
         }
         _ => {
             let mask = MessageMask::new(secrets(value, shown));
-            each_text(error, &|text| mask.apply(text))
+            each_message(error, &|text, origin| match origin {
+                Origin::Value => shown_value(text, value, shown),
+                Origin::Relayed => mask.apply(text),
+            })
         }
     }
 }
 
-fn each_text(error: &FieldError, change: &dyn Fn(&str) -> String) -> FieldError {
+/// Returns what a message may show of `quoted`, which is `value` or a part of it. `shown` is the masked form of `value`.
+fn shown_value(quoted: &str, value: &Value, shown: &Value) -> String {
+    let texts = texts(value, shown);
+    let mut hidden = texts.iter().filter(|(text, shown)| text != shown);
+    if let Some((_, shown)) = hidden.find(|(text, _)| text == quoted) {
+        return shown.clone();
+    }
+    let is_secret = secrets(value, shown).contains(&quoted);
+    let is_public = !is_secret && texts.iter().any(|(_, shown)| shown.contains(quoted));
+    let is_shown = is_public || is_bare_code(quoted);
+    (if is_shown { quoted } else { MASK }).to_owned()
+}
+
+/// Returns the scalars in `value` as messages quote them, each with its masked form.
+fn texts(value: &Value, shown: &Value) -> Vec<(String, String)> {
+    match value {
+        Value::Array(list) => {
+            let elements = list.iter().enumerate();
+            elements
+                .flat_map(|(at, inner)| texts(inner, shown.get(at).unwrap_or(shown)))
+                .collect()
+        }
+        Value::Object(members) => {
+            let members = members.iter();
+            members
+                .flat_map(|(name, inner)| {
+                    let mut found = texts(inner, shown.get(name).unwrap_or(shown));
+                    found.extend(shown.get(name).map(|_| (name.clone(), name.clone())));
+                    found
+                })
+                .collect()
+        }
+        _ => vec![(lua::text(value), lua::text(shown))],
+    }
+}
+
+/// Applies `change` to the inserted parts of all messages in `error`.
+fn each_message(error: &FieldError, change: &dyn Fn(&str, Origin) -> String) -> FieldError {
     match error {
-        FieldError::Text(text) => change(text).into(),
+        FieldError::Text(message) => Message::with_inserted(message, change).into(),
         FieldError::List(list) => {
-            let changed = list.iter().map(|inner| Some(each_text(inner.as_ref()?, change)));
+            let changed = list
+                .iter()
+                .map(|inner| Some(each_message(inner.as_ref()?, change)));
             FieldError::List(changed.collect())
         }
         FieldError::Fields(errors) => {
             let mut changed = FieldErrors::new();
             errors
                 .iter()
-                .for_each(|(name, inner)| changed.set(name, each_text(inner, change)));
+                .for_each(|(name, inner)| changed.set(name, each_message(inner, change)));
             changed.into()
         }
     }
@@ -239,6 +292,7 @@ mod tests {
     fn message(config: &Value) -> String {
         let fields = vec![
             ("word", Field::string().matches("^a$")),
+            ("pin", Field::string().matches("^[0-9]+$").secret()),
             ("store", Field::record(vec![("password", Field::string())])),
         ];
         let plugin = PluginSchema::new("p", fields).old_name("login", Field::string(), "store.password");
@@ -258,6 +312,22 @@ mod tests {
         let message = message(&json!({"login": "sesame", "store": {"password": "Sesame-2"}}));
         assert!(
             message.contains("login = ****** vs store.password = ******"),
+            "{message}"
+        );
+    }
+
+    #[test]
+    fn a_quoted_secret_is_masked_at_any_length_and_the_words_around_it_stay() {
+        for secret in ["x", "ab", "value", "invalid", "invalid value", ": ", "pin"] {
+            assert_eq!(
+                message(&json!({ "pin": secret })),
+                "schema violation (config.pin: invalid value: ******)",
+                "{secret}"
+            );
+        }
+        let message = message(&json!({"login": "a", "store": {"password": "b"}}));
+        assert!(
+            message.contains("mismatch: login = ****** vs store.password = ******"),
             "{message}"
         );
     }

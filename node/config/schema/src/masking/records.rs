@@ -13,8 +13,8 @@ use crate::{
 };
 use serde_json::Value;
 
-/// Secrets shorter than this are not masked in messages, because they protect nothing and would match other text by
-/// chance. Kong: its messages contain the value, and clients that compare messages use such short values.
+/// Relayed text is not searched for secrets shorter than this, because they would match other words by chance. Nor does
+/// the error about a duplicate key mask them. Kong: clients compare that error, and use such short keys to do so.
 pub(super) const SECRET_MIN_BYTES: usize = 5;
 
 impl Field {

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn check(validate: fn(&Value) -> Result<(), FieldError>, text: &str, wanted: Option<&str>) {
+    fn check(validate: fn(&Value) -> Result<(), FieldError>, text: &str, wanted: Option<&'static str>) {
         let got = validate(&text.into()).err();
         assert_eq!(got, wanted.map(FieldError::from), "{text:?}");
     }

@@ -4,7 +4,7 @@
 //! and the error message shows its normalized form.
 
 use super::pcre;
-use crate::field_errors::FieldError;
+use crate::{field_errors::FieldError, message::Message};
 use serde_json::Value;
 use troop_expression::{Flavor, RouteRegex};
 
@@ -24,12 +24,11 @@ fn has_url_characters_only(text: &str) -> bool {
 pub(super) fn path(value: &Value) -> Result<(), FieldError> {
     let text = text(value);
     if !has_url_characters_only(text) {
-        let err =
-            format!("invalid path: '{text}' (characters outside of the reserved list of RFC 3986 found)");
-        return Err(err.into());
+        let reason = "' (characters outside of the reserved list of RFC 3986 found)";
+        return Err(Message::quoting("invalid path: '", text, reason).into());
     }
     match bad_escape(text) {
-        Some(escape) => Err(format!("invalid url-encoded value: '{escape}'").into()),
+        Some(escape) => Err(Message::quoting("invalid url-encoded value: '", escape, "'").into()),
         None => Ok(()),
     }
 }
@@ -59,7 +58,7 @@ pub(super) fn router_path(value: &Value) -> Result<(), FieldError> {
     if has_url_characters_only(text)
         && let Some(escape) = bad_escape(text)
     {
-        return Err(format!("invalid url-encoded value: '{escape}'").into());
+        return Err(Message::quoting("invalid url-encoded value: '", escape, "'").into());
     }
     let normalized = normalize(text);
     if normalized == text.as_bytes() {
@@ -158,7 +157,7 @@ mod tests {
     }
 
     #[track_caller]
-    fn check(validate: fn(&Value) -> Result<(), FieldError>, text: &str, wanted: Option<&str>) {
+    fn check(validate: fn(&Value) -> Result<(), FieldError>, text: &str, wanted: Option<&'static str>) {
         assert_eq!(
             validate(&text.into()).err(),
             wanted.map(FieldError::from),

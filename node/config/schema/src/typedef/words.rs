@@ -2,6 +2,7 @@
 
 use crate::{
     field_errors::FieldError,
+    message::Message,
     pki::{Certificate, PublicKey},
 };
 use serde_json::Value;
@@ -85,14 +86,14 @@ pub(super) fn cookie_name(value: &Value) -> Result<(), FieldError> {
 pub(super) fn certificate(value: &Value) -> Result<(), FieldError> {
     match Certificate::from_pem(value.as_str().unwrap_or_default()) {
         Ok(_) => Ok(()),
-        Err(error) => Err(format!("invalid certificate: {error}").into()),
+        Err(error) => Err(Message::own(format!("invalid certificate: {error}")).into()),
     }
 }
 
 pub(super) fn private_key(value: &Value) -> Result<(), FieldError> {
     match PublicKey::from_private_pem(value.as_str().unwrap_or_default()) {
         Ok(_) => Ok(()),
-        Err(error) => Err(format!("invalid key: {error}").into()),
+        Err(error) => Err(Message::own(format!("invalid key: {error}")).into()),
     }
 }
 

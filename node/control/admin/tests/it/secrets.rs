@@ -87,6 +87,60 @@ async fn a_secret_appears_in_no_response_export_difference_error_or_log() {
     assert!(undecided.is_empty(), "list as secret or as public: {undecided:?}");
 }
 
+/// A client that learns which words an error masks would learn the secret. So an error reads the same whatever the
+/// secret is, even if the secret is short or is made of the error's own words.
+#[test]
+fn an_error_keeps_its_own_words_and_masks_a_secret_of_any_length() {
+    let schemas = troop_plugins::bundled().into_iter().map(|plugin| plugin.schema());
+    let registry = Registry::new(schemas.collect()).unwrap();
+    let error = |entity: &str, body: Value| {
+        let mut random = || [1; 16];
+        let context = &mut WriteContext::new(1_800_000_000_000, &mut random);
+        let record = body.as_object().cloned().unwrap();
+        let checked = registry.check_only(registry.entity(entity).unwrap(), record, context);
+        checked.unwrap_err().message()
+    };
+    let plugin = |name: &str, config: Value| error("plugins", json!({"name": name, "config": config}));
+    let errors = |secret: &str| {
+        let redis = json!({"minute": 1, "redis_password": secret, "redis": {"password": "other"}});
+        let header = json!({"add": {"headers": [format!("a b:{secret}")]}});
+        let filters = json!({"request_headers": {"set": [{"name": "host", "value": format!("{secret} /")}]}});
+        [
+            error("keys", json!({"kid": "k", "jwk": secret})),
+            error("keys", json!({"kid": "k", "pem": {"private_key": secret}})),
+            error("services", json!({"host": "a", "path": format!("/a?b={secret}")})),
+            error("routes", json!({"paths": ["/"], "filters": filters})),
+            plugin("rate-limiting", redis),
+            plugin("request-transformer", header.clone()),
+            plugin(
+                "response-transformer",
+                json!({"rename": {"headers": ["a b:c"]}, "add": header["add"]}),
+            ),
+        ]
+    };
+    let expected = errors("zq7wx9");
+    assert!(!has_marker(&expected.join("\n")), "{expected:?}");
+    assert!(
+        expected[0].contains("could not json decode jwk string"),
+        "{expected:?}"
+    );
+    let words = Vec::from_iter(expected.iter().flat_map(|message| message.split(' ')));
+    let phrases = (1..=2)
+        .flat_map(|length| words.windows(length))
+        .map(|words| words.join(" "));
+    let is_plain = |phrase: &String| {
+        phrase
+            .bytes()
+            .all(|byte| byte.is_ascii_alphabetic() || byte == b' ')
+    };
+    let secrets = phrases
+        .filter(is_plain)
+        .chain(["Z", "Zq", "Zq7w"].map(str::to_owned));
+    for secret in secrets.filter(|secret| !secret.trim().is_empty()) {
+        assert_eq!(errors(&secret), expected, "with the secret {secret:?}");
+    }
+}
+
 struct Run<'r> {
     registry: &'r Registry,
     api: Guarded,

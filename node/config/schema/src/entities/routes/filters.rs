@@ -116,7 +116,7 @@ fn header_value(value: &Value) -> Result<(), FieldError> {
 }
 
 fn host_is_only_set() -> Check {
-    Check::custom(vec!["remove", "set", "add"], |edits: &Record| {
+    Check::in_own_words(vec!["remove", "set", "add"], |edits: &Record| {
         let list = |field: &str| value_at(edits, field).as_array().cloned().unwrap_or_default();
         let is_host = |name: &Value| {
             name.as_str()
@@ -163,7 +163,7 @@ fn path() -> Field {
         ),
     ]);
     // An empty string counts as set here, because it stands for `/`.
-    let one_kind = Check::custom(vec!["full", "prefix", "template"], |path: &Record| {
+    let one_kind = Check::in_own_words(vec!["full", "prefix", "template"], |path: &Record| {
         match path.values().filter(|value| !value.is_null()).count() {
             1 => Ok(()),
             _ => Err("must set exactly one of 'full', 'prefix', 'template'".to_owned()),

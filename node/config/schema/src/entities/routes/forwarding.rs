@@ -52,8 +52,8 @@ pub(super) fn checks() -> [Check; 3] {
     ];
     [
         Check::MutuallyExclusive(vec!["service", "backends"]),
-        Check::custom(sources, streams_have_nothing_of_http),
-        Check::custom(vec!["protocols", "full_request_buffering"], grpc_is_not_buffered),
+        Check::in_own_words(sources, streams_have_nothing_of_http),
+        Check::in_own_words(vec!["protocols", "full_request_buffering"], grpc_is_not_buffered),
     ]
 }
 

@@ -47,7 +47,7 @@ pub(super) fn field() -> Field {
 
 /// Returns the check that forbids combining `match` with `paths`, `methods`, `headers` or `expression`.
 pub(super) fn check() -> Check {
-    Check::custom(vec!["match"], |route: &Record| {
+    Check::in_own_words(vec!["match"], |route: &Record| {
         let is_set = |path: &str| !is_empty(value_at(route, path));
         let replaced = ["paths", "methods", "headers", "expression"];
         match replaced.into_iter().find(|field| is_set(field)) {
@@ -143,7 +143,7 @@ fn values(name: Field) -> Field {
                 .describe("Regular expression that must match somewhere in the value."),
         ),
     ]);
-    let one_kind = Check::custom(vec!["value", "regex"], |wanted: &Record| {
+    let one_kind = Check::in_own_words(vec!["value", "regex"], |wanted: &Record| {
         if value_at(wanted, "value").is_null() || value_at(wanted, "regex").is_null() {
             return Ok(());
         }
