@@ -1,8 +1,6 @@
 //! The rules for which part of a field is masked, and the text that replaces it.
 
-/// The text that is shown in place of a secret. Null is never masked, so that an unset secret can be told from a hidden
-/// secret.
-pub const MASK: &str = "******";
+pub use troop_stdx::MASK;
 
 /// Which part of a field's strings is masked. The elements of a list or map inherit the rule, unless they set their
 /// own.
