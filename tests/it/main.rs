@@ -130,6 +130,7 @@ mod routing;
 mod same_address;
 mod saved_files;
 mod script_environment;
+mod secrets_in_commands;
 mod service_manager;
 mod settings_reload;
 mod several_nodes;

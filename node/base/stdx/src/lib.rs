@@ -11,7 +11,7 @@
 //! | `descriptors.rs` | [`descriptors`]: a reserve of file descriptors |
 //! | `escape.rs` | [`escaped`]: any text, made safe to print |
 //! | `large_change.rs` | [`LargeChange`]: when freed memory is returned at once |
-//! | `masked_urls.rs` | [`url_without_credentials`]: a URL with asterisks for its secrets |
+//! | `masked_urls.rs` | [`masked_url`]: a URL with asterisks for its secrets |
 //! | `network.rs` | [`Network`]: an IP address or a range of addresses |
 //! | `pem.rs` | [`PemSource`]: a certificate or key, as a file or as text |
 //! | `spelling.rs` | [`nearest`]: the name that a misspelt one means |
@@ -36,7 +36,7 @@ pub use crate::backoff::Backoff;
 pub use crate::causes::with_causes;
 pub use crate::escape::{escaped, escaped_lines};
 pub use crate::large_change::LargeChange;
-pub use crate::masked_urls::{MASK, url_without_credentials};
+pub use crate::masked_urls::{MASK, masked_url, url_without_credentials, with_masked_urls};
 pub use crate::network::Network;
 pub use crate::pem::PemSource;
 pub use crate::spelling::{distance, nearest};

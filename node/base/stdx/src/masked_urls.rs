@@ -1,5 +1,7 @@
 //! Masks the credentials in URLs, which are their user information and the values of their query.
 
+use std::borrow::Cow;
+
 /// The text that is shown in place of a secret. Null is never masked, so that an unset secret can be told from a hidden
 /// secret.
 pub const MASK: &str = "******";
@@ -48,4 +50,55 @@ pub fn url_without_credentials(text: &str, may_be_relative: bool) -> Option<Stri
         }
     }
     is_hidden.then_some(shown)
+}
+
+/// Returns a URL as a message or a log may quote it.
+pub fn masked_url(url: &str) -> Cow<'_, str> {
+    url_without_credentials(url, true).map_or(Cow::Borrowed(url), Cow::Owned)
+}
+
+/// Masks the credentials of the absolute URLs in a text that a library or a plugin has worded. Troop's own messages use
+/// [`masked_url`], which does not have to guess where the URL ends.
+pub fn with_masked_urls(text: &str) -> Cow<'_, str> {
+    if !text.contains("://") {
+        return Cow::Borrowed(text);
+    }
+    let words = text.split_inclusive(char::is_whitespace).map(|word| {
+        let Some(scheme_end) = word.find("://") else {
+            return Cow::Borrowed(word);
+        };
+        let end = word
+            .trim_end_matches(|sign: char| sign.is_whitespace() || ":,;)'\"".contains(sign))
+            .len();
+        let url = word
+            .get(scheme_end..end)
+            .and_then(|url| url_without_credentials(url, false));
+        url.map_or(Cow::Borrowed(word), |url| {
+            Cow::Owned([&word[..scheme_end], &url, &word[end..]].concat())
+        })
+    });
+    Cow::Owned(words.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_urls_in_a_text_lose_their_credentials_and_nothing_else() {
+        for (text, expected) in [
+            (
+                "keys: http://u:p@h/a: refused",
+                "keys: http://******@h/a: refused",
+            ),
+            (
+                "(url=\"redis://:p@h\") and https://h?k=v",
+                "(url=\"redis://******@h\") and https://h?k=******",
+            ),
+            ("see https://h/a, or ann@h", "see https://h/a, or ann@h"),
+            ("a :// b ü://", "a :// b ü://"),
+        ] {
+            assert_eq!(with_masked_urls(text), expected);
+        }
+    }
 }

@@ -85,7 +85,11 @@ impl Failures {
         if self.0.len() >= FAILURES_MAX {
             return;
         }
-        let cause: String = cause.to_string().chars().take(CAUSE_MAX_CHARS).collect();
+        let cause = cause.to_string();
+        let cause: String = troop_stdx::with_masked_urls(&cause)
+            .chars()
+            .take(CAUSE_MAX_CHARS)
+            .collect();
         let failure = Failure {
             cause: cause.split_whitespace().collect::<Vec<_>>().join(" "),
             first_at: known.map_or(now, |known| known.first_at),

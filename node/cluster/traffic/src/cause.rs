@@ -205,9 +205,9 @@ impl ErrorKind {
         self.plugin.as_deref()
     }
 
-    /// Adds the first line of `reason` as the detail. It is the same text that the log shows.
+    /// Adds the first line of `reason` as the detail. Every role can read it, so the credentials of URLs are masked.
     pub fn because(mut self, reason: &str) -> Self {
-        let line = reason.lines().next().unwrap_or_default();
+        let line = troop_stdx::with_masked_urls(reason.lines().next().unwrap_or_default());
         self.detail = Some(line.chars().take(DETAIL_MAX_CHARS).collect::<String>().into());
         self
     }

@@ -1,5 +1,6 @@
 //! A secret that a transformer or a route's filter puts into a message is not in the trace of a test request, also if
-//! the service echoes the request. Nor is a secret in the warning about a route that cannot be used.
+//! the service echoes the request. Nor is a secret in the warning about a route that cannot be used, or in the cause of
+//! a request that fails because a plugin cannot reach its server.
 
 use crate::{
     node::Cluster,
@@ -18,6 +19,9 @@ use uuid::Uuid;
 const SERVICE: Uuid = Uuid::from_u128(1);
 const ROUTE: Uuid = Uuid::from_u128(2);
 const PLUGIN: Uuid = Uuid::from_u128(3);
+
+/// A token that looks signed, so that a plugin asks its issuer for the keys.
+const BEARER: &str = "Bearer eyJhbGciOiJSUzI1NiJ9.eyJzdWIiOiJhIn0.c2ln";
 
 /// The content type and the body of a test request.
 const BODIES: [(&str, &str); 2] = [
@@ -89,6 +93,50 @@ async fn a_secret_that_is_put_into_a_message_is_not_in_the_trace() {
         assert!(leaks.is_empty(), "{} leaks\n{}", leaks.len(), leaks.join("\n"));
     }
     assert!(masked >= 80, "only {masked} traces had a secret");
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn the_credentials_of_an_unreachable_url_are_not_in_the_cause() {
+    let mut own = troop_plugins::bundled();
+    // These plugins ask the machine's metadata service or a public authority, whatever their URLs are.
+    own.retain(|plugin| !["aws-lambda", "acme"].contains(&plugin.name()));
+    let registry = Registry::new(own.iter().map(|plugin| plugin.schema()).collect());
+    let cluster = Cluster::new().await;
+    let plugins = Plugins::new(Arc::new(registry.expect("a registry")), own);
+    let node = cluster.start(plugins, Flavor::default()).await;
+    let (catalog, status) = (node.catalog(), node.gateway.status());
+    let route = json!({"hosts": ["a.test"]});
+    cluster.put(&catalog, "routes", ROUTE, &route).expect("a route");
+    let (mut leaks, mut masked) = (Vec::new(), 0);
+    for mut round in rounds(3) {
+        let random = &mut round.random;
+        for example in examples(catalog.registry()) {
+            let fields = example.secret_fields().0.into_iter();
+            for field in fields.filter(|field| example.entity == "plugins" && field.form == Form::Url) {
+                let body = example.with(&field, &marker(random), random);
+                cluster.delete(&catalog, "plugins", PLUGIN);
+                // A redirect sends its URL to the client on purpose.
+                if example.name == "redirect" || cluster.put(&catalog, "plugins", PLUGIN, &body).is_none() {
+                    continue;
+                }
+                node.catch_up().await;
+                let request = ExplainRequest {
+                    method: "GET".to_owned(),
+                    url: "http://a.test/".to_owned(),
+                    headers: vec![("authorization".to_owned(), BEARER.to_owned())],
+                };
+                let tried = status.try_request(&request, String::new()).await;
+                let seen = format!("{} {:?}", json!(tried.expect("a trace")), status.warnings());
+                masked += usize::from(seen.contains("******@") || seen.contains("=******"));
+                if has_marker(&seen) {
+                    leaks.push(format!("{}: {body}: {seen}", round.replay));
+                }
+            }
+        }
+        assert!(leaks.is_empty(), "{} leaks\n{}", leaks.len(), leaks.join("\n"));
+    }
+    assert!(masked > 0, "no cause has quoted a URL");
     node.stop().await;
 }
 

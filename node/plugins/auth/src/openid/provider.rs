@@ -27,6 +27,7 @@ use troop_plugins_shared::{
     shared_calls::{Call, SharedCalls},
 };
 use troop_stdx::clock::now_s;
+use troop_stdx::masked_url;
 
 /// The minimum time between a failed fetch and the next attempt.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
@@ -267,7 +268,7 @@ impl ProviderSource {
         match &result {
             Ok(metadata) => self.metadata.store(Some(Arc::clone(metadata))),
             Err(error) => {
-                let issuer = &self.options.issuer;
+                let issuer = &*masked_url(&self.options.issuer);
                 troop_telemetry::background::retrying(
                     &format!("the identity provider {issuer} fails"),
                     error,
@@ -312,6 +313,7 @@ impl ProviderSource {
         let belongs = issuer.trim_end_matches('/') == base.trim_end_matches('/');
         let is_allowed = |configured: &String| allows(configured, &issuer) || allows(&issuer, configured);
         if !belongs && !options.names_itself && !options.more_issuers.iter().any(is_allowed) {
+            let issuer = masked_url(&issuer);
             let reason =
                 format!("it belongs to {issuer}; if that is right, allow this issuer in the configuration");
             return Err(error(what, &reason));
@@ -363,6 +365,7 @@ impl ProviderSource {
             .body(Bytes::new());
         let request = request.map_err(|_| error(what, "not a URL"))?;
         let response = self.http.send_repeatable(request).await;
+        let url = masked_url(url);
         let response = response.map_err(|failure| error(what, &format!("{url}: {failure}")))?;
         if response.status() != 200 {
             return Err(error(

@@ -38,7 +38,7 @@ pub(super) fn read(
     let subject = config.subject()?;
     if methods.bearer && config.audience_required.is_empty() && !tasks.is_for_validation() {
         tracing::warn!(
-            issuer,
+            issuer = &*troop_stdx::masked_url(issuer),
             "openid-connect accepts tokens for any service; set audience_required"
         );
     }

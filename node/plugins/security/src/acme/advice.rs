@@ -129,6 +129,7 @@ impl Advisor {
         let Ok(request) = Request::get(url).body(Bytes::new()) else {
             return (Err("not a URL".to_owned()), USUAL_PAUSE_S);
         };
+        let url = troop_stdx::masked_url(url);
         let response = match self.http.send_repeatable(request).await {
             Ok(response) => response,
             Err(error) => return (Err(format!("{url}: {error}")), RETRY_S),

@@ -91,6 +91,7 @@ impl Connection {
         // An error without a JSON body does not come from the CA, but from a proxy in front of it or from another
         // server.
         if status >= 400 && serde_json::from_slice::<IgnoredAny>(response.body()).is_err() {
+            let url = troop_stdx::masked_url(&url.to_string()).into_owned();
             return Err(Error::Other(format!("{url}: status {status}").into()));
         }
         Ok(BytesResponse::from(response.map(Full::new)))
