@@ -76,7 +76,15 @@ fn a_role_without_secrets_never_loses_a_secret_that_it_cannot_see() {
     );
     done(&node, "plugin enable session --route a secret=s3cret");
     let add = format!("plugin set response-transformer add.headers+=X-Team:blue {token}");
-    refused(&node, &add, "stands for a secret");
+    done(&node, &add);
+    assert!(
+        node.admin()
+            .get("/plugins")
+            .text()
+            .contains(r#"["Authorization:s3cret","X-Team:blue"]"#)
+    );
+    let renamed = format!("plugin set response-transformer add.headers=Other:****** {token}");
+    refused(&node, &renamed, "stands for a secret");
     done(
         &node,
         &format!("plugin set response-transformer remove.headers+=Server {token}"),

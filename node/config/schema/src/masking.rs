@@ -4,11 +4,13 @@
 //! accept vault references, header values, and credentials in URLs. Each field declares its `Masking`; for other people's
 //! plugins, `undeclared_fields.rs` fills it in. Names and vault references stay readable. `/schemas` reports none of this.
 
+mod kept;
 mod messages;
 mod parts;
 mod records;
 mod traced;
 
+pub(crate) use kept::keep_secrets;
 pub use messages::MessageMask;
 pub(crate) use messages::masked_errors;
 pub use parts::{HiddenPart, hidden_parts};

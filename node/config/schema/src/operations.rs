@@ -12,7 +12,7 @@ use crate::{
     field_errors::{FieldError, FieldErrors},
     infer,
     layers::Layers,
-    masking::masked_errors,
+    masking::{keep_secrets, masked_errors},
     newer_fields::Owner,
     record::{Record, tidy, value_at},
     registry::Registry,
@@ -75,7 +75,8 @@ impl Registry {
         Ok(change)
     }
 
-    /// Merges a partial update into the stored record and fills in defaults.
+    /// Merges a partial update into the stored record and fills in defaults. The masked entries of an edited list or
+    /// map keep their stored secrets.
     ///
     /// # Errors
     /// Fails in the same cases as [`Registry::new_record`].
@@ -101,8 +102,10 @@ impl Registry {
         .shape(layers, &mut change)
         .map_err(|errors| masked_errors(layers, &change, errors))?;
         let layers = entity.layers_after(&change, stored);
-        let mut record = merge(layers, change, &as_read(layers, stored));
+        let stored = as_read(layers, stored);
+        let mut record = merge(layers, change, &stored);
         self.fill_defaults(entity, &mut record, context, InputKind::Merged)?;
+        keep_secrets(layers, &mut record, &stored);
         Ok(record)
     }
 

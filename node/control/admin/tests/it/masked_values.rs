@@ -252,3 +252,85 @@ async fn a_transformer_can_put_asterisks_into_a_body() {
         .check(&teams.a, "PATCH /plugins/hide", sent_back, 400, "config.add.json")
         .await;
 }
+
+#[tokio::test]
+async fn a_role_without_secrets_edits_the_entries_beside_a_secret() {
+    let teams = Teams::new().await;
+    let names = ["request-transformer", "http-log"];
+    with_secrets(&teams).await;
+    let edits = |lines: &[(&str, &str)]| {
+        let set = lines
+            .iter()
+            .map(|(name, value)| json!({"name": name, "value": value}));
+        json!({"request_headers": {"set": set.collect::<Vec<_>>()}})
+    };
+    let backends = |lines: &[(&str, &str)]| json!([{"service": "a", "filters": edits(lines)}]);
+    let route = json!({"backends": backends(&[("k", SECRET)]), "filters": edits(&[("k", SECRET)])});
+    teams.guarded.prepare("PATCH", "/routes/r", route).await;
+    let (sent, kept) = ([("b", "c"), ("k", "******")], [("b", "c"), ("k", SECRET)]);
+    let (transformer, added) = ("/plugins/request-transformer", "/config/add/headers");
+    let add = |list: Value| json!({"config": {"add": {"headers": list}}});
+    for (path, change, place, expected) in [
+        (
+            transformer,
+            add(json!(["B:1", "Authorization:******", "B:2"])),
+            added,
+            Some(json!(["B:1", "Authorization:Bearer s3cret", "B:2"])),
+        ),
+        // It is unclear which of the two headers `B` is meant.
+        (
+            transformer,
+            add(json!(["B:******", "Authorization:******"])),
+            added,
+            None,
+        ),
+        (transformer, add(json!(["Other:******"])), added, None),
+        (
+            transformer,
+            add(json!(["B:******", "B:******"])),
+            added,
+            Some(json!(["B:1", "B:2"])),
+        ),
+        (
+            "/plugins/http-log",
+            json!({"config": {"headers": {"X-Tenant": "******", "B": "c"}}}),
+            "/config/headers",
+            Some(json!({"X-Tenant": SECRET, "B": "c"})),
+        ),
+        (
+            "/routes/r",
+            json!({"filters": edits(&sent)}),
+            "/filters/request_headers/set",
+            Some(edits(&kept)["request_headers"]["set"].take()),
+        ),
+        (
+            "/routes/r",
+            json!({"backends": backends(&sent)}),
+            "/backends/0/filters/request_headers/set",
+            Some(edits(&kept)["request_headers"]["set"].take()),
+        ),
+    ] {
+        // A role with a list of plugins may not change filters.
+        let rights = if path == "/routes/r" {
+            json!({})
+        } else {
+            json!({ "plugins": names })
+        };
+        teams.set_role("a", rights).await;
+        let get = format!("GET {path}");
+        let stored = async || {
+            teams
+                .check(&teams.guarded.local, &get, Value::Null, 200, "")
+                .await
+        };
+        let (before, status) = (stored().await, if expected.is_some() { 200 } else { 400 });
+        let shown = teams
+            .check(&teams.a, &format!("PATCH {path}"), change, status, "")
+            .await;
+        assert!(!shown.to_string().contains(SECRET), "{shown}");
+        assert_eq!(
+            stored().await.pointer(place),
+            expected.as_ref().or(before.pointer(place))
+        );
+    }
+}
