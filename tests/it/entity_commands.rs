@@ -33,6 +33,52 @@ fn refused(node: &Node, line: &str, reason: &str) {
 }
 
 #[test]
+fn errors_and_warnings_name_fields_as_the_user_types_them() {
+    let node = Node::single(&[]);
+    done(&node, "route add a --path /a --url http://echo.troop.internal");
+    done(
+        &node,
+        "plugin enable request-transformer --global add.headers=a:b",
+    );
+    for (line, reason) in [
+        (
+            "plugin set request-transformer add.headers=",
+            "(add.headers: required field missing); to empty the list, write 'add.headers:=[]'",
+        ),
+        (
+            "plugin set request-transformer config.add.headers=",
+            "(config.add.headers: required",
+        ),
+        (
+            "plugin set request-transformer add.body+=a add.body+=b:c",
+            "(add.body[1]: key 'a' has no value)",
+        ),
+        (
+            "plugin enable rate-limiting --global minute=1 policy=redis",
+            "; redis.host: required field missing",
+        ),
+        (
+            "route set a backends[1].service=a backends[1].weight=-1",
+            "backends[1].weight: value should be",
+        ),
+        ("route set a paths+=b", "(paths[2]: should start with"),
+        (
+            "service set a retries=x port=y",
+            "2 schema violations (port: expected an integer; retries: ",
+        ),
+    ] {
+        refused(&node, line, reason);
+    }
+    done(&node, "plugin set request-transformer add.headers:=[]");
+    let split = run(
+        &node,
+        "route set a service= backends[1].service=a backends[2].service=b",
+    )
+    .expecting(0);
+    assert!(split.stderr.contains("routes a, backends[2]"), "{split:?}");
+}
+
+#[test]
 fn a_name_is_free_after_a_deletion_and_what_others_use_stays() {
     let node = Node::single(&[]);
     let add = "route add a --path /a --url http://echo.troop.internal --url http://echo.troop.internal:81";

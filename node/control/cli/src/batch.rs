@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use troop_api_types::changes::BatchResponse;
 
 use crate::args::Target;
+use crate::edit::{TypedField, renumbered, worded};
 use crate::error::CommandError;
 use crate::http::Request;
 use crate::records::{Stored, name_of};
@@ -22,6 +23,8 @@ pub(crate) struct Batch {
     pub(crate) notes: Vec<String>,
     /// Hints that are appended to the error message if the node rejects an unknown field.
     pub(crate) suggestions: Vec<String>,
+    /// The fields that the user has named, each with the name of its schema.
+    pub(crate) typed: Vec<(&'static str, TypedField)>,
 }
 
 pub(crate) struct Operation {
@@ -96,7 +99,11 @@ impl Batch {
                     return Ok(Sent {
                         response: target.parse(&document)?,
                         document,
-                        warnings: response.warnings,
+                        warnings: response
+                            .warnings
+                            .iter()
+                            .map(|warning| renumbered(warning))
+                            .collect(),
                         guard: response.guard,
                     });
                 }
@@ -183,6 +190,20 @@ impl Batch {
                     (None, _) => "created",
                     (_, Some(_)) => "changed",
                     (_, None) => "removed",
+                };
+                let typed = self
+                    .typed
+                    .iter()
+                    .filter(|(entity, _)| *entity == operation.entity);
+                let reason = match error {
+                    CommandError::Refused { violations, .. } if violations.is_object() => {
+                        // The node may have appended a hint to its message.
+                        let message = violations["message"].as_str().unwrap_or(reason);
+                        let typed = Vec::from_iter(typed.map(|(_, field)| field));
+                        worded(&violations["fields"], &typed, noun == "plugin")
+                            + reason.strip_prefix(message).unwrap_or_default()
+                    }
+                    _ => reason.to_owned(),
                 };
                 let mut parts = vec![format!("the {noun} cannot be {done}: {reason}")];
                 if reason.contains("unknown field") {

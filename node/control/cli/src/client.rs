@@ -192,7 +192,7 @@ impl Target {
         let message = message_of(&response.body);
         if response.status == 404 && message == UNKNOWN_PATH && !request.path.starts_with(TROOP_PATH_PREFIX) {
             // The entity does not exist. This does not suggest a wrong server, so the hint about `--admin` is omitted.
-            return Err(self.refused(404, format!("{message}: {}", request.path)));
+            return Err(self.refused(404, format!("{message}: {}", request.path), Value::Null));
         }
         Err(self.error_of(&response))
     }
@@ -206,14 +206,20 @@ impl Target {
             403 | 404 if message.starts_with('<') => message = format!("a web page{WRONG_SERVER_HINT}"),
             _ => {}
         }
-        self.refused(response.status, message)
+        let mut document: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+        let violations = match document["error"]["name"] == "schema violation" {
+            true => document["error"].take(),
+            false => Value::Null,
+        };
+        self.refused(response.status, message, violations)
     }
 
-    fn refused(&self, status: u16, message: String) -> CommandError {
+    fn refused(&self, status: u16, message: String, violations: Value) -> CommandError {
         CommandError::Refused {
             address: self.admin().to_string(),
             status,
             message,
+            violations,
         }
     }
 

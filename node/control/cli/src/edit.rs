@@ -5,12 +5,14 @@ mod apply;
 mod argument;
 mod patch;
 mod schema;
+mod violations;
 mod words;
 
-pub(crate) use self::apply::Editor;
+pub(crate) use self::apply::{Editor, TypedField};
 pub(crate) use self::argument::Edit;
 pub(crate) use self::patch::patch;
 pub(crate) use self::schema::{FieldSchema, Kind};
+pub(crate) use self::violations::{renumbered, worded};
 pub(crate) use self::words::{quoted, words};
 
 #[cfg(test)]

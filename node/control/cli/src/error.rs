@@ -62,6 +62,8 @@ pub enum CommandError {
         address: String,
         status: u16,
         message: String,
+        /// If an operation of a batch violates its schema, its error, with `message` and `fields`. Otherwise it is null.
+        violations: serde_json::Value,
     },
     /// The node responds, but is not healthy.
     #[error("the node at {address} is not healthy: {reason}")]
@@ -141,6 +143,7 @@ impl CommandError {
                 address: address.to_string(),
                 status: 504,
                 message,
+                violations: serde_json::Value::Null,
             },
             other => other,
         }

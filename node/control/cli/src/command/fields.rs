@@ -48,6 +48,9 @@ impl<'a> Fields<'a> {
         let edited = editor.apply(stored, edits)?;
         batch.notes.extend(edited.notes);
         batch.suggestions.extend(edited.suggestions);
+        batch
+            .typed
+            .extend(edited.typed.into_iter().map(|field| (self.entity, field)));
         Ok(edited.entity)
     }
 

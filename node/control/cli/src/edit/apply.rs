@@ -28,13 +28,23 @@ pub(crate) struct Edited {
     pub(crate) notes: Vec<String>,
     /// A hint for each name that looks like a misspelled field.
     pub(crate) suggestions: Vec<String>,
+    pub(crate) typed: Vec<TypedField>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Step {
+pub(super) enum Step {
     Member(String),
     /// A zero-based index into a list.
     Element(usize),
+}
+
+/// A field that an edit has named.
+#[derive(Clone, Debug)]
+pub(crate) struct TypedField {
+    pub(super) name: String,
+    pub(super) steps: Vec<Step>,
+    /// Whether the edit is `NAME=` for a list, which unsets the list instead of emptying it.
+    pub(super) unsets_list: bool,
 }
 
 /// The location in the entity to which an edit refers, with the schema of the field there.
@@ -66,6 +76,7 @@ impl Editor<'_> {
                 entity: stored.clone(),
                 notes: Vec::new(),
                 suggestions: Vec::new(),
+                typed: Vec::new(),
             },
             assigned: BTreeMap::new(),
         };
@@ -107,6 +118,16 @@ impl<'a> Editing<'a> {
         let Some(slot) = slot(&mut self.edited.entity, &place.steps, edit)? else {
             return Ok(false);
         };
+        self.edited.typed.push(TypedField {
+            name: edit.name.trim_end_matches("[]").to_owned(),
+            steps: place
+                .steps
+                .iter()
+                .cloned()
+                .chain(place.key.map(|key| Step::Member(key.to_owned())))
+                .collect(),
+            unsets_list: is_list && value.is_null(),
+        });
         if edit.operation != Operation::Set {
             if slot.is_null() {
                 slot.clone_from(&place.field.default);

@@ -338,6 +338,7 @@ impl KongApi {
             message.push_str(". It needs a token, which `troop import` takes from KONG_ADMIN_TOKEN");
         }
         CommandError::Refused {
+            violations: serde_json::Value::Null,
             address: self.name.clone(),
             status: response.status,
             message,
