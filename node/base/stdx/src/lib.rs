@@ -14,6 +14,7 @@
 //! | `masked_urls.rs` | [`masked_url`]: a URL with asterisks for its secrets |
 //! | `network.rs` | [`Network`]: an IP address or a range of addresses |
 //! | `pem.rs` | [`PemSource`]: a certificate or key, as a file or as text |
+//! | `plural.rs` | [`counted`]: a number with its noun |
 //! | `spelling.rs` | [`nearest`]: the name that a misspelt one means |
 //! | `units.rs` | parsing of `10s`, `500ms`, `64k` |
 
@@ -28,6 +29,7 @@ mod large_change;
 mod masked_urls;
 mod network;
 mod pem;
+mod plural;
 mod spelling;
 mod units;
 
@@ -39,5 +41,6 @@ pub use crate::large_change::LargeChange;
 pub use crate::masked_urls::{MASK, masked_url, url_without_credentials, with_masked_urls};
 pub use crate::network::Network;
 pub use crate::pem::PemSource;
+pub use crate::plural::counted;
 pub use crate::spelling::{distance, nearest};
 pub use crate::units::{UnitError, parse_duration, parse_size};

@@ -53,7 +53,7 @@ pub enum CommandError {
     Database { database: String, reason: String },
     #[error("{database} has no tables of Kong in the schema {schema}; name another database or schema")]
     NoTables { database: String, schema: String },
-    #[error("{count} entities were not copied; the report shows which and why")]
+    #[error("{} could not be copied; the report shows which and why", troop_stdx::counted(*count as u64, "entity"))]
     Incomplete { count: usize },
     #[error("{address} does not respond like an Admin API: {reason}")]
     Unexpected { address: String, reason: String },

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use troop_api_types::lists::label;
+pub(crate) use troop_stdx::counted;
 
 pub(crate) fn text(value: &Value) -> String {
     match value {
@@ -12,15 +13,6 @@ pub(crate) fn text(value: &Value) -> String {
             values.iter().map(text).collect::<Vec<_>>().join(", ")
         }
         other => other.to_string(),
-    }
-}
-
-/// Formats a count with its noun in the singular or plural, as in `1 route`, `2 routes` or `2 entities`.
-pub(crate) fn counted(count: u64, one: &str) -> String {
-    match (count, one) {
-        (1, _) => format!("1 {one}"),
-        (_, "entity") => format!("{count} entities"),
-        _ => format!("{count} {one}s"),
     }
 }
 

@@ -10,6 +10,7 @@ use crate::{
     sampler::SAMPLED_COMPLETELY,
 };
 use troop_api_types::impact::{Finding, Impact, SampleSize, Verdict};
+use troop_stdx::counted;
 
 /// The evaluation results from which the verdict is derived.
 #[derive(Default)]
@@ -145,8 +146,4 @@ impl Evidence {
 
 fn weight<'s>(requests: impl Iterator<Item = &'s Weighted>) -> u64 {
     requests.map(|(_, weight)| weight).sum()
-}
-
-fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

@@ -133,8 +133,8 @@ impl Gaps {
         if self.coverage != coverage {
             self.coverage = coverage;
             notes.push(format!(
-                "watching {watched} of {} nodes",
-                watched + report.missing.len()
+                "watching {watched} of {}",
+                troop_stdx::counted((watched + report.missing.len()) as u64, "node")
             ));
             notes.extend(
                 report

@@ -78,10 +78,8 @@ impl Recent {
                 escaped(&self.missing.join(", "))
             ),
         };
-        let (all, minutes) = (self.all_requests, WINDOW_S / 60);
-        format!(
-            "the block covers {count} of the {all} requests of the last {minutes} minutes ({share} %){gaps}"
-        )
+        let (all, minutes) = (troop_stdx::counted(self.all_requests, "request"), WINDOW_S / 60);
+        format!("the block covers {count} of the {all} of the last {minutes} minutes ({share} %){gaps}")
     }
 }
 

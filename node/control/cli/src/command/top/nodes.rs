@@ -111,8 +111,8 @@ impl Summary {
         };
         let verdict = self.status.verdict.as_ref();
         let mut text = format!(
-            "{} nodes, term {}, {} requests/s, {} errors/s\n{}\n",
-            self.nodes.len(),
+            "{}, term {}, {} requests/s, {} errors/s\n{}\n",
+            troop_stdx::counted(self.nodes.len() as u64, "node"),
             self.status.term,
             sum("requests_per_second"),
             sum("errors_per_second"),

@@ -74,7 +74,8 @@ fn line(api: &AdminApi, report: &Report, row: &TrafficRow) -> Markup {
 /// Says how many requests a caller has sent recently. The confirmation dialog of a block shows this sentence.
 pub(crate) fn sent(report: &Report, stats: &TrafficStats) -> String {
     format!(
-        "It has sent {} requests in the last {}.",
-        stats.requests, report.window.title
+        "It has sent {} in the last {}.",
+        troop_stdx::counted(stats.requests, "request"),
+        report.window.title
     )
 }
