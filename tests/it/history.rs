@@ -66,7 +66,7 @@ fn a_rollback_at_any_node_is_one_change_with_an_author_on_every_node() {
             "+ routes shop (",
             "~ services shop (",
             "    host: \"b.test\" -> \"a.test\"",
-            "1 created, 1 updated, 0 deleted",
+            "1 to create, 1 to update, 0 to delete",
         ] {
             assert!(planned.contains(line), "{planned}");
         }

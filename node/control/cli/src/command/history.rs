@@ -218,9 +218,22 @@ fn shown(revision: &ChangeList<RevisionHead>) -> String {
     )
 }
 
-/// Formats a list of changes with one line per entity, one line per changed field, and a final line with the counts.
+/// Formats changes that have been made, with their counts in the last line.
+fn changes<Head>(list: &ChangeList<Head>) -> String {
+    let Counts {
+        create,
+        update,
+        delete,
+    } = list.counts;
+    format!(
+        "{}{create} created, {update} updated, {delete} deleted\n",
+        change_lines(list)
+    )
+}
+
+/// Formats a list of changes with one line per entity and one line per changed field.
 /// Values are escaped here, so pass the original list and not the already escaped copy that `print` provides.
-pub(super) fn changes<Head>(list: &ChangeList<Head>) -> String {
+pub(super) fn change_lines<Head>(list: &ChangeList<Head>) -> String {
     let mut text = String::new();
     // Writing to a string does not fail.
     for record in &list.changes {
@@ -247,12 +260,6 @@ pub(super) fn changes<Head>(list: &ChangeList<Head>) -> String {
             };
         }
     }
-    let Counts {
-        create,
-        update,
-        delete,
-    } = list.counts;
-    let _infallible = writeln!(text, "{create} created, {update} updated, {delete} deleted");
     text
 }
 

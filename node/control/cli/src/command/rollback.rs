@@ -4,11 +4,11 @@
 use std::io::Write;
 
 use serde_json::{Value, json};
-use troop_api_types::history::{ChangeList, RollbackHead, RolledBack};
+use troop_api_types::history::{ChangeList, Counts, RollbackHead, RolledBack};
 use troop_api_types::impact::Impact;
 
 use super::guard;
-use super::history::{changes, complete, is_confirmed};
+use super::history::{change_lines, complete, is_confirmed};
 use super::impact;
 use super::pending;
 use crate::args::{Output, RollbackArgs};
@@ -110,7 +110,15 @@ fn dry_run(args: &RollbackArgs, body: &Value) -> Result<(Value, Impact), Command
 }
 
 fn planned(preview: &ChangeList<RollbackHead>, impact: Option<&Impact>) -> String {
-    let mut text = changes(preview);
+    let Counts {
+        create,
+        update,
+        delete,
+    } = preview.counts;
+    let mut text = change_lines(preview);
+    text.push_str(&format!(
+        "{create} to create, {update} to update, {delete} to delete\n"
+    ));
     if let Some(impact) = impact {
         text = impact::before_counts(&text, impact);
     }
