@@ -79,6 +79,39 @@ fn errors_and_warnings_name_fields_as_the_user_types_them() {
 }
 
 #[test]
+fn differences_show_a_referenced_entity_by_its_name() {
+    let node = Node::single(&[]);
+    done(&node, "route add a --path /a --url http://echo.troop.internal");
+    done(&node, "service add b url=http://echo.troop.internal");
+    let file = node
+        .data_dir()
+        .with_file_name("before.yaml")
+        .display()
+        .to_string();
+    run(&node, &format!("config export -o {file}")).expecting(0);
+    let printed = |line: &str, part: &str| {
+        let text = run(&node, line).expecting(0).stdout;
+        assert!(text.contains(part), "{line}: {text}");
+    };
+    printed("plugin enable cors --route a --dry-run", "    route: \"a\"\n");
+    printed("route set a service=b", "    service: \"a\" -> \"b\"\n");
+    let revision = &node.admin().get("/troop/history?size=1").json()["data"][0]["revision"];
+    printed(
+        &format!("config history show {revision}"),
+        "    service: \"a\" -> \"b\"\n",
+    );
+    printed(
+        &format!("config rollback --only {revision} --dry-run"),
+        "    service: \"b\" -> \"a\"\n",
+    );
+    printed(
+        &format!("config apply {file} --dry-run"),
+        "    service: \"b\" -> \"a\"\n",
+    );
+    printed("top --once", "1 node, ");
+}
+
+#[test]
 fn a_name_is_free_after_a_deletion_and_what_others_use_stays() {
     let node = Node::single(&[]);
     let add = "route add a --path /a --url http://echo.troop.internal --url http://echo.troop.internal:81";

@@ -7,9 +7,10 @@
 use crate::{
     order::parents_first,
     packed::PackedRecord,
+    record_name::record_name,
     records::{Records, referred_id},
 };
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use troop_schema::{Entity, Foreign, Record, Registry};
 use uuid::Uuid;
 
@@ -32,6 +33,8 @@ pub enum ChangeStep {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ChangeSet {
     changes: Vec<Change>,
+    /// The names of the entities that an update starts or stops referring to.
+    names: BTreeMap<(&'static str, Uuid), String>,
 }
 
 impl ChangeSet {
@@ -41,6 +44,10 @@ impl ChangeSet {
 
     pub fn is_empty(&self) -> bool {
         self.changes.is_empty()
+    }
+
+    pub(crate) fn referred_name(&self, entity: &'static str, id: &str) -> Option<String> {
+        self.names.get(&(entity, id.parse().ok()?)).cloned()
     }
 
     /// Returns how many entities are created, updated and deleted, in that order.
@@ -103,9 +110,36 @@ impl Change {
 /// Entities that the gateway creates at run time, such as tokens and sessions, are not configuration. They are kept
 /// unless `wanted` contains entities of the same type, or their parent is deleted.
 pub fn diff(registry: &Registry, current: &Records, wanted: &Records) -> ChangeSet {
+    let changes = Vec::from_iter(each_change(registry, current, wanted));
+    let referred = changes
+        .iter()
+        .flat_map(|change| changed_references(registry, change));
+    let names = referred.filter_map(|(entity, id)| {
+        let record = wanted.get(entity, &id).or_else(|| current.get(entity, &id))?;
+        Some((
+            (entity, id),
+            record_name(registry, registry.entity(entity)?, &record)?,
+        ))
+    });
     ChangeSet {
-        changes: each_change(registry, current, wanted).collect(),
+        names: names.collect(),
+        changes,
     }
+}
+
+/// Returns the entities that an update starts or stops referring to.
+fn changed_references(registry: &Registry, change: &Change) -> Vec<(&'static str, Uuid)> {
+    let (ChangeStep::Update { before, after }, Some(entity)) = (&change.step, registry.entity(change.entity))
+    else {
+        return Vec::new();
+    };
+    let changed = entity
+        .foreigns()
+        .filter(|foreign| before.get(foreign.field) != after.get(foreign.field));
+    let ids = changed.flat_map(|foreign| {
+        [before, after].map(|record| Some((foreign.reference, referred_id(record.get(foreign.field)?)?)))
+    });
+    ids.flatten().collect()
 }
 
 /// Iterates over the changes of [`diff`] lazily, so that each entity is parsed only when it is needed.

@@ -18,6 +18,7 @@
 //! the [`troop_schema::Registry`] are unknown fields.
 
 mod change;
+mod changed_references;
 mod constraints;
 mod deck;
 mod diagnostic;
@@ -45,6 +46,7 @@ mod packed;
 mod packed_document;
 mod partials;
 mod path;
+mod record_name;
 mod records;
 mod reference;
 mod render;
@@ -59,6 +61,7 @@ mod warnings;
 mod workspace;
 
 pub use change::{Change, ChangeSet, ChangeStep, diff, each_change};
+pub use changed_references::{NameOf, with_names};
 pub use deck::Dialect;
 pub use diagnostic::Diagnostic;
 pub use export::Export;
@@ -71,8 +74,9 @@ pub use migrate::{migrate_plugin, migrated as migrated_path};
 pub use minimal::MinimalExport;
 pub use packed_document::PackedDocument;
 pub use path::{Path, PathSegment, Position};
+pub use record_name::record_name;
 pub use records::{NoId, Records};
-pub use render::{FieldChange, field_changes, record_name};
+pub use render::{FieldChange, field_changes};
 pub use scope_error::ScopeError;
 pub use selection::Selection as TagSelection;
 pub use text::{Format, ReadError, from_yaml, to_yaml, top_level_keys};

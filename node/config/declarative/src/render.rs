@@ -11,7 +11,11 @@
 //! Secrets are not shown, because the output ends up in logs of CI pipelines; only the fact that one changed
 //! is.
 
-use crate::change::{Change, ChangeSet, ChangeStep};
+use crate::{
+    change::{Change, ChangeSet, ChangeStep},
+    changed_references::{NameOf, with_names},
+    record_name::record_name,
+};
 use serde_json::{Value, json};
 use std::fmt::Write;
 use troop_schema::{
@@ -44,7 +48,9 @@ impl ChangeSet {
         let mut out = String::new();
         for change in self.changes() {
             if let Some(entity) = registry.entity(change.entity) {
-                render(&mut out, registry, entity, change);
+                render(&mut out, registry, entity, change, &|entity, id| {
+                    self.referred_name(entity, id)
+                });
             }
         }
         let (created, updated, deleted) = self.counts();
@@ -56,7 +62,7 @@ impl ChangeSet {
     }
 }
 
-fn render(out: &mut String, registry: &Registry, entity: &Entity, change: &Change) {
+fn render(out: &mut String, registry: &Registry, entity: &Entity, change: &Change, name_of: NameOf<'_>) {
     let (sign, record) = match &change.step {
         ChangeStep::Create { after } => ('+', after),
         ChangeStep::Update { after, .. } => ('~', after),
@@ -67,11 +73,17 @@ fn render(out: &mut String, registry: &Registry, entity: &Entity, change: &Chang
     let _infallible = writeln!(out, "{sign} {}{name} ({})", change.entity, change.id);
     if let ChangeStep::Update { before, after } = &change.step {
         for field in field_changes(registry, entity, before, after, false) {
-            let path = escaped(&field.path);
             let _infallible = match &field.shown {
-                None => writeln!(out, "    {path}: {SECRET_CHANGED}"),
+                None => writeln!(out, "    {}: {SECRET_CHANGED}", escaped(&field.path)),
                 Some((before, after)) => {
-                    writeln!(out, "    {path}: {} -> {}", shown(before), shown(after))
+                    let (path, [before, after]) = with_names(entity, &field.path, [before, after], name_of);
+                    writeln!(
+                        out,
+                        "    {}: {} -> {}",
+                        escaped(&path),
+                        shown(&before),
+                        shown(&after)
+                    )
                 }
             };
         }
@@ -122,18 +134,6 @@ fn change_json(registry: &Registry, entity: &Entity, change: &Change) -> Value {
         ChangeStep::Delete { before } => ("delete", redacted(before), Value::Null),
     };
     json!({ "step": step, "entity": change.entity, "id": change.id.to_string(), "before": before, "after": after })
-}
-
-/// Returns the name by which people know an entity, or `None` if it has no name or the name is a secret.
-pub fn record_name(registry: &Registry, entity: &Entity, record: &Record) -> Option<String> {
-    let redacted = registry.redacted(entity, record.clone());
-    entity
-        .endpoint_key()
-        .into_iter()
-        .chain(["name"])
-        .filter(|field| record.get(*field) == redacted.get(*field))
-        .find_map(|field| record.get(field)?.as_str())
-        .map(str::to_owned)
 }
 
 /// A value before and after a change, each in both its real and its masked form.

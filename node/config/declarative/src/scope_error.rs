@@ -2,8 +2,8 @@
 //! says how to fix it.
 
 use crate::{
+    record_name::record_name,
     records::{Records, referred_id},
-    render::record_name,
     selection::{Selection, tags_of},
 };
 use thiserror::Error;

@@ -24,6 +24,7 @@ mod node;
 mod pending;
 mod plugin;
 mod references;
+mod referred_names;
 mod rollback;
 mod route;
 pub(crate) mod schemas;

@@ -5,11 +5,11 @@ use crate::{
     admin_api::AdminApi,
     json::{name_of, text},
     references::{Names, parents},
-    schema::Kinds,
+    schema::{Kinds, PARENTS},
     titles,
 };
 use maud::{Markup, html};
-use serde_json::json;
+use serde_json::{Value, json};
 use troop_api_types::history::{FieldChange, Operation, RecordChange};
 
 /// If a diff has at most this many entities, created and deleted entities are shown expanded.
@@ -24,7 +24,8 @@ pub(crate) async fn differences(
     let kinds = Kinds::read(api).await.unwrap_or_default();
     let wanted = changes
         .iter()
-        .flat_map(|record| parents(record.newest()))
+        .flat_map(|record| record.versions.iter())
+        .flat_map(|versions| [parents(&versions.before), parents(&versions.after)].concat())
         .collect();
     let mut names = Names::read(api, &kinds, wanted).await;
     for record in changes {
@@ -43,7 +44,8 @@ pub(crate) async fn differences(
                     tbody { @for field in record.fields() { tr { @match field {
                         FieldChange::Secret { field, .. } => { th scope="row" { (field) } td colspan="2" { "a secret was changed" } },
                         FieldChange::Shown { field, before, after } => {
-                            th scope="row" { (field) } td { del { (text(before)) } } td { ins { (text(after)) } }
+                            @let (name, schema) = parent_at(field).map_or((field.as_str(), None), |(schema, name)| (name, Some(schema)));
+                            th scope="row" { (name) } td { del { (shown(&names, schema, before)) } } td { ins { (shown(&names, schema, after)) } }
                         },
                     } } } }
                 } }
@@ -51,6 +53,20 @@ pub(crate) async fn differences(
                 details open[changes.len() <= OPEN_RECORDS] { summary { "The entity" } pre { (troop_declarative::to_yaml(record.newest())) } }
             }
         }
+    }
+}
+
+/// If the field at `path` refers to a parent, returns the parent's schema and the name of the field.
+fn parent_at(path: &str) -> Option<(&'static str, &'static str)> {
+    let name = path.strip_suffix(".id").unwrap_or(path);
+    PARENTS.into_iter().find(|(_, field)| *field == name)
+}
+
+/// Renders the value of a changed field. If it refers to an entity of `schema`, that entity is shown by its name.
+fn shown(names: &Names, schema: Option<&str>, value: &Value) -> Markup {
+    match schema.zip(value.get("id").unwrap_or(value).as_str()) {
+        Some((schema, id)) => names.link(&(schema.to_owned(), id.to_owned())),
+        None => html! { (text(value)) },
     }
 }
 

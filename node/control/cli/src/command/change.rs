@@ -98,7 +98,7 @@ impl<'a> Changer<'a> {
         let registry = self.registry(plugin_of(&batch))?;
         let query = guard::query(args.guard, target)?;
         let (mut plan, impact) = self.plan(&mut batch, &query)?;
-        let planned = Difference::of(&batch, &plan.response, &registry);
+        let planned = Difference::of(&batch, &plan.response, &registry, target);
         // The impact preview covers only configuration, not blocks. `troop block` prints its own estimate of the
         // refused traffic.
         let is_block = batch
@@ -142,7 +142,7 @@ impl<'a> Changer<'a> {
             self.print_warnings_and_notes(&made.warnings, &[])?;
         } else {
             // The diff is computed again from the real response, because new entities had different ids in the dry run.
-            self.show(&Difference::of(&batch, &made.response, &registry))?;
+            self.show(&Difference::of(&batch, &made.response, &registry, target))?;
             self.print_warnings_and_notes(&made.warnings, &batch.notes)?;
             impact
                 .iter()

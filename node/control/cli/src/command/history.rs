@@ -8,11 +8,13 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use troop_api_types::history::{
-    ChangeList, Counts, DiffHead, Entry, FieldChange, HistoryPage, Operation, Purged, RevisionHead,
+    ChangeList, Counts, DiffHead, Entry, FieldChange, HistoryPage, Operation, Purged, RecordChange,
+    RevisionHead,
 };
 use troop_stdx::escaped;
 
 use super::pending;
+use super::referred_names::ReferredNames;
 use crate::args::{HistoryArgs, HistoryCommand, Target};
 use crate::columns::{Column, print, render, shortened};
 use crate::error::CommandError;
@@ -60,7 +62,7 @@ pub(super) fn run(
             let path = format!("/troop/history/{revision}?secrets={}", u8::from(secrets));
             let document = target.get(&path)?;
             let revision = complete(&target, &document)?;
-            print(target.output, &document, |_| shown(&revision), output)
+            print(target.output, &document, |_| shown(&revision, &target), output)
         }
         HistoryCommand::Diff {
             from,
@@ -74,7 +76,12 @@ pub(super) fn run(
             let path = with_options(path, &[("to", to.as_deref()), ("entity", entity.as_deref())]);
             let document = target.get(&path)?;
             let difference = complete::<DiffHead>(&target, &document)?;
-            print(target.output, &document, |_| changes(&difference), output)
+            print(
+                target.output,
+                &document,
+                |_| changes(&difference, Some(&target)),
+                output,
+            )
         }
         HistoryCommand::Purge { before, yes, target } => {
             let path = format!("/troop/history?before={}", percent_encoded(&before));
@@ -202,7 +209,7 @@ fn heading(operation: Operation, entity: &str, name: &str) -> String {
     format!("{sign} {} {}", escaped(entity), escaped(name))
 }
 
-fn shown(revision: &ChangeList<RevisionHead>) -> String {
+fn shown(revision: &ChangeList<RevisionHead>, target: &Target) -> String {
     let head = &revision.head;
     let comment = head
         .comment
@@ -214,12 +221,12 @@ fn shown(revision: &ChangeList<RevisionHead>) -> String {
         escaped(&when(head)),
         escaped(head.actor.as_deref().unwrap_or("-")),
         comment.unwrap_or_default(),
-        changes(revision)
+        changes(revision, Some(target))
     )
 }
 
 /// Formats changes that have been made, with their counts in the last line.
-fn changes<Head>(list: &ChangeList<Head>) -> String {
+fn changes<Head>(list: &ChangeList<Head>, target: Option<&Target>) -> String {
     let Counts {
         create,
         update,
@@ -227,13 +234,14 @@ fn changes<Head>(list: &ChangeList<Head>) -> String {
     } = list.counts;
     format!(
         "{}{create} created, {update} updated, {delete} deleted\n",
-        change_lines(list)
+        change_lines(list, target)
     )
 }
 
 /// Formats a list of changes with one line per entity and one line per changed field.
 /// Values are escaped here, so pass the original list and not the already escaped copy that `print` provides.
-pub(super) fn change_lines<Head>(list: &ChangeList<Head>) -> String {
+pub(super) fn change_lines<Head>(list: &ChangeList<Head>, target: Option<&Target>) -> String {
+    let names = ReferredNames::new(target, list.changes.iter().map(RecordChange::newest));
     let mut text = String::new();
     // Writing to a string does not fail.
     for record in &list.changes {
@@ -249,6 +257,7 @@ pub(super) fn change_lines<Head>(list: &ChangeList<Head>) -> String {
                     writeln!(text, "    {}: changed, not shown", escaped(field))
                 }
                 FieldChange::Shown { field, before, after } => {
+                    let (field, [before, after]) = &names.shown(&record.entity, field, [before, after]);
                     writeln!(
                         text,
                         "    {}: {} -> {}",
@@ -291,7 +300,7 @@ mod tests {
         let expected = "~ plugins rate-limiting (x)\n    config.minute: 5 -> 10\n    \
                         config.redis.password: changed, not shown\n0 created, 1 updated, 0 deleted\n";
         assert_eq!(
-            changes::<DiffHead>(&serde_json::from_value(document).unwrap()),
+            changes::<DiffHead>(&serde_json::from_value(document).unwrap(), None),
             expected
         );
     }

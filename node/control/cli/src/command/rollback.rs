@@ -11,7 +11,7 @@ use super::guard;
 use super::history::{change_lines, complete, is_confirmed};
 use super::impact;
 use super::pending;
-use crate::args::{Output, RollbackArgs};
+use crate::args::{Output, RollbackArgs, Target};
 use crate::columns::print;
 use crate::error::CommandError;
 
@@ -29,7 +29,7 @@ pub(super) fn run(
     let (document, impact) = dry_run(args, &body)?;
     let preview = complete(target, &document)?;
     let impact = (preview.counts.total() > 0).then_some(impact);
-    let planned = planned(&preview, impact.as_ref());
+    let planned = planned(&preview, impact.as_ref(), target);
     let allowed = impact
         .as_ref()
         .map_or(Ok(()), |impact| impact::check(impact, args.change.impact));
@@ -109,13 +109,13 @@ fn dry_run(args: &RollbackArgs, body: &Value) -> Result<(Value, Impact), Command
     Ok((document, impact))
 }
 
-fn planned(preview: &ChangeList<RollbackHead>, impact: Option<&Impact>) -> String {
+fn planned(preview: &ChangeList<RollbackHead>, impact: Option<&Impact>, target: &Target) -> String {
     let Counts {
         create,
         update,
         delete,
     } = preview.counts;
-    let mut text = change_lines(preview);
+    let mut text = change_lines(preview, Some(target));
     text.push_str(&format!(
         "{create} to create, {update} to update, {delete} to delete\n"
     ));

@@ -9,7 +9,9 @@ use troop_declarative::{FieldChange, field_changes, record_name};
 use troop_schema::{Entity, MASK, Record, Registry, ttl::TTL};
 use troop_stdx::escaped;
 
+use crate::args::Target;
 use crate::batch::Batch;
+use crate::command::referred_names::ReferredNames;
 use crate::edit::{FieldSchema, Kind};
 
 /// The maximum length of a list or string that the diff shows in full. For longer values, only the elements or lines
@@ -33,15 +35,21 @@ struct EntityChange<'a> {
 }
 
 impl<'a> Difference<'a> {
-    pub(super) fn of(batch: &Batch, response: &BatchResponse, registry: &'a Registry) -> Self {
+    pub(super) fn of(
+        batch: &Batch,
+        response: &BatchResponse,
+        registry: &'a Registry,
+        target: &Target,
+    ) -> Self {
+        let names = ReferredNames::new(Some(target), response.results.iter().map(|result| &result.body));
         let written = batch.operations.iter().enumerate().filter_map(|(at, operation)| {
             let before = operation.before.as_ref().map(|stored| &stored.record);
             let sent = operation.body.as_ref().map(|body| (body, response.body(at)));
-            EntityChange::of(registry, operation.entity, before, sent)
+            EntityChange::of(registry, operation.entity, before, sent, &names)
         });
         let cascaded = batch.cascaded.iter();
-        let cascaded =
-            cascaded.filter_map(|(entity, record)| EntityChange::of(registry, entity, Some(record), None));
+        let cascaded = cascaded
+            .filter_map(|(entity, record)| EntityChange::of(registry, entity, Some(record), None, &names));
         Difference {
             registry,
             changes: written.chain(cascaded).collect(),
@@ -109,6 +117,7 @@ impl<'a> EntityChange<'a> {
         entity: &str,
         before: Option<&Value>,
         sent: Option<(&Value, &Value)>,
+        names: &ReferredNames<'_>,
     ) -> Option<Self> {
         let entity = registry.entity(entity)?;
         let record = before.or(sent.map(|(_, after)| after))?;
@@ -132,6 +141,15 @@ impl<'a> EntityChange<'a> {
         if let (Some(old), Some(new), Some((body, after))) = (&old, &new, sent) {
             let mut fields = field_changes(registry, entity, old, new, false);
             add_hidden_changes("", body, (record, after), &mut fields);
+            for field in &mut fields {
+                if let Some((old, new)) = &field.shown {
+                    let (path, [old, new]) = names.shown(entity.name(), &field.path, [old, new]);
+                    *field = FieldChange {
+                        path,
+                        shown: Some((old, new)),
+                    };
+                }
+            }
             lines = fields.iter().flat_map(changed_lines).collect();
             if lines.is_empty() {
                 return None;
@@ -143,7 +161,8 @@ impl<'a> EntityChange<'a> {
             };
             for (field, value) in &registry.redacted(entity, new.clone()) {
                 if !GENERATED.contains(&field.as_str()) && !is_in_heading(field, value) {
-                    add_new_values(field, schema.member(field), value, &mut lines);
+                    let (_, [value]) = names.shown(entity.name(), field, [value]);
+                    add_new_values(field, schema.member(field), &value, &mut lines);
                 }
             }
         }
