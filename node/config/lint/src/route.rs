@@ -4,7 +4,8 @@ use crate::values::{list, texts};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{cmp::Ordering, collections::BTreeMap};
-use troop_router::{Endpoint, MatchFields, RouteFields, RoutePart};
+use troop_entities::MatchFields;
+use troop_router::{Endpoint, RouteFields, RoutePart};
 use troop_schema::{Flavor, handshake_protocol, managed};
 
 const FIELDS: &str = "hosts paths methods headers snis sources destinations listeners regex_priority match expression priority";

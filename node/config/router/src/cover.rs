@@ -5,6 +5,7 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use troop_entities::MatchFields;
 use troop_expression::Flavor;
 use uuid::Uuid;
 
@@ -12,7 +13,7 @@ use crate::fields::{RouteError, RouteFields};
 use crate::host::{HostPattern, HostRule, OneLabel, PortRule};
 use crate::literal::literal_prefix;
 use crate::rank::{PathRank, Rank};
-use crate::rule::{MatchFields, Rule, RulePath, ValueRule, WantedValue};
+use crate::rule::{Rule, RulePath, ValueRule, WantedValue};
 use crate::spec::RouteSpec;
 
 /// One path or rule of a route, combined with one of its hosts.

@@ -228,7 +228,7 @@ mod tests {
         ] {
             let route = |number: u128| {
                 let text = format!(r#"{{"rules": [{{"query": [{query}]}}]}}"#);
-                let matching: crate::rule::MatchFields =
+                let matching: troop_entities::MatchFields =
                     serde_json::from_str(&text.replace('N', &number.to_string())).unwrap();
                 let fields = RouteFields {
                     id: Uuid::from_u128(number),

@@ -71,7 +71,6 @@ pub use crate::preserved_path::{has_parent_segment, preserved_path};
 pub use crate::reach::{Area, NamePattern, PathPattern, Reach};
 pub use crate::request::{Headers, NoHeaders, RequestHead, Tls, UNSPECIFIED_ADDRESS};
 pub use crate::router::Router;
-pub use crate::rule::MatchFields;
 pub use crate::spec::RouteSpec;
 pub use crate::stream::{ConnectionInfo, Protocols, StreamFields, StreamRouter, StreamSpec};
 pub use crate::upstream_path::{PathHandling, upstream_path};

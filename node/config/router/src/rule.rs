@@ -3,7 +3,7 @@
 //!
 //! Rules mean the same in every router flavor. Their precedence is defined in `rank/specific.rs`.
 
-use serde::Deserialize;
+use troop_entities::{PathFields, RuleFields, ValueFields};
 use troop_expression::{Flavor, RouteRegex};
 use troop_web::query::{decode_lossy, pairs};
 
@@ -16,54 +16,6 @@ use crate::request::{Headers, RequestHead};
 
 /// HTTP/2 sends the host as a pseudo-header, so a rule for this name is not looked up among the headers.
 const HOST: &str = "host";
-
-/// The field `match` of a route, as it is stored.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub struct MatchFields {
-    /// The last tie-breaker before the route id. The route whose text sorts lower is tried first.
-    pub order: Option<String>,
-    /// Whether the route comes from a Kubernetes Ingress. If such a route has `hosts`, it is not shadowed by a route
-    /// that has only the path `/`. This field is not stored.
-    pub is_ingress: bool,
-    pub(crate) wildcard: Option<Wildcard>,
-    pub(crate) rules: Option<Vec<RuleFields>>,
-}
-
-/// How many DNS labels the `*` in a host pattern matches.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Wildcard {
-    AnyLabels,
-    OneLabel,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct RuleFields {
-    path: Option<PathFields>,
-    methods: Option<Vec<Box<str>>>,
-    headers: Option<Vec<ValueFields>>,
-    query: Option<Vec<ValueFields>>,
-    priority: Option<i32>,
-}
-
-/// The ways to match a path. The schema allows only one of these fields to be set.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct PathFields {
-    exact: Option<String>,
-    prefix: Option<String>,
-    starts_with: Option<String>,
-    regex: Option<String>,
-}
-
-#[derive(Debug, Deserialize)]
-struct ValueFields {
-    name: String,
-    value: Option<Box<str>>,
-    regex: Option<String>,
-}
 
 #[derive(Debug)]
 pub(crate) struct Rule {

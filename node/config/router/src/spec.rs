@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use troop_entities::{MatchFields, RuleFields, Wildcard};
 use troop_expression::{Expression, Flavor, RouteRegex};
 use uuid::Uuid;
 
@@ -15,7 +16,7 @@ use crate::host::{HostRule, PortRule};
 use crate::index_hints::IndexHints;
 use crate::literal::literal_prefix;
 use crate::rank::{FieldSet, RankInputs, Ranking};
-use crate::rule::{MatchFields, Rule, RuleFields, Wildcard};
+use crate::rule::Rule;
 
 /// A parsed route; see [`RouteFields`].
 #[derive(Debug, Clone)]

@@ -2,10 +2,11 @@
 
 use serde_json::{Value, json};
 use std::sync::Arc;
+use troop_entities::MatchFields;
 use troop_expression::Flavor;
 use troop_router::{
-    ConnectionInfo, MatchFields, PartialHeaders, PartialRequest, Protocols, RequestHead, RouteFields,
-    RouteSpec, Router, StreamFields, StreamRouter, StreamSpec, Tls, UNSPECIFIED_ADDRESS,
+    ConnectionInfo, PartialHeaders, PartialRequest, Protocols, RequestHead, RouteFields, RouteSpec, Router,
+    StreamFields, StreamRouter, StreamSpec, Tls, UNSPECIFIED_ADDRESS,
 };
 use uuid::Uuid;
 

@@ -3,11 +3,11 @@
 //! The operator chooses which part of the request is hashed, and a fallback for requests that lack it. A client without
 //! the configured cookie gets one in the response.
 
-use crate::records::HashingRecord;
 use http::{HeaderName, HeaderValue};
 use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
 use troop_balancer::hash_key;
+use troop_entities::HashingRecord;
 use troop_http::HeaderOverlay;
 use troop_plugin_api::{Identity, UriCapture, hash_value::HashValue};
 use troop_stdx::ClientAddr;

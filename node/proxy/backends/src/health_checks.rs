@@ -3,12 +3,12 @@
 //! Kong: health checks are enabled if any interval or failure limit is non-zero. A limit on passive successes alone
 //! does not enable them, because no backend could ever become unhealthy and need to recover.
 
-use crate::records::{ActiveRecord, ChecksRecord, HealthyRecord, UnhealthyRecord, UpstreamRecord};
 use std::time::Duration;
 use troop_balancer::{
     Algorithm, BalancingPolicy,
     health::{Limits, StatusRule},
 };
+use troop_entities::{ActiveRecord, ChecksRecord, HealthyRecord, UnhealthyRecord, UpstreamRecord};
 
 /// The shortest interval between two checks of a backend. More frequent checks reveal nothing new and only add load.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);

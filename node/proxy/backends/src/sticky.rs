@@ -4,11 +4,11 @@
 //! added. The hash is the same on all nodes, and is keyed with the upstream's id so that clients cannot derive the
 //! address.
 
-use crate::records::UpstreamRecord;
 use http::HeaderValue;
 use siphasher::sip::SipHasher13;
 use std::net::IpAddr;
 use troop_balancer::{Backend, BackendId, Backends, Cursor, PickInput};
+use troop_entities::UpstreamRecord;
 use troop_http::HeaderOverlay;
 use troop_web::cookie;
 

@@ -10,7 +10,6 @@ use crate::{
     condition,
     endpoints::{Generation, SharedBackends},
     health_checks::{self, ActiveCheck, HealthChecks},
-    records::{TargetRecord, UpstreamRecord},
     resolver::{NameError, Resolution, Resolver, dns_client::ResolvedAddress},
     sticky::StickySessions,
 };
@@ -34,6 +33,7 @@ use troop_balancer::{
 };
 use troop_client::is_local;
 use troop_endpoints::{EndpointName, EndpointSets, EndpointTable};
+use troop_entities::{TargetRecord, UpstreamRecord};
 use troop_schema::managed::EXTERNAL_ONLY_TAG;
 use uuid::Uuid;
 

@@ -5,7 +5,7 @@
 
 use serde::Deserialize;
 use std::{cmp::Reverse, net::IpAddr, sync::Arc};
-use troop_backends::Reference;
+use troop_entities::Reference;
 use troop_stdx::Network;
 use troop_stdx::clock::now_ms;
 use uuid::Uuid;

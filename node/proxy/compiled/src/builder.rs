@@ -9,10 +9,7 @@ use crate::{
     compile::{Route, RouteEntry, Service},
     config::CompiledConfig,
     plugins::{PluginInstance, PluginRegistry},
-    records::{
-        AuthorityRecord, CONFIG_ENTITIES, CertificateRecord, CompileError, KeyRecord, PluginRecord,
-        RouteRecord, ServiceRecord, read,
-    },
+    records::{AuthorityRecord, CONFIG_ENTITIES, CompileError, KeyRecord, RouteRecord, read},
     route_backends::route_of,
     stream_routes::StreamEntry,
     tls_clients::UpstreamTlsKey,
@@ -21,7 +18,8 @@ use crate::{
 };
 use serde_json::Value;
 use std::{collections::BTreeSet, sync::Arc};
-use troop_backends::{Resolver, TargetEntry, TargetRecord, Upstream, UpstreamRecord};
+use troop_backends::{Resolver, TargetEntry, Upstream};
+use troop_entities::{CertificateRecord, PluginRecord, ServiceRecord, TargetRecord, UpstreamRecord};
 use troop_model::{Protocols, Subject, Traffic};
 use troop_plugin_api::Scope;
 use troop_router::Router;

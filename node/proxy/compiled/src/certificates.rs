@@ -4,13 +4,14 @@
 //! byte, so a client that does not send lower case gets the default certificate.
 
 use crate::{
-    records::{CertificateRecord, SniRecord},
+    records::SniRecord,
     vaults::{Vaults, is_reference},
 };
 use imbl::HashMap;
 use rustls::crypto::CryptoProvider;
 use std::{ops::Range, sync::Arc};
 use troop_backends::{CertifiedKeys, certified_keys::certified_key};
+use troop_entities::CertificateRecord;
 use uuid::Uuid;
 
 /// The SNI of the default certificate.
@@ -157,7 +158,7 @@ fn compile_keys(
 mod tests {
     use super::*;
     use rustls::crypto::aws_lc_rs::default_provider;
-    use troop_backends::Reference;
+    use troop_entities::Reference;
 
     /// Builds a set in which certificate 1 serves `names`, and certificate 2 serves `*`.
     fn certificates_for(names: &[&str]) -> Certificates {

@@ -3,7 +3,7 @@
 
 use crate::{
     policy::{Backend, Filters, Policy, Retry, RouteTimeouts, weighted::Weighted},
-    records::{CompileError, EndpointRecord, RouteRecord, ServiceRecord},
+    records::{CompileError, EndpointRecord, RouteRecord},
 };
 use std::{
     net::{IpAddr, SocketAddr},
@@ -12,6 +12,7 @@ use std::{
 };
 use troop_backends::{ConcurrencyLimit, RetryBudget, UpstreamTls};
 use troop_endpoints::visible_host;
+use troop_entities::ServiceRecord;
 use troop_expression::{Expression, Flavor, Subsystem};
 use troop_http::{
     Timeouts,

@@ -21,7 +21,8 @@ use crate::{
 };
 use imbl::HashMap;
 use std::sync::Arc;
-use troop_backends::{TargetEntry, Upstream, UpstreamRecord};
+use troop_backends::{TargetEntry, Upstream};
+use troop_entities::UpstreamRecord;
 use troop_model::Model;
 use troop_router::Router;
 use troop_store::Revision;

@@ -3,7 +3,7 @@
 //! A plugin that must run before a higher-priority plugin is moved up to just before it. No plugin is ever moved down,
 //! so authentication cannot end up after the plugins that need its result.
 
-use crate::records::OrderingRecord;
+use troop_entities::OrderingRecord;
 
 /// The name of a plugin in a chain, with the `ordering` of its instance.
 pub type Step<'a> = (&'static str, Option<&'a OrderingRecord>);

@@ -6,7 +6,6 @@
 use crate::{
     ordering::{self, Step},
     recorder::Recorder,
-    records::{OrderingRecord, PluginRecord},
     unusable::{UnusableInstance, listed},
     vaults::{VaultSettings, Vaults},
 };
@@ -22,6 +21,7 @@ use std::{
 };
 use troop_backends::{CurrentKeys, UpstreamVerification};
 use troop_client::Egress;
+use troop_entities::{OrderingRecord, PluginRecord};
 use troop_expression::Flavor;
 use troop_model::{Model, Protocols, Scope as InstanceScope, Traffic};
 use troop_plugin_api::{BackgroundTasks, Handler, Phases, Plugin, Scope, Setup, gateway::Offer, runs_before};

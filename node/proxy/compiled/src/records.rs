@@ -8,11 +8,11 @@ use serde::{Deserialize, Deserializer, de::DeserializeOwned};
 use serde_json::{Number, Value};
 use std::{collections::BTreeMap, sync::Arc};
 use thiserror::Error;
-use troop_backends::{CertifiedKeyError, Reference};
+use troop_backends::CertifiedKeyError;
 use troop_balancer::TargetError;
+use troop_entities::{MatchFields, Reference};
 use troop_expression::ExpressionError;
-use troop_router::{MatchFields, RouteError};
-use troop_schema::Record;
+use troop_router::RouteError;
 use uuid::Uuid;
 
 /// Deserializes a record that has already been parsed as JSON into its typed form.
@@ -30,41 +30,6 @@ pub(crate) fn read<T: DeserializeOwned>(entity: &str, record: &Value) -> Result<
 fn saturating<'de, D: Deserializer<'de>>(from: D) -> Result<Option<i64>, D::Error> {
     let number = Option::<Number>::deserialize(from)?;
     Ok(number.and_then(|number| number.as_i64().or(number.as_f64().map(|large| large as i64))))
-}
-
-#[derive(Debug, Deserialize)]
-pub struct ServiceRecord {
-    pub id: Uuid,
-    pub name: Option<Arc<str>>,
-    pub host: String,
-    pub port: u16,
-    pub protocol: String,
-    pub path: Option<String>,
-    pub retries: u32,
-    pub connect_timeout: u64,
-    pub write_timeout: u64,
-    pub read_timeout: u64,
-    pub tls_verify: Option<bool>,
-    #[serde(default)]
-    pub tls_verify_depth: Option<usize>,
-    #[serde(default)]
-    pub ca_certificates: Option<Vec<Uuid>>,
-    #[serde(default)]
-    pub client_certificate: Option<Reference>,
-    pub tls_sans: Option<SansRecord>,
-    pub tls_server_name: Option<Arc<str>>,
-    pub http2: Option<bool>,
-    pub max_concurrent_requests: Option<u32>,
-    pub max_waiting_requests: Option<u32>,
-    pub enabled: bool,
-}
-
-/// Additional subject alternative names that are accepted in an upstream's certificate.
-#[derive(Clone, Debug, Default, Deserialize)]
-pub struct SansRecord {
-    pub dnsnames: Option<Vec<String>>,
-    pub uris: Option<Vec<String>>,
-    pub exclusive: Option<bool>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -132,98 +97,6 @@ impl RouteRecord {
 pub struct EndpointRecord {
     pub ip: Option<String>,
     pub port: Option<u16>,
-}
-
-#[derive(Debug, Deserialize)]
-pub struct PluginRecord {
-    pub id: Uuid,
-    pub name: String,
-    pub instance_name: Option<String>,
-    pub enabled: bool,
-    pub config: Option<Record>,
-    pub protocols: Option<Vec<String>>,
-    pub route: Option<Reference>,
-    pub service: Option<Reference>,
-    pub consumer: Option<Reference>,
-    pub consumer_group: Option<Reference>,
-    pub ordering: Option<Arc<OrderingRecord>>,
-    pub tags: Option<Vec<String>>,
-    #[serde(skip)]
-    pub is_unreadable: bool,
-}
-
-impl PluginRecord {
-    /// Recovers the scope of a plugin instance whose record cannot be fully deserialized. A scope field that cannot be
-    /// read is treated as no restriction.
-    pub fn unreadable(id: Uuid, record: &Value) -> Self {
-        let reference = |field: &str| Reference::deserialize(&record[field]).ok();
-        let all_protocols = || vec!["http".to_owned(), "tcp".to_owned()];
-        PluginRecord {
-            id,
-            name: record["name"].as_str().unwrap_or("without a name").to_owned(),
-            instance_name: None,
-            enabled: record["enabled"] != false,
-            config: None,
-            protocols: Some(Vec::deserialize(&record["protocols"]).unwrap_or_else(|_| all_protocols())),
-            route: reference("route"),
-            service: reference("service"),
-            consumer: reference("consumer"),
-            consumer_group: reference("consumer_group"),
-            ordering: None,
-            tags: None,
-            is_unreadable: true,
-        }
-    }
-}
-
-/// The plugins that an instance must run before and after.
-#[derive(Debug, Default, Deserialize)]
-pub struct OrderingRecord {
-    before: Option<OrderedPlugins>,
-    after: Option<OrderedPlugins>,
-}
-
-#[derive(Debug, Deserialize)]
-struct OrderedPlugins {
-    access: Option<Vec<String>>,
-}
-
-impl OrderingRecord {
-    pub fn is_before(&self, plugin: &str) -> bool {
-        OrderedPlugins::has(self.before.as_ref(), plugin)
-    }
-
-    pub fn is_after(&self, plugin: &str) -> bool {
-        OrderedPlugins::has(self.after.as_ref(), plugin)
-    }
-}
-
-impl OrderedPlugins {
-    fn has(plugins: Option<&Self>, plugin: &str) -> bool {
-        let names = plugins.and_then(|plugins| plugins.access.as_ref());
-        names.is_some_and(|names| names.iter().any(|name| name == plugin))
-    }
-}
-
-/// A certificate with its private key. It must not be logged.
-#[derive(Deserialize)]
-pub struct CertificateRecord {
-    pub id: Uuid,
-    pub cert: String,
-    pub key: String,
-    pub cert_alt: Option<String>,
-    pub key_alt: Option<String>,
-}
-
-impl CertificateRecord {
-    /// Returns all PEM fields of the record. Each of them may be a vault reference.
-    pub fn texts(&self) -> impl Iterator<Item = &str> {
-        let other = [&self.cert_alt, &self.key_alt].into_iter().flatten();
-        [&self.cert, &self.key]
-            .into_iter()
-            .chain(other)
-            .map(String::as_str)
-    }
 }
 
 /// A record of the `keys` entity, which holds a key for tokens. It must not be logged.

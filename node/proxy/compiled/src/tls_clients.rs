@@ -3,10 +3,7 @@
 //! A configuration is rebuilt only when one of its CA certificates or its client certificate changes. A missing CA
 //! certificate is skipped, and if none remains, no upstream certificate is accepted.
 
-use crate::{
-    certificates::Certificates,
-    records::{AuthorityRecord, ServiceRecord},
-};
+use crate::{certificates::Certificates, records::AuthorityRecord};
 use imbl::HashMap;
 use rustls::crypto::CryptoProvider;
 use rustls_pki_types::CertificateDer;
@@ -19,6 +16,7 @@ use troop_backends::{
     VerificationDefaults,
 };
 use troop_client::OtherNames;
+use troop_entities::ServiceRecord;
 use troop_schema::pki::Certificate;
 use uuid::Uuid;
 

@@ -4,9 +4,10 @@
 //! plugin would let every request through, omitting a certificate would serve a different one, and keeping the previous
 //! version would only work until the next restart.
 
-use crate::{records::PluginRecord, vaults::Unresolved};
+use crate::vaults::Unresolved;
 use imbl::OrdMap;
 use std::{collections::BTreeMap, sync::Arc};
+use troop_entities::PluginRecord;
 use troop_model::Subject;
 use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Phases, PluginError, Session};
 use uuid::Uuid;

@@ -290,7 +290,7 @@ impl Body for EmptyHealthRequest {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{options::DnsOptions, records::UpstreamRecord, resolver::Resolver};
+    use crate::{options::DnsOptions, resolver::Resolver};
     use serde_json::json;
     use std::{future::pending, net::SocketAddr};
     use tokio::{
@@ -298,6 +298,7 @@ mod tests {
         runtime::Handle,
     };
     use troop_balancer::Target;
+    use troop_entities::UpstreamRecord;
     use troop_http::Limits;
     use uuid::Uuid;
 

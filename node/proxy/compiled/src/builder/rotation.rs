@@ -1,8 +1,8 @@
 //! Recompiles the entities that use a secret whose value has changed. All other entities keep their state.
 
 use super::ConfigBuilder;
-use crate::records::CertificateRecord;
 use std::sync::Arc;
+use troop_entities::CertificateRecord;
 
 impl ConfigBuilder {
     /// Recompiles the entities whose secrets have changed, and returns whether there were any.

@@ -1,13 +1,9 @@
-//! The stored form of upstream and target entities, with the fields that load balancing and health checks use.
+//! An upstream, with its settings for load balancing and health checks.
 
+use crate::Reference;
 use serde::Deserialize;
 use std::{collections::BTreeMap, sync::Arc};
 use uuid::Uuid;
-
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
-pub struct Reference {
-    pub id: Uuid,
-}
 
 #[derive(Debug, Deserialize)]
 pub struct UpstreamRecord {
@@ -99,18 +95,4 @@ pub struct UnhealthyRecord {
     pub tcp_failures: u8,
     pub timeouts: u8,
     pub http_failures: u8,
-}
-
-#[derive(Debug, Deserialize)]
-pub struct TargetRecord {
-    pub id: Uuid,
-    pub target: String,
-    pub weight: u32,
-    #[serde(default)]
-    pub failover: bool,
-    pub zone: Option<Box<str>>,
-    pub tags: Option<Vec<String>>,
-    /// Unix time in seconds, with millisecond precision.
-    #[serde(default)]
-    pub created_at: f64,
 }

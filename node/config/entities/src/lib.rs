@@ -1,0 +1,23 @@
+//! The typed forms of routes, services, upstreams, targets, certificates and plugin instances. An entity is parsed once
+//! into its form, which the model, the lint, the preview, the compiled configuration and the console then share.
+//!
+//! The schema filled in every field when the entity was written, so most fields are required here. A field that was set
+//! to null takes its default, unless its type is an `Option`. Unknown fields are ignored.
+
+mod certificate;
+mod plugin;
+mod reference;
+mod route;
+mod service;
+mod target;
+mod upstream;
+
+pub use certificate::CertificateRecord;
+pub use plugin::{OrderingRecord, PluginRecord};
+pub use reference::Reference;
+pub use route::matching::{MatchFields, PathFields, RuleFields, ValueFields, Wildcard};
+pub use service::{SansRecord, ServiceRecord};
+pub use target::TargetRecord;
+pub use upstream::{
+    ActiveRecord, ChecksRecord, HashingRecord, HealthyRecord, PassiveRecord, UnhealthyRecord, UpstreamRecord,
+};

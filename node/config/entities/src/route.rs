@@ -1,0 +1,3 @@
+//! A route.
+
+pub(crate) mod matching;

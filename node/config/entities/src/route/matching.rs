@@ -1,0 +1,51 @@
+//! The field `match` of a route, with its rules.
+
+use serde::Deserialize;
+
+/// The field `match` of a route, as it is stored.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct MatchFields {
+    /// The last tie-breaker before the route id. The route whose text sorts lower is tried first.
+    pub order: Option<String>,
+    /// Whether the route comes from a Kubernetes Ingress. If such a route has `hosts`, it is not shadowed by a route
+    /// that has only the path `/`. This field is not stored.
+    pub is_ingress: bool,
+    pub wildcard: Option<Wildcard>,
+    pub rules: Option<Vec<RuleFields>>,
+}
+
+/// How many DNS labels the `*` in a host pattern matches.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
+#[serde(rename_all = "snake_case")]
+pub enum Wildcard {
+    AnyLabels,
+    OneLabel,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct RuleFields {
+    pub path: Option<PathFields>,
+    pub methods: Option<Vec<Box<str>>>,
+    pub headers: Option<Vec<ValueFields>>,
+    pub query: Option<Vec<ValueFields>>,
+    pub priority: Option<i32>,
+}
+
+/// The ways to match a path. The schema allows only one of these fields to be set.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct PathFields {
+    pub exact: Option<String>,
+    pub prefix: Option<String>,
+    pub starts_with: Option<String>,
+    pub regex: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct ValueFields {
+    pub name: String,
+    pub value: Option<Box<str>>,
+    pub regex: Option<String>,
+}

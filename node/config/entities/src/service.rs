@@ -1,0 +1,41 @@
+//! A service.
+
+use crate::Reference;
+use serde::Deserialize;
+use std::sync::Arc;
+use uuid::Uuid;
+
+#[derive(Debug, Deserialize)]
+pub struct ServiceRecord {
+    pub id: Uuid,
+    pub name: Option<Arc<str>>,
+    pub host: String,
+    pub port: u16,
+    pub protocol: String,
+    pub path: Option<String>,
+    pub retries: u32,
+    pub connect_timeout: u64,
+    pub write_timeout: u64,
+    pub read_timeout: u64,
+    pub tls_verify: Option<bool>,
+    #[serde(default)]
+    pub tls_verify_depth: Option<usize>,
+    #[serde(default)]
+    pub ca_certificates: Option<Vec<Uuid>>,
+    #[serde(default)]
+    pub client_certificate: Option<Reference>,
+    pub tls_sans: Option<SansRecord>,
+    pub tls_server_name: Option<Arc<str>>,
+    pub http2: Option<bool>,
+    pub max_concurrent_requests: Option<u32>,
+    pub max_waiting_requests: Option<u32>,
+    pub enabled: bool,
+}
+
+/// Additional subject alternative names that are accepted in an upstream's certificate.
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct SansRecord {
+    pub dnsnames: Option<Vec<String>>,
+    pub uris: Option<Vec<String>>,
+    pub exclusive: Option<bool>,
+}
