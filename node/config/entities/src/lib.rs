@@ -15,7 +15,14 @@ mod upstream;
 pub use certificate::CertificateRecord;
 pub use plugin::{OrderingRecord, PluginRecord};
 pub use reference::Reference;
-pub use route::matching::{MatchFields, PathFields, RuleFields, ValueFields, Wildcard};
+pub use route::{
+    EndpointRecord, RouteRecord,
+    forwarding::{
+        BackendRecord, CorsRecord, FiltersRecord, HeaderEditsRecord, HeaderRecord, Mirror, NewPathRecord,
+        RedirectRecord, Retry, RewriteRecord, RouteTimeouts,
+    },
+    matching::{MatchFields, PathFields, RuleFields, ValueFields, Wildcard},
+};
 pub use service::{SansRecord, ServiceRecord};
 pub use target::TargetRecord;
 pub use upstream::{

@@ -1,3 +1,128 @@
-//! A route.
+//! A route. Its `match` is in [`matching`], and its backends, filters, timeouts and retries are in [`forwarding`].
 
+pub(crate) mod forwarding;
 pub(crate) mod matching;
+
+use self::{
+    forwarding::{BackendRecord, FiltersRecord, Retry, RouteTimeouts},
+    matching::MatchFields,
+};
+use crate::Reference;
+use serde::{Deserialize, Deserializer};
+use serde_json::Number;
+use std::{borrow::Cow, collections::BTreeMap, fmt, sync::Arc};
+use troop_schema::handshake_protocol;
+use uuid::Uuid;
+
+#[derive(Deserialize)]
+pub struct RouteRecord {
+    pub id: Uuid,
+    pub name: Option<Arc<str>>,
+    pub service: Option<Reference>,
+    pub protocols: Vec<String>,
+    pub listeners: Option<Vec<Arc<str>>>,
+    pub methods: Option<Vec<String>>,
+    pub hosts: Option<Vec<String>>,
+    pub paths: Option<Vec<String>>,
+    pub headers: Option<BTreeMap<String, Vec<String>>>,
+    pub snis: Option<Vec<String>>,
+    pub alpn: Option<Arc<[String]>>,
+    #[serde(default)]
+    pub sources: Option<Vec<EndpointRecord>>,
+    #[serde(default)]
+    pub destinations: Option<Vec<EndpointRecord>>,
+    #[serde(default, deserialize_with = "saturating")]
+    pub regex_priority: Option<i64>,
+    pub path_handling: Option<String>,
+    /// The creation time in Unix seconds, which may be stored as an integer or with a fraction.
+    #[serde(default)]
+    pub created_at: Option<f64>,
+    pub expression: Option<String>,
+    pub priority: Option<u64>,
+    pub strip_path: Option<bool>,
+    pub preserve_host: Option<bool>,
+    pub preserve_port: Option<bool>,
+    pub preserve_path: Option<bool>,
+    pub request_buffering: Option<bool>,
+    pub full_request_buffering: Option<bool>,
+    pub response_buffering: Option<bool>,
+    pub https_redirect_status_code: Option<u16>,
+    pub https_redirect_port: Option<u16>,
+    pub tags: Option<Vec<String>>,
+    pub r#match: Option<MatchFields>,
+    pub backends: Option<Vec<BackendRecord>>,
+    pub filters: Option<Arc<FiltersRecord>>,
+    pub timeouts: Option<RouteTimeouts>,
+    pub retry: Option<Arc<Retry>>,
+}
+
+/// Conditions and filters may hold secrets, so only the id is shown.
+impl fmt::Debug for RouteRecord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RouteRecord")
+            .field("id", &self.id)
+            .finish_non_exhaustive()
+    }
+}
+
+impl RouteRecord {
+    /// Returns whether `ws` or `wss` is among the route's protocols, and whether the route has no other protocols.
+    pub fn websockets(&self) -> (bool, bool) {
+        let is_websocket = |protocol: &String| handshake_protocol(protocol) != protocol.as_str();
+        let has_any = self.protocols.iter().any(is_websocket);
+        (has_any, has_any && self.protocols.iter().all(is_websocket))
+    }
+
+    /// Returns the conditions on headers. A route that is only for WebSockets also needs the header of an upgrade.
+    pub fn matched_headers(&self) -> BTreeMap<String, Vec<String>> {
+        let mut headers = self.headers.clone().unwrap_or_default();
+        if self.websockets().1 {
+            headers.retain(|name, _| !name.eq_ignore_ascii_case("upgrade"));
+            headers.insert("upgrade".to_owned(), vec!["websocket".to_owned()]);
+        }
+        headers
+    }
+
+    /// Returns `match` as the router takes it.
+    pub fn matching(&self) -> Option<Cow<'_, MatchFields>> {
+        let mut matching = Cow::Borrowed(self.r#match.as_ref()?);
+        if self.is_ingress() {
+            matching.to_mut().is_ingress = true;
+        }
+        Some(matching)
+    }
+
+    pub fn backends(&self) -> &[BackendRecord] {
+        self.backends.as_deref().unwrap_or_default()
+    }
+
+    /// Returns whether the Kubernetes controller created this route from an Ingress. Its other routes come from
+    /// Gateways, and those have listeners.
+    pub fn is_ingress(&self) -> bool {
+        troop_schema::managed::is_id(self.id) && self.listeners.is_none()
+    }
+
+    pub fn is_ingress_nginx(&self) -> bool {
+        let mut tags = self.tags.iter().flatten();
+        tags.any(|tag| tag == troop_schema::managed::INGRESS_NGINX_TAG)
+    }
+
+    /// Returns the creation time in whole Unix seconds.
+    pub fn made_at(&self) -> u64 {
+        self.created_at.unwrap_or_default() as u64
+    }
+}
+
+/// One entry of a route's `sources` or `destinations`.
+#[derive(Debug, Deserialize)]
+pub struct EndpointRecord {
+    pub ip: Option<String>,
+    pub port: Option<u16>,
+}
+
+/// Deserializes an integer, clamping it to the `i64` range. Kong: an integer field without bounds may hold any whole
+/// floating-point number.
+fn saturating<'de, D: Deserializer<'de>>(from: D) -> Result<Option<i64>, D::Error> {
+    let number = Option::<Number>::deserialize(from)?;
+    Ok(number.and_then(|number| number.as_i64().or(number.as_f64().map(|large| large as i64))))
+}

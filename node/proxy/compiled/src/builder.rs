@@ -9,7 +9,7 @@ use crate::{
     compile::{Route, RouteEntry, Service},
     config::CompiledConfig,
     plugins::{PluginInstance, PluginRegistry},
-    records::{AuthorityRecord, CONFIG_ENTITIES, CompileError, KeyRecord, RouteRecord, read},
+    records::{AuthorityRecord, CONFIG_ENTITIES, CompileError, KeyRecord, read},
     route_backends::route_of,
     stream_routes::StreamEntry,
     tls_clients::UpstreamTlsKey,
@@ -19,7 +19,9 @@ use crate::{
 use serde_json::Value;
 use std::{collections::BTreeSet, sync::Arc};
 use troop_backends::{Resolver, TargetEntry, Upstream};
-use troop_entities::{CertificateRecord, PluginRecord, ServiceRecord, TargetRecord, UpstreamRecord};
+use troop_entities::{
+    CertificateRecord, PluginRecord, RouteRecord, ServiceRecord, TargetRecord, UpstreamRecord,
+};
 use troop_model::{Protocols, Subject, Traffic};
 use troop_plugin_api::Scope;
 use troop_router::Router;
@@ -384,10 +386,10 @@ impl ConfigBuilder {
     }
 
     fn put_route(&mut self, record: &Value) -> Result<(), CompileError> {
-        let record: RouteRecord = read("routes", record)?;
+        let record: Arc<RouteRecord> = read("routes", record)?;
         let id = record.id;
         let stream = StreamEntry::compile(&record, self.plugin_registry.flavor())?;
-        let compiled = RouteEntry::compile(record, self.plugin_registry.flavor())?;
+        let compiled = RouteEntry::compile(&record, self.plugin_registry.flavor())?;
         self.remove_route(id);
         if let Some(entry) = stream {
             self.config.streams.put(entry);

@@ -2,8 +2,8 @@
 //! on the request path.
 
 use crate::{
-    policy::{Backend, Filters, Policy, Retry, RouteTimeouts, weighted::Weighted},
-    records::{CompileError, EndpointRecord, RouteRecord},
+    policy::{Backend, Filters, Policy, weighted::Weighted},
+    records::CompileError,
 };
 use std::{
     net::{IpAddr, SocketAddr},
@@ -12,7 +12,7 @@ use std::{
 };
 use troop_backends::{ConcurrencyLimit, RetryBudget, UpstreamTls};
 use troop_endpoints::visible_host;
-use troop_entities::ServiceRecord;
+use troop_entities::{EndpointRecord, Retry, RouteRecord, RouteTimeouts, ServiceRecord};
 use troop_expression::{Expression, Flavor, Subsystem};
 use troop_http::{
     Timeouts,
@@ -165,8 +165,6 @@ pub struct RouteSettings {
     pub preserve_path: bool,
     /// Whether a request body is buffered before forwarding if its length is unknown or the client is slow.
     pub request_buffering: bool,
-    /// Whether every request body is buffered completely before it is forwarded.
-    pub full_request_buffering: bool,
     /// Whether the response is read from the upstream and buffered when the client is slow.
     pub response_buffering: bool,
     /// The response status for plaintext requests to a route that requires TLS.
@@ -174,6 +172,8 @@ pub struct RouteSettings {
     pub redirect_port: u16,
     /// Whether the route comes from an Ingress written for ingress-nginx, and is matched by that controller's rules.
     pub is_ingress_nginx: bool,
+    /// The whole route. The settings above are those that most requests read, and are copied to spare them this pointer.
+    pub record: Arc<RouteRecord>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -226,20 +226,22 @@ pub struct Forwarding {
 }
 
 impl Forwarding {
-    fn take(record: &mut RouteRecord) -> Option<Box<Forwarding>> {
+    fn compile(record: &RouteRecord) -> Result<Option<Box<Forwarding>>, CompileError> {
         let is_set = record.backends.is_some()
             || record.filters.is_some()
             || record.is_ingress_nginx()
             || record.timeouts.is_some()
             || record.retry.is_some();
-        is_set.then(|| {
-            Box::new(Forwarding {
-                backends: record.backends.take().unwrap_or_default(),
-                filters: record.filters.take(),
-                timeouts: record.timeouts.unwrap_or_default(),
-                retry: record.retry.take(),
-            })
-        })
+        if !is_set {
+            return Ok(None);
+        }
+        let backends = record.backends().iter().map(Backend::compile);
+        Ok(Some(Box::new(Forwarding {
+            backends: backends.collect::<Result<_, _>>()?,
+            filters: Filters::compile(record.filters.as_deref())?,
+            timeouts: record.timeouts.unwrap_or_default(),
+            retry: record.retry.clone(),
+        })))
     }
 }
 
@@ -252,10 +254,15 @@ impl RouteEntry {
 
     /// Compiles an HTTP route. Returns `None` for a stream route, and for an expression route if the router flavor does
     /// not support expressions.
-    pub fn compile(mut record: RouteRecord, flavor: Flavor) -> Result<Option<RouteEntry>, CompileError> {
-        let is_ingress_nginx = record.is_ingress_nginx();
-        let is_for_websockets = rewrite_websocket_route(&mut record);
-        let Some(admits) = RouteProtocols::of(&record.protocols) else {
+    pub fn compile(record: &Arc<RouteRecord>, flavor: Flavor) -> Result<Option<RouteEntry>, CompileError> {
+        // A `ws` or `wss` route is an HTTP route. If it has no other protocols, it is restricted to upgrade requests.
+        let (is_for_websockets, needs_upgrade) = record.websockets();
+        let protocols = record
+            .protocols
+            .iter()
+            .map(|name| handshake_protocol(name).to_owned());
+        let protocols = Vec::from_iter(protocols);
+        let Some(admits) = RouteProtocols::of(&protocols) else {
             return Ok(None);
         };
         // A route with `match` behaves the same in every router flavor.
@@ -263,12 +270,14 @@ impl RouteEntry {
             .r#match
             .as_ref()
             .map_or(flavor, |_| Flavor::TraditionalCompatible);
-        let channel = channel(&record.protocols, flavor);
+        let channel = channel(&protocols, flavor);
         let snis = record.snis.clone().filter(|_| record.expression.is_none());
-        let spec = match (record.expression.take(), flavor) {
-            (None, _) => spec_of_fields(&mut record, channel, flavor)?,
+        let spec = match (&record.expression, flavor) {
+            (None, _) => spec_of_fields(record, channel, flavor)?,
             (Some(text), Flavor::Expressions) => {
-                let expression = Expression::parse(&text, Subsystem::Http)?;
+                let upgrade = needs_upgrade
+                    .then(|| format!(r#"({text}) && lower(http.headers.upgrade) == "websocket""#));
+                let expression = Expression::parse(upgrade.as_ref().unwrap_or(text), Subsystem::Http)?;
                 let priority = record.priority.unwrap_or(0);
                 RouteSpec::of_expression(record.id, Arc::new(expression), priority, channel)
             }
@@ -276,15 +285,16 @@ impl RouteEntry {
         };
         Ok(Some(RouteEntry {
             spec,
-            forwarding: Forwarding::take(&mut record),
+            forwarding: Forwarding::compile(record)?,
             snis: snis.unwrap_or_default().into(),
             service: record.service.map(|s| s.id),
             is_for_websockets,
-            listeners: record.listeners.take(),
+            listeners: record.listeners.clone(),
             settings: RouteSettings {
-                is_ingress_nginx,
+                is_ingress_nginx: record.is_ingress_nginx(),
+                record: Arc::clone(record),
                 id: record.id,
-                name: record.name,
+                name: record.name.clone(),
                 protocols: admits,
                 path_handling: path_handling(record.path_handling.as_deref(), flavor),
                 strip_path: record.strip_path.unwrap_or(true),
@@ -292,7 +302,6 @@ impl RouteEntry {
                 preserve_port: record.preserve_port.unwrap_or(false),
                 preserve_path: record.preserve_path.unwrap_or(false),
                 request_buffering: record.request_buffering.unwrap_or(true),
-                full_request_buffering: record.full_request_buffering.unwrap_or(false),
                 response_buffering: record.response_buffering.unwrap_or(true),
                 redirect_status: record.https_redirect_status_code.unwrap_or(426),
                 redirect_port: record.https_redirect_port.unwrap_or(443),
@@ -301,47 +310,14 @@ impl RouteEntry {
     }
 }
 
-/// Rewrites a `ws` or `wss` route as an HTTP route, and returns whether it was one. If the route lists only WebSocket
-/// protocols, it is restricted to upgrade requests.
-fn rewrite_websocket_route(record: &mut RouteRecord) -> bool {
-    let is_websocket = |protocol: &String| handshake_protocol(protocol) != protocol.as_str();
-    if !record.protocols.iter().any(is_websocket) {
-        return false;
-    }
-    if record.protocols.iter().all(is_websocket) {
-        match &mut record.expression {
-            Some(text) => *text = format!(r#"({text}) && lower(http.headers.upgrade) == "websocket""#),
-            None => {
-                let headers = record.headers.get_or_insert_default();
-                headers.retain(|name, _| !name.eq_ignore_ascii_case("upgrade"));
-                headers.insert("upgrade".to_owned(), vec!["websocket".to_owned()]);
-            }
-        }
-    }
-    for protocol in &mut record.protocols {
-        *protocol = handshake_protocol(protocol).to_owned();
-    }
-    true
-}
-
-fn spec_of_fields(
-    record: &mut RouteRecord,
-    channel: Channel,
-    flavor: Flavor,
-) -> Result<RouteSpec, CompileError> {
-    let is_ingress = record.is_ingress();
-    if let Some(matching) = &mut record.r#match {
-        matching.is_ingress = is_ingress;
-    }
-    let list = |field: &mut Option<Vec<String>>| field.take().unwrap_or_default();
-    let headers: Vec<_> = record.headers.take().unwrap_or_default().into_iter().collect();
+fn spec_of_fields(record: &RouteRecord, channel: Channel, flavor: Flavor) -> Result<RouteSpec, CompileError> {
     let fields = RouteFields {
         id: record.id,
-        methods: &list(&mut record.methods),
-        hosts: &list(&mut record.hosts),
-        paths: &list(&mut record.paths),
-        headers: &headers,
-        snis: &list(&mut record.snis),
+        methods: record.methods.as_deref().unwrap_or_default(),
+        hosts: record.hosts.as_deref().unwrap_or_default(),
+        paths: record.paths.as_deref().unwrap_or_default(),
+        headers: &Vec::from_iter(record.matched_headers()),
+        snis: record.snis.as_deref().unwrap_or_default(),
         regex_priority: record.regex_priority.unwrap_or(0),
         sources: &endpoints(record.sources.as_deref())?,
         destinations: &endpoints(record.destinations.as_deref())?,
@@ -349,8 +325,8 @@ fn spec_of_fields(
         flavor,
         created_at: record.made_at(),
     };
-    Ok(match &record.r#match {
-        Some(matching) => RouteSpec::of_rules(fields, matching)?,
+    Ok(match record.matching() {
+        Some(matching) => RouteSpec::of_rules(fields, &matching)?,
         None => RouteSpec::parse(fields)?,
     })
 }

@@ -60,7 +60,7 @@ pub use metrics::ConfigMetrics;
 pub use plugin_set::{PluginList, Plugins};
 pub use plugins::{PluginEntry, PluginInstances, PluginRegistry, Position};
 pub use policy::{
-    Policy, Retry,
+    Policy,
     headers::HeaderFilter,
     path::{NewPath, NewTarget, OldTarget},
     redirect::{Origin, Redirect},
@@ -69,4 +69,5 @@ pub use recorder::{Recorder, Records, secrets::TraceSecrets, snapshot::Snapshot}
 pub use rollout::{RolloutContext, RolloutOptions, RolloutSource, RolloutStage, RolloutStatus};
 pub use sites::Site;
 pub use stream_routes::StreamRoute;
+pub use troop_entities::Retry;
 pub use watcher::{Broadcast, ConfigWatcher};

@@ -1,5 +1,4 @@
 //! The route features beyond forwarding to one service: filters, timeouts, retries, and weighted traffic splitting.
-//! Stored records are deserialized directly into the types that requests use.
 //!
 //! This module does no I/O. The gateway applies the policy to requests.
 
@@ -11,8 +10,10 @@ pub(crate) mod weighted;
 
 use self::{cors::Cors, headers::HeaderFilter, path::NewPath, redirect::Redirect};
 use http::HeaderValue;
-use serde::{Deserialize, Deserializer, de::Error as _};
 use std::{sync::Arc, time::Duration};
+use troop_entities::{
+    BackendRecord, FiltersRecord, HeaderEditsRecord, Mirror, Retry, RewriteRecord, RouteTimeouts,
+};
 use troop_http::{Timeouts, host::in_brackets};
 
 /// The filters, timeouts and retry settings for the requests of a route, or of one of its weighted backends.
@@ -58,7 +59,7 @@ impl Policy {
 }
 
 /// The filters of a route or backend. They are boxed, because most routes have at most one.
-#[derive(Debug, Deserialize)]
+#[derive(Debug)]
 pub struct Filters {
     pub request_headers: Option<Box<HeaderFilter>>,
     pub response_headers: Option<Box<HeaderFilter>>,
@@ -68,27 +69,46 @@ pub struct Filters {
     pub mirrors: Option<Vec<Mirror>>,
 }
 
-#[derive(Debug, Deserialize)]
+impl Filters {
+    /// Compiles the filters of a route or backend, if it has any.
+    pub(crate) fn compile(record: Option<&FiltersRecord>) -> Result<Option<Arc<Filters>>, http::Error> {
+        let Some(record) = record else {
+            return Ok(None);
+        };
+        let headers = |edits: Option<&HeaderEditsRecord>| edits.map(HeaderFilter::compile).transpose();
+        let rewrite = record.rewrite.as_deref().map(Rewrite::compile).transpose()?;
+        let cors = record.cors.as_deref().map(Cors::compile).transpose()?;
+        Ok(Some(Arc::new(Filters {
+            request_headers: headers(record.request_headers.as_deref())?.map(Box::new),
+            response_headers: headers(record.response_headers.as_deref())?.map(Box::new),
+            rewrite: rewrite.map(Box::new),
+            redirect: record.redirect.as_deref().map(Redirect::compile).map(Box::new),
+            cors: cors.map(Box::new),
+            mirrors: record.mirrors.clone(),
+        })))
+    }
+}
+
+#[derive(Debug)]
 pub struct Rewrite {
-    #[serde(default, deserialize_with = "host_header")]
     pub host: Option<HeaderValue>,
     pub path: Option<NewPath>,
 }
 
-fn host_header<'de, D: Deserializer<'de>>(from: D) -> Result<Option<HeaderValue>, D::Error> {
-    let host = Option::<String>::deserialize(from)?;
-    let value = host.map(|host| HeaderValue::from_str(&in_brackets(&host)));
-    value.transpose().map_err(D::Error::custom)
+impl Rewrite {
+    fn compile(record: &RewriteRecord) -> Result<Self, http::Error> {
+        let host = record
+            .host
+            .as_ref()
+            .map(|host| HeaderValue::from_str(&in_brackets(host)));
+        Ok(Rewrite {
+            host: host.transpose()?,
+            path: record.path.as_ref().map(NewPath::compile),
+        })
+    }
 }
 
-#[derive(Debug, Deserialize)]
-pub struct Mirror {
-    /// The name or id of the service that receives the mirrored requests. The service does not have to exist.
-    pub service: String,
-    pub percent: f64,
-}
-
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Debug)]
 pub struct Backend {
     pub service: Option<String>,
     pub weight: u32,
@@ -96,34 +116,24 @@ pub struct Backend {
     pub filters: Option<Arc<Filters>>,
 }
 
-/// The timeouts of a route, in milliseconds.
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
-pub struct RouteTimeouts {
-    pub request: Option<u32>,
-    pub attempt: Option<u32>,
-    connect: Option<u32>,
-    write: Option<u32>,
-    read: Option<u32>,
-}
-
-impl RouteTimeouts {
-    /// Returns the service's timeouts, overridden by those that the route sets.
-    pub fn over(self, service: Timeouts) -> Timeouts {
-        Timeouts {
-            connect: self.connect.map_or(service.connect, millis),
-            write: self.write.map_or(service.write, millis),
-            read: self.read.map_or(service.read, millis),
-        }
+impl Backend {
+    pub(crate) fn compile(record: &BackendRecord) -> Result<Self, http::Error> {
+        Ok(Backend {
+            service: record.service.clone(),
+            weight: record.weight,
+            status: record.status,
+            filters: Filters::compile(record.filters.as_deref())?,
+        })
     }
 }
 
-#[derive(Debug, Deserialize)]
-pub struct Retry {
-    /// The maximum number of retries after the first attempt.
-    pub attempts: u32,
-    pub statuses: Option<Vec<u16>>,
-    /// The delay before a retry, in milliseconds.
-    pub backoff: u32,
+/// Returns the service's timeouts, overridden by those that the route sets.
+pub(crate) fn timeouts_of(route: RouteTimeouts, service: Timeouts) -> Timeouts {
+    Timeouts {
+        connect: route.connect.map_or(service.connect, millis),
+        write: route.write.map_or(service.write, millis),
+        read: route.read.map_or(service.read, millis),
+    }
 }
 
 pub fn millis(count: u32) -> Duration {

@@ -1,16 +1,13 @@
-//! Typed forms of the stored records, with only the fields that the data plane uses.
-//!
-//! The schema filled in every field when the record was written, so most fields are required here. A field that was set
-//! to null takes its default, unless its type is an `Option`. Unknown fields are ignored.
+//! The typed forms of the records that only the data plane reads, and why a record cannot be compiled. The forms that
+//! other crates share are in [`troop_entities`], which also describes how nulls and unknown fields are treated.
 
-use crate::policy::{Backend, Filters, Retry, RouteTimeouts};
-use serde::{Deserialize, Deserializer, de::DeserializeOwned};
-use serde_json::{Number, Value};
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::Value;
 use std::{collections::BTreeMap, sync::Arc};
 use thiserror::Error;
 use troop_backends::CertifiedKeyError;
 use troop_balancer::TargetError;
-use troop_entities::{MatchFields, Reference};
+use troop_entities::Reference;
 use troop_expression::ExpressionError;
 use troop_router::RouteError;
 use uuid::Uuid;
@@ -23,80 +20,6 @@ pub(crate) fn read<T: DeserializeOwned>(entity: &str, record: &Value) -> Result<
         troop_schema::fill_nulls(entity, &mut record);
         T::deserialize(record)
     })?)
-}
-
-/// Deserializes an integer, clamping it to the `i64` range. Kong: an integer field without bounds may hold any whole
-/// floating-point number.
-fn saturating<'de, D: Deserializer<'de>>(from: D) -> Result<Option<i64>, D::Error> {
-    let number = Option::<Number>::deserialize(from)?;
-    Ok(number.and_then(|number| number.as_i64().or(number.as_f64().map(|large| large as i64))))
-}
-
-#[derive(Debug, Deserialize)]
-pub struct RouteRecord {
-    pub id: Uuid,
-    pub name: Option<Arc<str>>,
-    pub service: Option<Reference>,
-    pub protocols: Vec<String>,
-    pub listeners: Option<Vec<Arc<str>>>,
-    pub methods: Option<Vec<String>>,
-    pub hosts: Option<Vec<String>>,
-    pub paths: Option<Vec<String>>,
-    pub headers: Option<BTreeMap<String, Vec<String>>>,
-    pub snis: Option<Vec<String>>,
-    pub alpn: Option<Arc<[String]>>,
-    #[serde(default)]
-    pub sources: Option<Vec<EndpointRecord>>,
-    #[serde(default)]
-    pub destinations: Option<Vec<EndpointRecord>>,
-    #[serde(default, deserialize_with = "saturating")]
-    pub regex_priority: Option<i64>,
-    pub path_handling: Option<String>,
-    /// The creation time in Unix seconds, which may be stored as an integer or with a fraction.
-    #[serde(default)]
-    pub created_at: Option<f64>,
-    pub expression: Option<String>,
-    pub priority: Option<u64>,
-    pub strip_path: Option<bool>,
-    pub preserve_host: Option<bool>,
-    pub preserve_port: Option<bool>,
-    pub preserve_path: Option<bool>,
-    pub request_buffering: Option<bool>,
-    pub full_request_buffering: Option<bool>,
-    pub response_buffering: Option<bool>,
-    pub https_redirect_status_code: Option<u16>,
-    pub https_redirect_port: Option<u16>,
-    pub tags: Option<Vec<String>>,
-    pub r#match: Option<MatchFields>,
-    pub backends: Option<Vec<Backend>>,
-    pub filters: Option<Arc<Filters>>,
-    pub timeouts: Option<RouteTimeouts>,
-    pub retry: Option<Arc<Retry>>,
-}
-
-impl RouteRecord {
-    /// Returns whether the Kubernetes controller created this route from an Ingress. Its other routes come from
-    /// Gateways, and those have listeners.
-    pub fn is_ingress(&self) -> bool {
-        troop_schema::managed::is_id(self.id) && self.listeners.is_none()
-    }
-
-    pub fn is_ingress_nginx(&self) -> bool {
-        let mut tags = self.tags.iter().flatten();
-        tags.any(|tag| tag == troop_schema::managed::INGRESS_NGINX_TAG)
-    }
-
-    /// Returns the creation time in whole Unix seconds.
-    pub fn made_at(&self) -> u64 {
-        self.created_at.unwrap_or_default() as u64
-    }
-}
-
-/// One entry of a route's `sources` or `destinations`.
-#[derive(Debug, Deserialize)]
-pub struct EndpointRecord {
-    pub ip: Option<String>,
-    pub port: Option<u16>,
 }
 
 /// A record of the `keys` entity, which holds a key for tokens. It must not be logged.
@@ -152,6 +75,8 @@ pub enum CompileError {
     Certificate(#[from] CertifiedKeyError),
     #[error("TLS towards upstreams: {0}")]
     UpstreamTls(#[from] rustls::Error),
+    #[error("a filter has a header that cannot be sent: {0}")]
+    Filter(#[from] http::Error),
     #[error("a source or destination is neither an address nor a range")]
     Endpoint,
     /// The data plane does not support this protocol.

@@ -3,7 +3,7 @@
 
 use crate::{
     compile::{Route, RouteEntry, Service},
-    policy::{Backend, Policy, millis, weighted::Weighted},
+    policy::{Backend, Policy, millis, timeouts_of, weighted::Weighted},
 };
 use imbl::HashMap;
 use std::sync::Arc;
@@ -72,7 +72,7 @@ fn with_service(
         return route;
     };
     if let Some(service) = &mut route.service {
-        let timeouts = forwarding.timeouts.over(service.timeouts);
+        let timeouts = timeouts_of(forwarding.timeouts, service.timeouts);
         // If the route has `retry`, its policy handles the retries, so the service's are turned off.
         let retries = if forwarding.retry.is_some() {
             0

@@ -5,11 +5,12 @@
 use crate::{
     compile::{Service, endpoints},
     plugins::PluginInstances,
-    policy::{Backend, weighted::Weighted},
-    records::{CompileError, RouteRecord},
+    policy::weighted::Weighted,
+    records::CompileError,
 };
 use imbl::OrdMap;
 use std::{collections::HashMap, sync::Arc};
+use troop_entities::{BackendRecord, RouteRecord};
 use troop_expression::{Expression, Flavor, Subsystem};
 use troop_model::Model;
 use troop_plugin_api::Matched;
@@ -42,7 +43,7 @@ pub struct StreamEntry {
     alpn: Option<Arc<[String]>>,
     /// The names of the route's listeners, or `None` if it is served on the stream ports from the node's settings.
     listeners: Option<Vec<Arc<str>>>,
-    backends: Vec<Backend>,
+    backends: Vec<BackendRecord>,
     is_ingress: bool,
 }
 

@@ -3,7 +3,7 @@
 use serde::Deserialize;
 
 /// The field `match` of a route, as it is stored.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct MatchFields {
     /// The last tie-breaker before the route id. The route whose text sorts lower is tried first.
@@ -23,7 +23,7 @@ pub enum Wildcard {
     OneLabel,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct RuleFields {
     pub path: Option<PathFields>,
@@ -34,7 +34,7 @@ pub struct RuleFields {
 }
 
 /// The ways to match a path. The schema allows only one of these fields to be set.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct PathFields {
     pub exact: Option<String>,
@@ -43,7 +43,7 @@ pub struct PathFields {
     pub regex: Option<String>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 pub struct ValueFields {
     pub name: String,
     pub value: Option<Box<str>>,

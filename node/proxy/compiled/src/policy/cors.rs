@@ -4,15 +4,14 @@
 //! without credentials.
 
 use http::{HeaderValue, Method, header, header::InvalidHeaderValue};
-use serde::Deserialize;
+use troop_entities::CorsRecord;
 use troop_http::{HeaderTable, host::split_host};
 use troop_plugin_api::Edits;
 
 const REQUEST_METHOD: &str = "access-control-request-method";
 const REQUEST_HEADERS: &str = "access-control-request-headers";
 
-#[derive(Debug, Deserialize)]
-#[serde(try_from = "CorsRecord")]
+#[derive(Debug)]
 pub struct Cors {
     /// The allowed origins, in lower case.
     origins: Vec<String>,
@@ -30,20 +29,8 @@ enum Allowed {
     Listed(Option<HeaderValue>),
 }
 
-#[derive(Deserialize)]
-struct CorsRecord {
-    origins: Option<Vec<String>>,
-    methods: Option<Vec<String>>,
-    headers: Option<Vec<String>>,
-    exposed_headers: Option<Vec<String>>,
-    credentials: bool,
-    max_age: u64,
-}
-
-impl TryFrom<CorsRecord> for Cors {
-    type Error = InvalidHeaderValue;
-
-    fn try_from(record: CorsRecord) -> Result<Self, InvalidHeaderValue> {
+impl Cors {
+    pub(super) fn compile(record: &CorsRecord) -> Result<Self, InvalidHeaderValue> {
         let joined = |names: Vec<String>| {
             (!names.is_empty())
                 .then(|| HeaderValue::try_from(names.join(", ")))
@@ -53,7 +40,7 @@ impl TryFrom<CorsRecord> for Cors {
             names if names.iter().any(|name| name == "*") => Ok(Allowed::All),
             names => joined(names).map(Allowed::Listed),
         };
-        let mut exposed = record.exposed_headers.unwrap_or_default();
+        let mut exposed = record.exposed_headers.clone().unwrap_or_default();
         // With credentials, browsers treat `*` as a literal header name, so drop it.
         exposed.retain(|name| !(record.credentials && name == "*"));
         Ok(Cors {
@@ -63,16 +50,14 @@ impl TryFrom<CorsRecord> for Cors {
                 .flatten()
                 .map(|origin| origin.to_ascii_lowercase())
                 .collect(),
-            methods: allowed(record.methods)?,
-            headers: allowed(record.headers)?,
+            methods: allowed(record.methods.clone())?,
+            headers: allowed(record.headers.clone())?,
             exposed_headers: joined(exposed)?,
             credentials: record.credentials,
             max_age: record.max_age,
         })
     }
-}
 
-impl Cors {
     /// Adds the CORS response headers for a request. Returns whether the request is a preflight, which is not
     /// forwarded.
     pub fn apply(&self, method: &Method, request: &HeaderTable, response: &mut Edits) -> bool {
@@ -187,7 +172,7 @@ mod tests {
             ("http://*:8080", "null", false),
         ] {
             let fields = json!({"origins": [own], "credentials": false, "max_age": 5});
-            let cors: Cors = serde_json::from_value(fields).unwrap();
+            let cors = Cors::compile(&serde_json::from_value(fields).unwrap()).unwrap();
             assert_eq!(cors.allows(sent), expected, "{own} {sent}");
         }
     }

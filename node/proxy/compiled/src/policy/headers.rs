@@ -1,7 +1,7 @@
 //! The route filters `request_headers` and `response_headers`. Headers are first removed, then set, then added.
 
 use http::{HeaderName, HeaderValue, header};
-use serde::Deserialize;
+use troop_entities::{HeaderEditsRecord, HeaderRecord};
 use troop_plugin_api::{Edits, RequestEdits};
 
 /// The headers that the gateway sets on upstream requests, unless an edit overrides their value.
@@ -14,57 +14,29 @@ const FORWARDED: [&str; 6] = [
     "x-forwarded-proto",
 ];
 
-#[derive(Debug, Deserialize)]
-#[serde(try_from = "FilterRecord")]
+#[derive(Debug)]
 pub struct HeaderFilter {
     remove: Box<[HeaderName]>,
     pub set: Box<[(HeaderName, HeaderValue)]>,
     add: Box<[(HeaderName, HeaderValue)]>,
 }
 
-#[derive(Deserialize)]
-struct FilterRecord {
-    remove: Option<Vec<String>>,
-    set: Option<Vec<LineRecord>>,
-    add: Option<Vec<LineRecord>>,
-}
-
-#[derive(Deserialize)]
-struct LineRecord {
-    name: String,
-    value: String,
-}
-
-impl TryFrom<FilterRecord> for HeaderFilter {
-    type Error = http::Error;
-
-    fn try_from(record: FilterRecord) -> Result<Self, http::Error> {
-        let line = |line: LineRecord| -> Result<_, http::Error> {
-            let mut value = HeaderValue::try_from(line.value)?;
+impl HeaderFilter {
+    pub(super) fn compile(record: &HeaderEditsRecord) -> Result<Self, http::Error> {
+        let line = |line: &HeaderRecord| -> Result<_, http::Error> {
+            let mut value = HeaderValue::try_from(&line.value)?;
             // The value may be a credential, so hide it from `Debug` output.
             value.set_sensitive(true);
-            Ok((HeaderName::try_from(line.name)?, value))
+            Ok((HeaderName::try_from(&line.name)?, value))
         };
-        let names = record.remove.into_iter().flatten().map(HeaderName::try_from);
+        let names = record.remove.iter().flatten().map(HeaderName::try_from);
         Ok(HeaderFilter {
             remove: names.collect::<Result<_, _>>()?,
-            set: record
-                .set
-                .into_iter()
-                .flatten()
-                .map(line)
-                .collect::<Result<_, _>>()?,
-            add: record
-                .add
-                .into_iter()
-                .flatten()
-                .map(line)
-                .collect::<Result<_, _>>()?,
+            set: record.set.iter().flatten().map(line).collect::<Result<_, _>>()?,
+            add: record.add.iter().flatten().map(line).collect::<Result<_, _>>()?,
         })
     }
-}
 
-impl HeaderFilter {
     pub fn apply(&self, edits: &mut Edits) {
         self.remove.iter().for_each(|name| edits.remove(name));
         self.set.iter().for_each(|(name, value)| edits.set(name, value));

@@ -5,15 +5,14 @@
 //! inserted.
 
 use percent_encoding::{AsciiSet, utf8_percent_encode};
-use serde::Deserialize;
+use troop_entities::NewPathRecord;
 use troop_router::{Capture, PathHandling, upstream_path};
 use troop_web::target::{NOT_IN_PATH, NOT_IN_TARGET};
 
 const NOT_IN_PARAMETER: &AsciiSet = &NOT_IN_TARGET.add(b'&').add(b'+').add(b';').add(b'=');
 
 /// How the new path is built. The strings in it are already percent-encoded.
-#[derive(Debug, Deserialize)]
-#[serde(from = "PathRecord")]
+#[derive(Debug)]
 pub enum NewPath {
     Full(String),
     Prefix(String),
@@ -24,13 +23,6 @@ pub enum NewPath {
 pub enum Part {
     Text(String),
     Group(usize),
-}
-
-#[derive(Deserialize)]
-struct PathRecord {
-    full: Option<String>,
-    prefix: Option<String>,
-    template: Option<String>,
 }
 
 /// The rewritten path and query, percent-encoded.
@@ -52,24 +44,22 @@ pub struct OldTarget<'a> {
     pub query: &'a str,
 }
 
-impl From<PathRecord> for NewPath {
-    fn from(record: PathRecord) -> Self {
+impl NewPath {
+    pub(super) fn compile(record: &NewPathRecord) -> Self {
         let absolute = |text: &str| with_slash(escaped(text, NOT_IN_PATH));
-        match (record.template, record.prefix) {
+        match (&record.template, &record.prefix) {
             (Some(template), _) => {
-                let (path, query) = template.split_once('?').unwrap_or((&template, ""));
+                let (path, query) = template.split_once('?').unwrap_or((template, ""));
                 NewPath::Template {
                     path: parts(path),
                     query: parts(query),
                 }
             }
-            (None, Some(prefix)) => NewPath::Prefix(absolute(&prefix)),
-            (None, None) => NewPath::Full(absolute(&record.full.unwrap_or_default())),
+            (None, Some(prefix)) => NewPath::Prefix(absolute(prefix)),
+            (None, None) => NewPath::Full(absolute(record.full.as_deref().unwrap_or_default())),
         }
     }
-}
 
-impl NewPath {
     pub fn has_groups(&self) -> bool {
         matches!(self, NewPath::Template { .. })
     }
@@ -160,7 +150,7 @@ mod tests {
     use serde_json::json;
 
     fn target(kind: &str, text: &str, old: &OldTarget<'_>) -> Option<String> {
-        let path: NewPath = serde_json::from_value(json!({kind: text})).expect("a path");
+        let path = NewPath::compile(&serde_json::from_value(json!({kind: text})).expect("a path"));
         let new = path.apply(old)?;
         Some(new.path + &new.query.map(|query| format!("?{query}")).unwrap_or_default())
     }

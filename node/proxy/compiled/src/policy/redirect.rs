@@ -1,10 +1,10 @@
 //! The route filter `redirect`, which redirects to the request's URL with some of its parts replaced.
 
 use super::path::NewPath;
-use serde::Deserialize;
+use troop_entities::RedirectRecord;
 use troop_http::host::in_brackets;
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug)]
 pub struct Redirect {
     pub status: u16,
     scheme: Option<Box<str>>,
@@ -22,6 +22,16 @@ pub struct Origin<'a> {
 }
 
 impl Redirect {
+    pub(super) fn compile(record: &RedirectRecord) -> Self {
+        Redirect {
+            status: record.status,
+            scheme: record.scheme.clone(),
+            host: record.host.clone(),
+            port: record.port,
+            path: record.path.as_ref().map(NewPath::compile),
+        }
+    }
+
     /// Builds the `Location` URL, omitting the scheme's default port. `query` must not include the `?`.
     pub fn location(&self, requested: &Origin<'_>, path: &str, query: &str) -> String {
         let scheme = self.scheme.as_deref().unwrap_or(requested.scheme);
@@ -60,7 +70,7 @@ mod tests {
             (json!({"port": 80}), Some(8080), "http://a.test/p?q"),
         ] {
             fields["status"] = 302.into();
-            let redirect: Redirect = serde_json::from_value(fields).unwrap();
+            let redirect = Redirect::compile(&serde_json::from_value(fields).unwrap());
             let requested = Origin {
                 scheme: "http",
                 host: "a.test",

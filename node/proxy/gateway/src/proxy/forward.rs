@@ -60,7 +60,7 @@ impl RequestState<'_> {
     ) -> Result<bool, ProxyError> {
         let route = routed.found.payload;
         if self.edits.upstream.is_some()
-            || route.settings.full_request_buffering
+            || route.settings.record.full_request_buffering == Some(true)
             || route
                 .policy
                 .as_ref()
@@ -128,7 +128,7 @@ impl RequestState<'_> {
         progress.edited = self.edited_service(routed, original).await;
         let (wait, is_full) = (
             route.settings.request_buffering,
-            route.settings.full_request_buffering,
+            route.settings.record.full_request_buffering == Some(true),
         );
         // Buffer the body before setting the deadline, because the client's upload time must not count against the
         // service.
