@@ -6,7 +6,8 @@ use crate::risk::{Delay, Risk, Risks, Versions, changed_fields, delays_of, risks
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use troop_catalog::{PLUGIN_CODE, PluginCode, parent_id};
-use troop_model::{ENTITIES, Model, Target};
+use troop_entities::TargetRecord;
+use troop_model::{ENTITIES, Model};
 use troop_schema::{Entity, Field, Hazard, Registry};
 use uuid::Uuid;
 
@@ -291,12 +292,12 @@ impl Change {
     /// Returns the N for which target `id` receives one in N of its upstream's requests. Returns `None` if `id` is not
     /// a target, or if the target gets no requests while all targets are healthy.
     fn requests_per_pick(&self, id: Uuid) -> Option<u64> {
-        let (model, weight) = (&self.models[1], |other_target: &Target| {
-            other_target.weight * u64::from(!other_target.is_failover)
+        let (model, weight) = (&self.models[1], |other_target: &TargetRecord| {
+            u64::from(other_target.weight) * u64::from(!other_target.failover)
         });
         let target = model.target(id)?;
         let all = model
-            .targets_of(target.upstream)
+            .targets_of(target.upstream.id)
             .map(|(_, other_target)| weight(other_target));
         all.sum::<u64>().checked_div(weight(target))
     }

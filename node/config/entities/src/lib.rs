@@ -6,6 +6,8 @@
 
 mod certificate;
 mod plugin;
+mod protocols;
+mod reading;
 mod reference;
 mod route;
 mod service;
@@ -13,7 +15,9 @@ mod target;
 mod upstream;
 
 pub use certificate::CertificateRecord;
-pub use plugin::{OrderingRecord, PluginRecord};
+pub use plugin::{OrderingRecord, PluginConfig, PluginRecord};
+pub use protocols::{Protocols, Traffic};
+pub use reading::{Typed, Unreadable, whole};
 pub use reference::Reference;
 pub use route::{
     EndpointRecord, RouteRecord,

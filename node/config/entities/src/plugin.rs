@@ -1,19 +1,20 @@
 //! An instance of a plugin.
 
-use crate::Reference;
-use serde::Deserialize;
+use crate::reference::Reference;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
-use std::sync::Arc;
+use std::{borrow::Cow, fmt, sync::Arc};
 use troop_schema::Record;
 use uuid::Uuid;
 
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct PluginRecord {
     pub id: Uuid,
     pub name: String,
     pub instance_name: Option<String>,
     pub enabled: bool,
-    pub config: Option<Record>,
+    #[serde(default)]
+    pub config: PluginConfig,
     pub protocols: Option<Vec<String>>,
     pub route: Option<Reference>,
     pub service: Option<Reference>,
@@ -21,59 +22,128 @@ pub struct PluginRecord {
     pub consumer_group: Option<Reference>,
     pub ordering: Option<Arc<OrderingRecord>>,
     pub tags: Option<Vec<String>>,
+    /// Whether only some fields could be read. Such an instance must fail the requests in its scope.
     #[serde(skip)]
     pub is_unreadable: bool,
 }
 
 impl PluginRecord {
-    /// Recovers the scope of a plugin instance whose record cannot be fully deserialized. A scope field that cannot be
-    /// read is treated as no restriction.
-    pub fn unreadable(id: Uuid, record: &Value) -> Self {
-        let reference = |field: &str| Reference::deserialize(&record[field]).ok();
-        let all_protocols = || vec!["http".to_owned(), "tcp".to_owned()];
+    /// Returns a copy for keeping, whose `config` is packed.
+    #[must_use]
+    pub fn packed(&self) -> Self {
+        let config = match &self.config {
+            PluginConfig::Parsed(tree) => PluginConfig::Packed(tree.to_string().into()),
+            packed @ PluginConfig::Packed(_) => packed.clone(),
+        };
         PluginRecord {
-            id,
-            name: record["name"].as_str().unwrap_or("without a name").to_owned(),
-            instance_name: None,
-            enabled: record["enabled"] != false,
-            config: None,
-            protocols: Some(Vec::deserialize(&record["protocols"]).unwrap_or_else(|_| all_protocols())),
-            route: reference("route"),
-            service: reference("service"),
-            consumer: reference("consumer"),
-            consumer_group: reference("consumer_group"),
-            ordering: None,
-            tags: None,
-            is_unreadable: true,
+            config,
+            ..self.clone()
+        }
+    }
+
+    /// Returns the names of the plugins that this instance must run before in the `access` phase.
+    pub fn before(&self) -> &[String] {
+        self.ordering.as_deref().map_or(&[], OrderingRecord::before)
+    }
+
+    /// Returns the names of the plugins that this instance must run after in the `access` phase.
+    pub fn after(&self) -> &[String] {
+        self.ordering.as_deref().map_or(&[], OrderingRecord::after)
+    }
+
+    /// Returns whether two instances of a plugin do the same, whatever their scopes are.
+    pub fn is_configured_like(&self, other: &PluginRecord) -> bool {
+        self.ordering == other.ordering && self.config.get() == other.config.get()
+    }
+}
+
+/// The `config` of an instance. Its fields are the plugin's business, so it stays JSON.
+#[derive(Clone)]
+pub enum PluginConfig {
+    Parsed(Arc<Value>),
+    /// The JSON text, which takes an eighth of the memory.
+    Packed(Arc<str>),
+}
+
+impl PluginConfig {
+    /// Returns the configuration, which is an object or null.
+    pub fn get(&self) -> Cow<'_, Value> {
+        match self {
+            PluginConfig::Parsed(tree) => Cow::Borrowed(tree),
+            PluginConfig::Packed(text) => Cow::Owned(serde_json::from_str(text).unwrap_or_default()),
+        }
+    }
+
+    pub fn to_record(&self) -> Record {
+        match self.get().into_owned() {
+            Value::Object(record) => record,
+            _ => Record::new(),
         }
     }
 }
 
+impl Default for PluginConfig {
+    fn default() -> Self {
+        PluginConfig::Parsed(Arc::default())
+    }
+}
+
+/// A configuration may hold secrets, so none of it is shown.
+impl fmt::Debug for PluginConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("PluginConfig")
+    }
+}
+
+impl<'de> Deserialize<'de> for PluginConfig {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let record = Option::<Record>::deserialize(from)?;
+        Ok(PluginConfig::Parsed(Arc::new(
+            record.map_or(Value::Null, Value::Object),
+        )))
+    }
+}
+
+impl Serialize for PluginConfig {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        self.get().serialize(to)
+    }
+}
+
 /// The plugins that an instance must run before and after.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, Serialize, PartialEq)]
 pub struct OrderingRecord {
     before: Option<OrderedPlugins>,
     after: Option<OrderedPlugins>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, Serialize, PartialEq)]
 struct OrderedPlugins {
     access: Option<Vec<String>>,
 }
 
 impl OrderingRecord {
     pub fn is_before(&self, plugin: &str) -> bool {
-        OrderedPlugins::has(self.before.as_ref(), plugin)
+        self.before().iter().any(|name| name == plugin)
     }
 
     pub fn is_after(&self, plugin: &str) -> bool {
-        OrderedPlugins::has(self.after.as_ref(), plugin)
+        self.after().iter().any(|name| name == plugin)
+    }
+
+    fn before(&self) -> &[String] {
+        OrderedPlugins::names(self.before.as_ref())
+    }
+
+    fn after(&self) -> &[String] {
+        OrderedPlugins::names(self.after.as_ref())
     }
 }
 
 impl OrderedPlugins {
-    fn has(plugins: Option<&Self>, plugin: &str) -> bool {
-        let names = plugins.and_then(|plugins| plugins.access.as_ref());
-        names.is_some_and(|names| names.iter().any(|name| name == plugin))
+    fn names(plugins: Option<&Self>) -> &[String] {
+        plugins
+            .and_then(|plugins| plugins.access.as_deref())
+            .unwrap_or_default()
     }
 }

@@ -5,20 +5,21 @@ pub(crate) mod matching;
 
 use self::{
     forwarding::{BackendRecord, FiltersRecord, Retry, RouteTimeouts},
-    matching::MatchFields,
+    matching::{MatchFields, RuleFields},
 };
-use crate::Reference;
-use serde::{Deserialize, Deserializer};
+use crate::protocols::{Protocols, Traffic};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Number;
 use std::{borrow::Cow, collections::BTreeMap, fmt, sync::Arc};
 use troop_schema::handshake_protocol;
 use uuid::Uuid;
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize, Serialize)]
 pub struct RouteRecord {
     pub id: Uuid,
     pub name: Option<Arc<str>>,
-    pub service: Option<Reference>,
+    #[serde(default, with = "crate::reference::id")]
+    pub service: Option<Uuid>,
     pub protocols: Vec<String>,
     pub listeners: Option<Vec<Arc<str>>>,
     pub methods: Option<Vec<String>>,
@@ -92,6 +93,31 @@ impl RouteRecord {
         Some(matching)
     }
 
+    pub fn traffic(&self) -> Traffic {
+        Protocols::of(Some(&self.protocols)).traffic()
+    }
+
+    pub fn paths(&self) -> &[String] {
+        self.paths.as_deref().unwrap_or_default()
+    }
+
+    pub fn rules(&self) -> &[RuleFields] {
+        let rules = self
+            .r#match
+            .as_ref()
+            .and_then(|matching| matching.rules.as_deref());
+        rules.unwrap_or_default()
+    }
+
+    /// Returns the filters of each backend and of the route itself, each with the path of its field.
+    pub fn all_filters(&self) -> impl Iterator<Item = (String, &FiltersRecord)> {
+        let backends = self.backends().iter().enumerate();
+        let of_backends = backends.filter_map(|(at, backend)| {
+            Some((format!("backends.{at}.filters"), backend.filters.as_deref()?))
+        });
+        of_backends.chain(self.filters.as_deref().map(|own| ("filters".to_owned(), own)))
+    }
+
     pub fn backends(&self) -> &[BackendRecord] {
         self.backends.as_deref().unwrap_or_default()
     }
@@ -114,7 +140,7 @@ impl RouteRecord {
 }
 
 /// One entry of a route's `sources` or `destinations`.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, Serialize, PartialEq, Eq, Hash)]
 pub struct EndpointRecord {
     pub ip: Option<String>,
     pub port: Option<u16>,

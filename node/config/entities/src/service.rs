@@ -1,11 +1,11 @@
 //! A service.
 
-use crate::Reference;
-use serde::Deserialize;
+use crate::{protocols::Traffic, reference::Reference};
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use uuid::Uuid;
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Deserialize, Serialize)]
 pub struct ServiceRecord {
     pub id: Uuid,
     pub name: Option<Arc<str>>,
@@ -32,8 +32,14 @@ pub struct ServiceRecord {
     pub enabled: bool,
 }
 
+impl ServiceRecord {
+    pub fn traffic(&self) -> Traffic {
+        Traffic::of(&self.protocol)
+    }
+}
+
 /// Additional subject alternative names that are accepted in an upstream's certificate.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct SansRecord {
     pub dnsnames: Option<Vec<String>>,
     pub uris: Option<Vec<String>>,

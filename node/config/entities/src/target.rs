@@ -1,11 +1,14 @@
 //! A target of an upstream.
 
-use serde::Deserialize;
+use crate::reference::Reference;
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Deserialize, Serialize)]
 pub struct TargetRecord {
     pub id: Uuid,
+    #[serde(default)]
+    pub upstream: Reference,
     pub target: String,
     pub weight: u32,
     #[serde(default)]

@@ -1,11 +1,11 @@
 //! An upstream, with its settings for load balancing and health checks.
 
-use crate::Reference;
-use serde::Deserialize;
+use crate::reference::Reference;
+use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
 use uuid::Uuid;
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Deserialize, Serialize)]
 pub struct UpstreamRecord {
     pub id: Uuid,
     pub name: Arc<str>,
@@ -32,7 +32,7 @@ pub struct UpstreamRecord {
 }
 
 /// The fields of an upstream that select the key for consistent hashing.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct HashingRecord {
     pub hash_on: String,
@@ -47,7 +47,7 @@ pub struct HashingRecord {
     pub hash_fallback_uri_capture: Option<String>,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct ChecksRecord {
     pub active: ActiveRecord,
@@ -55,7 +55,7 @@ pub struct ChecksRecord {
     pub threshold: f64,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct ActiveRecord {
     pub r#type: String,
@@ -70,7 +70,7 @@ pub struct ActiveRecord {
 }
 
 /// The settings of passive health checks.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct PassiveRecord {
     pub healthy: HealthyRecord,
@@ -78,7 +78,7 @@ pub struct PassiveRecord {
 }
 
 /// The criteria by which health checks mark a backend as healthy.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct HealthyRecord {
     pub interval: f64,
@@ -87,7 +87,7 @@ pub struct HealthyRecord {
 }
 
 /// The criteria by which health checks mark a backend as unhealthy.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct UnhealthyRecord {
     pub interval: f64,

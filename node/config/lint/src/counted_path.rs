@@ -1,11 +1,8 @@
 //! Detects rate limits that count by one specific path but also run for requests to other paths. Those other requests
 //! are not exempt: they get the same limit, counted by client address.
 
-use crate::{
-    plugins::chain,
-    values::{list, texts},
-};
-use serde_json::Value;
+use crate::plugins::chain;
+use troop_entities::RouteRecord;
 use troop_model::{Model, Plugin};
 use uuid::Uuid;
 
@@ -22,9 +19,9 @@ pub(crate) fn meets_other_paths(model: &Model, plugin: &Plugin, path: &str) -> b
         (None, Some(service)) => model.routes_of(service).take(ROUTES_MAX).collect(),
         (None, None) => model.ids("routes").take(ROUTES_MAX).collect(),
     };
-    routes
-        .into_iter()
-        .any(|id| runs_on(model, plugin, id) && has_other_paths(&model.record(("routes", id)), path))
+    routes.into_iter().any(|id| {
+        runs_on(model, plugin, id) && model.route(id).is_some_and(|route| has_other_paths(route, path))
+    })
 }
 
 fn runs_on(model: &Model, plugin: &Plugin, id: Uuid) -> bool {
@@ -41,7 +38,7 @@ fn runs_on(model: &Model, plugin: &Plugin, id: Uuid) -> bool {
 
 /// Returns whether a route matches paths other than `path`. A route whose only prefix is `path` does not count,
 /// although it also matches longer paths.
-pub(crate) fn has_other_paths(route: &Value, path: &str) -> bool {
+pub(crate) fn has_other_paths(route: &RouteRecord, path: &str) -> bool {
     let is_only = |pattern: &str| {
         pattern
             .trim_start_matches('^')
@@ -49,19 +46,18 @@ pub(crate) fn has_other_paths(route: &Value, path: &str) -> bool {
             .replace('\\', "")
             == path
     };
-    if let Some(expression) = route["expression"].as_str() {
+    if let Some(expression) = &route.expression {
         return !expression.contains(path);
     }
-    let rules = list(&route["match"]["rules"]);
-    if !rules.is_empty() {
-        return rules.iter().any(|rule| {
-            let conditions = rule["path"]
-                .as_object()
-                .into_iter()
-                .flat_map(|kinds| kinds.values());
-            !conditions.filter_map(Value::as_str).any(is_only)
-        });
+    if !route.rules().is_empty() {
+        return route
+            .rules()
+            .iter()
+            .any(|rule| !rule.path_text().is_some_and(is_only));
     }
-    list(&route["paths"]).is_empty()
-        || texts(&route["paths"]).any(|route_path| !is_only(route_path.trim_start_matches('~')))
+    route.paths().is_empty()
+        || route
+            .paths()
+            .iter()
+            .any(|route_path| !is_only(route_path.trim_start_matches('~')))
 }

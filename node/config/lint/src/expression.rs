@@ -1,10 +1,10 @@
 //! Detects common mistakes in a route `expression` that is syntactically valid.
 
-use serde_json::Value;
+use troop_entities::RouteRecord;
 use troop_schema::Code;
 
-pub(crate) fn traps(route: &Value, warn: &mut dyn FnMut(Code, &str, &str)) {
-    let code = bare(route["expression"].as_str().unwrap_or(""));
+pub(crate) fn traps(route: &RouteRecord, warn: &mut dyn FnMut(Code, &str, &str)) {
+    let code = bare(route.expression.as_deref().unwrap_or(""));
     if has_and_after_or(&code) {
         let message = "is read from left to right, so `a || b && c` means `(a || b) && c`";
         warn(Code::MixedOperators, "expression", message);
@@ -15,7 +15,7 @@ pub(crate) fn traps(route: &Value, warn: &mut dyn FnMut(Code, &str, &str)) {
         .filter(|rest| !rest.starts_with('.'))
         .peekable();
     // Skip negated expressions, because a negated condition matches no part of the path that could be stripped.
-    if route["strip_path"] == true
+    if route.strip_path == Some(true)
         && !code.contains("!(")
         && comparisons.peek().is_some()
         && comparisons.all(|rest| rest.starts_with("=^") || rest.starts_with("contains"))

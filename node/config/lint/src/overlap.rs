@@ -75,7 +75,7 @@ pub(crate) fn within(model: &Model, route: &Route) -> Vec<Uuid> {
     }
     let mut found = Vec::from_iter(found);
     found.sort_by_cached_key(|id| {
-        let has_rules = model.route(*id).is_some_and(|route| route.has_rules);
+        let has_rules = model.route(*id).is_some_and(|route| route.r#match.is_some());
         (!has_rules, model.plugins_on_route(*id).next().is_none())
     });
     found.truncate(AFFECTED_MAX);
@@ -90,7 +90,7 @@ pub(crate) fn lacks_route(model: &Model, path: &str) -> bool {
 }
 
 pub(crate) fn shares_service(one: &Route, other: &Route) -> bool {
-    one.service == other.service && one.backends.is_empty() && other.backends.is_empty()
+    one.service == other.service && one.backends().is_empty() && other.backends().is_empty()
 }
 
 fn is_open(host: &str) -> bool {

@@ -7,7 +7,6 @@ use crate::{
     route::Parsed,
     warning::{Warning, route_label},
 };
-use serde_json::Value;
 use std::{collections::BTreeSet, rc::Rc};
 use troop_model::{Model, Plugin, Route};
 use troop_router::RoutePart;
@@ -52,7 +51,7 @@ pub(crate) fn partly_hidden(
         })
     };
     this_route.parts.iter().enumerate().find_map(|(at, parts)| {
-        let mut methods: Vec<&str> = this_route.methods(at).iter().filter_map(Value::as_str).collect();
+        let mut methods = this_route.methods(at);
         if methods.is_empty() {
             methods.extend(METHODS);
         }
@@ -72,7 +71,7 @@ fn first_for<'a>(
     for (id, route) in routes {
         for (at, parts) in route.parts.iter().enumerate() {
             let methods = route.methods(at);
-            if methods.is_empty() || methods.iter().any(|one| one == method) {
+            if methods.is_empty() || methods.contains(&method) {
                 found.extend(
                     parts
                         .iter()
@@ -99,5 +98,5 @@ fn skipped(model: &Model, this_route: (Uuid, &Route), winner: (Uuid, &Route)) ->
         .into_iter()
         .filter(|plugin| !winner_plugins.values().any(|other| replaces(other, plugin)));
     let lost: BTreeSet<&str> = lost.map(|plugin| plugin.name.as_str()).collect();
-    (!lost.is_empty() && winner.1.backends.is_empty()).then(|| Vec::from_iter(lost).join(", "))
+    (!lost.is_empty() && winner.1.backends().is_empty()).then(|| Vec::from_iter(lost).join(", "))
 }

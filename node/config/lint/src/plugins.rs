@@ -1,5 +1,6 @@
 //! Checks how a plugin instance interacts with the other instances that run for the same requests.
 
+use crate::values::linted;
 use std::{
     cell::OnceCell,
     collections::{BTreeMap, BTreeSet},
@@ -20,7 +21,7 @@ pub(crate) fn protections<'m>(model: &'m Model, id: Uuid, route: &Route) -> Vec<
     let services = model.services_of(route).into_iter();
     let all = services.flat_map(|service| chain(model, id, route, service).into_values());
     let is_attached =
-        |scope: Scope| scope.route.is_some() || (scope.service.is_some() && route.backends.is_empty());
+        |scope: Scope| scope.route.is_some() || (scope.service.is_some() && route.backends().is_empty());
     all.filter(|plugin| plugin.effect.protects() && is_attached(plugin.scope))
         .collect()
 }
@@ -87,7 +88,7 @@ impl<'m> PluginCheck<'m> {
         } else {
             let route = self.model.route(plugin.scope.route?)?;
             let is_foreign = plugin.scope.service.is_some() && plugin.scope.service != route.service;
-            return (is_foreign && route.backends.is_empty()).then_some((
+            return (is_foreign && route.backends().is_empty()).then_some((
                 Code::NoEffect,
                 "never runs, because its route does not belong to its service",
             ));
@@ -98,7 +99,7 @@ impl<'m> PluginCheck<'m> {
     fn chain_around(&self, plugin: &Plugin) -> Chain<'m> {
         let route = plugin.scope.route.and_then(|id| self.model.route(id));
         let service = plugin.scope.service.or_else(|| route?.service);
-        let traffic = route.map_or(plugin.protocols.traffic(), Route::traffic);
+        let traffic = route.map_or(plugin.traffic.traffic(), |route| route.traffic());
         self.model
             .plugins_of(Scope::of(plugin.scope.route, service), &[], traffic)
     }
@@ -111,7 +112,7 @@ impl<'m> PluginCheck<'m> {
         is_pair: impl Fn(&InstanceLint, &InstanceLint) -> bool,
     ) -> bool {
         self.chain_around(plugin).values().any(|other| {
-            let other = other.descriptor.linted(&self.model.record(("plugins", other.id)));
+            let other = linted(other.descriptor, other);
             is_pair(lint, &other) || is_pair(&other, lint)
         })
     }
@@ -119,13 +120,13 @@ impl<'m> PluginCheck<'m> {
     /// Returns whether the `ordering` fields in the instance's plugin chain form a cycle that requires it to run before
     /// itself.
     fn is_in_circle(&self, plugin: &Plugin) -> bool {
-        if plugin.before.is_empty() && plugin.after.is_empty() {
+        if plugin.before().is_empty() && plugin.after().is_empty() {
             return false;
         }
         let (chain, mut open, mut seen) = (self.chain_around(plugin), vec![plugin], BTreeSet::new());
         while let Some(first) = open.pop() {
             for (&name, &next) in &chain {
-                let follows = first.before.contains(&next.name) || next.after.contains(&first.name);
+                let follows = first.before().contains(&next.name) || next.after().contains(&first.name);
                 if follows && name != first.name && seen.insert(name) {
                     if next.id == plugin.id {
                         return true;

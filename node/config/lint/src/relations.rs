@@ -7,17 +7,17 @@ use crate::{
     partial::partly_hidden,
     plugins::{PluginCheck, chain, may_name_caller, protections},
     route::{Parsed, lists_options, stream_key},
-    values::{has_health_checks, list, of_record, texts},
+    values::{has_health_checks, linted, of_entity},
     warning::{Warning, label, route_label},
 };
-use serde_json::Value;
 use std::{
     cell::OnceCell,
     collections::{BTreeSet, HashMap},
     rc::Rc,
 };
+use troop_entities::Typed;
 use troop_model::{Model, Plugin, Route, Subject, Traffic};
-use troop_schema::{Code, Effect, Meaning, Registry};
+use troop_schema::{Code, Effect, Meaning, Record, Registry};
 use uuid::Uuid;
 
 /// The entity types that are linted as part of a configuration model.
@@ -126,7 +126,7 @@ impl<'a> Check<'a> {
                 }));
             }
         } else if entity == "upstreams" {
-            let first = model.targets_of(id).find(|(_, target)| target.is_failover);
+            let first = model.targets_of(id).find(|(_, target)| target.failover);
             found.extend(first.and_then(|(target, _)| about_target(model, target)));
         }
         found
@@ -134,40 +134,39 @@ impl<'a> Check<'a> {
 
     pub(crate) fn one(&mut self, subject: Subject) -> Vec<Warning> {
         let (model, (entity, id)) = (self.model, subject);
-        let record = model.record(subject);
-        let (mut found, label) = (
-            of_record(self.registry, subject, &record),
-            label(subject, &record),
-        );
+        let typed = model.typed(subject);
+        let name = typed.as_ref().map_or(model.name(subject), Typed::name);
+        let tree = model.json_with_vault(subject);
+        let tree: Option<Record> = tree.and_then(|json| serde_json::from_slice(json).ok());
+        let mut found = of_entity(self.registry, subject, name, typed.as_ref(), tree.as_ref());
         let mut about = Vec::new();
         if entity == "routes"
             && let Some(route) = model.route(id)
         {
             found.extend(self.shadows(id));
-            if let Some(duplicate_stream_route) = self.duplicate_stream_route(id, route, &record) {
+            if let Some(duplicate_stream_route) = self.duplicate_stream_route(id, route) {
                 let loss = Shadowing {
                     winners: BTreeSet::from([duplicate_stream_route]),
                     is_tie: true,
                 };
                 found.push(loss.warning(model, id, route, ""));
             }
-            about = about_route(model, id, route, &record);
+            about = about_route(model, id, route);
         } else if entity == "plugins"
             && let Some(plugin) = model.plugin(id).filter(|plugin| plugin.enabled)
         {
-            about = self.about_plugin(plugin, &record);
+            about = self.about_plugin(plugin);
         } else if entity == "targets" {
             found.extend(about_target(model, id));
         }
         let mut warn = |code, field: &str, message: &str| {
-            found.push(Warning::new(code, subject, &label, field, message))
+            found.push(Warning::new(code, subject, &label(subject, name), field, message))
         };
-        let references = model.references(subject, &record);
-        for name in references.iter().filter(|name| name.may_dangle) {
+        for name in model.loose_references(subject) {
             if !(self.exists)(name.entity, &name.name) {
                 let message = format!("names '{}', which is not among the {}", name.name, name.entity);
                 warn(Code::MissingEntity, &name.field, &message);
-            } else if name.entity == "listeners" && is_wrong_listener(model, &record, &name.name) {
+            } else if name.entity == "listeners" && is_wrong_listener(model, id, &name.name) {
                 let message = "names a listener that serves none of the route's `protocols`";
                 warn(Code::NoEffect, &name.field, message);
             }
@@ -188,10 +187,9 @@ impl<'a> Check<'a> {
             plugins.filter(|instance| instance.effect == Effect::Limits && instance.scope.route.is_none());
         let about = |plugin: &Plugin| {
             let subject = ("plugins", plugin.id);
-            let record = model.record(subject);
-            let path = plugin.descriptor.linted(&record).counted_path?;
-            let label = label(subject, &record);
-            counted_path::has_other_paths(&model.record(("routes", id)), &path).then(|| {
+            let path = linted(plugin.descriptor, plugin).counted_path?;
+            let label = label(subject, Some(&plugin.name));
+            counted_path::has_other_paths(route, &path).then(|| {
                 Warning::new(
                     Code::OtherPaths,
                     subject,
@@ -204,8 +202,8 @@ impl<'a> Check<'a> {
         limits.filter_map(about).collect()
     }
 
-    fn about_plugin(&self, plugin: &Plugin, record: &Value) -> Vec<Finding> {
-        let (model, lint) = (self.model, plugin.descriptor.linted(record));
+    fn about_plugin(&self, plugin: &Plugin) -> Vec<Finding> {
+        let (model, lint) = (self.model, linted(plugin.descriptor, plugin));
         let needs_preflight = plugin.descriptor.paths(Meaning::Origins).next().is_some();
         let about = self.plugins.about(plugin, &lint).or_else(|| {
             let route = plugin.scope.route.filter(|_| needs_preflight)?;
@@ -244,22 +242,19 @@ impl<'a> Check<'a> {
     }
 
     /// Returns another stream route that has exactly the same matching conditions as this route, if there is one.
-    fn duplicate_stream_route(&self, id: Uuid, route: &Route, record: &Value) -> Option<Uuid> {
+    fn duplicate_stream_route(&self, id: Uuid, route: &Route) -> Option<Uuid> {
         let is_stream = |route: &Route| route.traffic() == Traffic::Stream && self.model.is_served(route);
         let streams = is_stream(route).then(|| {
             self.streams.get_or_init(|| {
                 let mut streams = HashMap::<_, Vec<Uuid>>::new();
-                for (id, _) in self.model.routes().filter(|(_, route)| is_stream(route)) {
-                    streams
-                        .entry(stream_key(&self.model.record(("routes", id))))
-                        .or_default()
-                        .push(id);
+                for (id, route) in self.model.routes().filter(|(_, route)| is_stream(route)) {
+                    streams.entry(stream_key(route)).or_default().push(id);
                 }
                 streams
             })
         })?;
         streams
-            .get(&stream_key(record))?
+            .get(&stream_key(route))?
             .iter()
             .copied()
             .find(|other| *other != id)
@@ -285,7 +280,11 @@ impl<'a> Check<'a> {
             .filter_map(|at| Some((at, loss(&this_route, at, &competing_routes)?)))
             .collect();
         if losses.len() < this_route.parts.len() {
-            let field = if route.has_rules { "match.rules" } else { "paths" };
+            let field = if route.r#match.is_some() {
+                "match.rules"
+            } else {
+                "paths"
+            };
             let warning =
                 |(at, loss): (usize, Shadowing)| loss.warning(model, id, route, &format!("{field}.{at}"));
             return losses.into_iter().map(warning).collect();
@@ -323,11 +322,8 @@ impl<'a> Check<'a> {
         if let Some(parsed) = self.parsed.get(&id) {
             return Some(Rc::clone(parsed));
         }
-        self.model.route(id).filter(|route| self.model.is_served(route))?;
-        let parsed = Rc::new(Parsed::of(
-            &self.model.record(("routes", id)),
-            self.registry.flavor(),
-        )?);
+        let route = self.model.route(id).filter(|route| self.model.is_served(route))?;
+        let parsed = Rc::new(Parsed::of(&route.record, self.registry.flavor())?);
         if self.parsed.len() == PARSED_MAX {
             self.parsed.clear();
         }
@@ -339,7 +335,7 @@ impl<'a> Check<'a> {
 /// Returns the routes that shadow the path or rule at index `at`, or `None` if it still gets requests for some host or
 /// method.
 fn loss(this_route: &Parsed, at: usize, competing_routes: &[(Uuid, Rc<Parsed>)]) -> Option<Shadowing> {
-    let mut methods: Vec<Option<&Value>> = this_route.methods(at).iter().map(Some).collect();
+    let mut methods: Vec<Option<&str>> = this_route.methods(at).into_iter().map(Some).collect();
     methods.resize(methods.len().max(1), None);
     let mut loss = Shadowing::default();
     for part in &this_route.parts[at] {
@@ -372,12 +368,12 @@ impl Shadowing {
                 format!("gets no request: the route {names} matches them and is tried first"),
             ),
         };
-        if route.has_rules && winners.iter().all(|winner| !winner.has_rules) {
+        if route.r#match.is_some() && winners.iter().all(|winner| winner.r#match.is_none()) {
             message.push_str(", because it has no `match`");
         }
         let is_left = winners
             .iter()
-            .any(|winner| winner.backends.is_empty() && winner.service != route.service);
+            .any(|winner| winner.backends().is_empty() && winner.service != route.service);
         let lost = protections(model, id, route)
             .into_iter()
             .filter(|plugin| plugin.scope.route.is_some() || is_left);
@@ -397,12 +393,9 @@ impl Shadowing {
 }
 
 fn about_target(model: &Model, id: Uuid) -> Option<Warning> {
-    let upstream = model.record((
-        "upstreams",
-        model.target(id).filter(|target| target.is_failover)?.upstream,
-    ));
+    let upstream = model.upstream(model.target(id).filter(|target| target.failover)?.upstream.id)?;
     let message = "does not take over from targets that fail, because its upstream has no health checks";
-    (!upstream.is_null() && !has_health_checks(&upstream)).then(|| {
+    (!has_health_checks(upstream)).then(|| {
         Warning::new(
             Code::NeverUnhealthy,
             ("targets", id),
@@ -413,14 +406,18 @@ fn about_target(model: &Model, id: Uuid) -> Option<Warning> {
     })
 }
 
-fn about_route(model: &Model, id: Uuid, route: &Route, record: &Value) -> Vec<Finding> {
+fn about_route(model: &Model, id: Uuid, route: &Route) -> Vec<Finding> {
     let mut found = Vec::new();
-    if !list(&record["filters"]["cors"]["origins"]).is_empty() && lacks_preflight(model, id) {
+    let origins = route
+        .filters
+        .as_ref()
+        .and_then(|filters| filters.cors.as_ref()?.origins.as_ref());
+    if origins.is_some_and(|origins| !origins.is_empty()) && lacks_preflight(model, id) {
         found.push((Code::CorsPreflight, "filters.cors", NO_PREFLIGHT.to_owned()));
     }
     let (mut open, mut protected) = (None, None);
     for name in route
-        .backends
+        .backends()
         .iter()
         .filter(|backend| backend.weight > 0)
         .map(|backend| backend.service.as_deref())
@@ -447,7 +444,7 @@ fn about_route(model: &Model, id: Uuid, route: &Route, record: &Value) -> Vec<Fi
 }
 
 fn lacks_preflight(model: &Model, id: Uuid) -> bool {
-    let lists = |id: Uuid| lists_options(&model.record(("routes", id)));
+    let lists = |id: Uuid| lists_options(model.route(id)?);
     let is_taken = |route: &Route| {
         competing_routes(model, id, route)
             .into_iter()
@@ -458,11 +455,14 @@ fn lacks_preflight(model: &Model, id: Uuid) -> bool {
 
 /// Returns whether the listener `name` exists and serves a different kind of traffic than the route. Differences within
 /// TCP or within HTTP do not count, because they may be intended: an `https` route on an `http` listener redirects.
-fn is_wrong_listener(model: &Model, route: &Value, name: &str) -> bool {
+fn is_wrong_listener(model: &Model, route: Uuid, name: &str) -> bool {
     let family = |protocol: &str| (Traffic::of(protocol) == Traffic::Stream, protocol == "udp");
     let listener = model.find("listeners", name).and_then(|id| model.listener(id));
-    listener.is_some_and(|listener| {
-        texts(&route["protocols"]).all(|route_protocol| family(route_protocol) != family(&listener.protocol))
+    listener.zip(model.route(route)).is_some_and(|(listener, route)| {
+        route
+            .protocols
+            .iter()
+            .all(|route_protocol| family(route_protocol) != family(&listener.protocol))
     })
 }
 

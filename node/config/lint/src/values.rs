@@ -5,9 +5,12 @@ use crate::{
     warning::{Warning, label},
 };
 use serde_json::Value;
+use troop_entities::{
+    PluginRecord, RouteRecord, ServiceRecord, Typed, UnhealthyRecord, Unreadable, UpstreamRecord,
+};
 use troop_model::Subject;
 use troop_schema::{
-    Code, Descriptor, Flavor, Meaning, Registry, managed,
+    Code, Descriptor, Flavor, InstanceLint, Meaning, Record, Registry, managed,
     pattern::{BODY_STEPS_MAX, Pattern},
 };
 
@@ -16,31 +19,43 @@ const ANY_ORIGIN: &str = "lets every website act as the user, because all origin
 /// A callback that reports a warning, given its code, the affected field and the message.
 type Warn<'a> = &'a mut dyn FnMut(Code, &str, &str);
 
+/// Lints an entity that is not in a model.
 pub fn of_record(registry: &Registry, subject: Subject, record: &Value) -> Vec<Warning> {
+    let (entity, id) = subject;
+    let is_typed = ["routes", "services", "upstreams", "plugins"].contains(&entity);
+    let typed = is_typed.then(|| Typed::of_tree(entity, id, record).unwrap_or_else(Unreadable::salvaged));
+    of_entity(
+        registry,
+        subject,
+        record["name"].as_str(),
+        typed.as_ref(),
+        record.as_object(),
+    )
+}
+
+/// Lints an entity by its typed form. `tree` is needed only if some text of the entity may mention a vault.
+pub(crate) fn of_entity(
+    registry: &Registry,
+    subject: Subject,
+    name: Option<&str>,
+    typed: Option<&Typed>,
+    tree: Option<&Record>,
+) -> Vec<Warning> {
     let mut found = Vec::new();
-    let (Some(entity), Some(fields)) = (registry.entity(subject.0), record.as_object()) else {
-        return found;
-    };
     let mut warn = |code: Code, field: &str, message: &str| {
-        found.push(Warning::new(
-            code,
-            subject,
-            &label(subject, record),
-            field,
-            message,
-        ));
+        found.push(Warning::new(code, subject, &label(subject, name), field, message));
     };
-    match subject.0 {
-        "routes" => {
-            paths(record, &mut warn);
-            flavored(record, registry.flavor(), &mut warn);
-            forwarding(record, &mut warn);
-            crate::expression::traps(record, &mut warn);
+    match typed {
+        Some(Typed::Route(route)) => {
+            paths(route, &mut warn);
+            flavored(route, registry.flavor(), &mut warn);
+            forwarding(route, &mut warn);
+            crate::expression::traps(route, &mut warn);
         }
-        "services" => verification(record, &mut warn),
-        "upstreams" => {
-            health_checks(record, &mut warn);
-            if record["algorithm"] == "consistent-hashing" && record["hash_on"] == "none" {
+        Some(Typed::Service(service)) => verification(service, &mut warn),
+        Some(Typed::Upstream(upstream)) => {
+            health_checks(upstream, &mut warn);
+            if upstream.algorithm == "consistent-hashing" && upstream.hashing.hash_on == "none" {
                 warn(
                     Code::NoEffect,
                     "algorithm",
@@ -48,16 +63,20 @@ pub fn of_record(registry: &Registry, subject: Subject, record: &Value) -> Vec<W
                 );
             }
         }
-        "plugins" => {
-            let descriptor = registry.descriptors().of_instance(fields);
-            patterns(descriptor, &record["config"], &mut warn);
-            if let Some((code, field, message)) = descriptor.linted(record).warning {
+        Some(Typed::Plugin(plugin)) => {
+            let descriptor = registry.descriptors().get(&plugin.name);
+            patterns(descriptor, &plugin.config.get(), &mut warn);
+            if let Some((code, field, message)) = linted(descriptor, plugin).warning {
                 warn(code, field, message);
             }
         }
         _ => {}
     }
-    for field in entity.literal_references(fields) {
+    let entity = registry.entity(subject.0).zip(tree);
+    for field in entity
+        .into_iter()
+        .flat_map(|(entity, tree)| entity.literal_references(tree))
+    {
         let message =
             "is not looked up in a vault: only some fields accept a reference, and only as the whole value";
         warn(Code::LiteralReference, &field, message);
@@ -65,32 +84,25 @@ pub fn of_record(registry: &Registry, subject: Subject, record: &Value) -> Vec<W
     found
 }
 
-pub(crate) fn list(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
+/// Asks the plugin what it has to say about one of its instances.
+pub(crate) fn linted(descriptor: Descriptor, instance: &PluginRecord) -> InstanceLint {
+    match descriptor.has_lint() {
+        true => descriptor.linted(&serde_json::json!(instance)),
+        false => InstanceLint::default(),
+    }
 }
 
-pub(crate) fn texts(value: &Value) -> impl Iterator<Item = &str> {
-    list(value).iter().filter_map(Value::as_str)
-}
-
-/// Returns the `filters` of a route and of each of its backends, together with their field paths.
-fn filters(route: &Value) -> impl Iterator<Item = (String, &Value)> {
-    let backends = list(&route["backends"]).iter().enumerate();
-    let of_backends = backends.map(|(at, backend)| (format!("backends.{at}.filters"), &backend["filters"]));
-    of_backends.chain([("filters".to_owned(), &route["filters"])])
-}
-
-fn paths(route: &Value, warn: Warn<'_>) {
-    for (at, path) in texts(&route["paths"]).enumerate() {
+fn paths(route: &RouteRecord, warn: Warn<'_>) {
+    for (at, path) in route.paths().iter().enumerate() {
         if let Some((code, message)) = about_path(path) {
             warn(code, &format!("paths.{at}"), message);
         }
     }
-    for (at, rule) in list(&route["match"]["rules"]).iter().enumerate() {
-        for kind in ["exact", "prefix", "starts_with"] {
-            if let Some((code, message)) = rule["path"][kind].as_str().and_then(about_path) {
-                warn(code, &format!("match.rules.{at}.path.{kind}"), message);
-            }
+    for (at, rule) in route.rules().iter().enumerate() {
+        if let Some((kind, path)) = rule.path.as_ref().and_then(|path| path.plain())
+            && let Some((code, message)) = about_path(path)
+        {
+            warn(code, &format!("match.rules.{at}.path.{kind}"), message);
         }
     }
 }
@@ -123,9 +135,9 @@ fn about_path(path: &str) -> Option<(Code, &'static str)> {
     }
 }
 
-fn flavored(route: &Value, flavor: Flavor, warn: Warn<'_>) {
+fn flavored(route: &RouteRecord, flavor: Flavor, warn: Warn<'_>) {
     if flavor == Flavor::Traditional {
-        if route["match"].is_null() && texts(&route["snis"]).any(|name| name.contains('*')) {
+        if route.r#match.is_none() && route.snis.iter().flatten().any(|name| name.contains('*')) {
             warn(
                 Code::NoEffect,
                 "snis",
@@ -134,18 +146,18 @@ fn flavored(route: &Value, flavor: Flavor, warn: Warn<'_>) {
         }
         return;
     }
-    if route["path_handling"] == "v1" {
+    if route.path_handling.as_deref() == Some("v1") {
         let message =
             "has no effect without `router_flavor = traditional`; the same holds for all other routes";
         warn(Code::NoEffect, "path_handling", message);
     }
-    let priority = route["regex_priority"].as_i64().unwrap_or(0);
-    if !texts(&route["paths"]).any(|path| path.starts_with('~')) {
+    let priority = route.regex_priority.unwrap_or(0);
+    if !route.paths().iter().any(|path| path.starts_with('~')) {
         return;
     }
     // Kong: the number of headers, shifted left by one bit, shares bits with `regex_priority` in the route's overall
     // priority.
-    let headers = route["headers"].as_object().map_or(0, serde_json::Map::len);
+    let headers = route.headers.as_ref().map_or(0, |headers| headers.len());
     let lost = priority & i64::try_from(headers * 2).unwrap_or(0);
     if !(0..1024).contains(&priority) {
         let message = "overflows into the other rules of the order, as in Kong, so a smaller value may be tried before a greater one";
@@ -159,9 +171,9 @@ fn flavored(route: &Value, flavor: Flavor, warn: Warn<'_>) {
     }
 }
 
-fn forwarding(route: &Value, warn: Warn<'_>) {
-    let backends = list(&route["backends"]);
-    if !backends.is_empty() && backends.iter().all(|backend| backend["weight"] == 0) {
+fn forwarding(route: &RouteRecord, warn: Warn<'_>) {
+    let backends = route.backends();
+    if !backends.is_empty() && backends.iter().all(|backend| backend.weight == 0) {
         warn(
             Code::AlwaysFails,
             "backends",
@@ -171,26 +183,29 @@ fn forwarding(route: &Value, warn: Warn<'_>) {
     for (at, backend) in backends.iter().enumerate() {
         // Warn only for the default status 500, because any other status was set on purpose. Routes of the Kubernetes
         // controller are skipped, because it reports their backends in the resource's status.
-        if backend["service"].is_null()
-            && backend["status"] == 500
-            && backend["weight"] != 0
-            && [route, backend]
+        if backend.service.is_none()
+            && backend.status == 500
+            && backend.weight != 0
+            && route
+                .filters
                 .iter()
-                .all(|backend| backend["filters"]["redirect"].is_null())
-            && !route
-                .as_object()
-                .is_some_and(|route| managed::is_managed("routes", route))
+                .chain(&backend.filters)
+                .all(|filters| filters.redirect.is_none())
+            && !managed::is_id(route.id)
         {
             let message = "is not set, so the requests in this backend's share get a 500";
             warn(Code::AlwaysFails, &format!("backends.{at}.service"), message);
         }
     }
-    for (field, own) in filters(route) {
-        let cors = &own["cors"];
-        if cors["credentials"] == true && texts(&cors["origins"]).any(|origin| origin == "*") {
+    let has_any = |list: &Option<Vec<String>>| list.iter().flatten().any(|one| one == "*");
+    for (field, filters) in route.all_filters() {
+        let Some(cors) = filters.cors.as_ref().filter(|cors| cors.credentials) else {
+            continue;
+        };
+        if has_any(&cors.origins) {
             warn(Code::AnyOrigin, &format!("{field}.cors.credentials"), ANY_ORIGIN);
         }
-        if cors["credentials"] == true && texts(&cors["exposed_headers"]).any(|name| name == "*") {
+        if has_any(&cors.exposed_headers) {
             warn(
                 Code::NoEffect,
                 &format!("{field}.cors.exposed_headers"),
@@ -202,8 +217,13 @@ fn forwarding(route: &Value, warn: Warn<'_>) {
 
 /// Warns if a service has `ca_certificates` but disables verification. A null `tls_verify` gets no warning, because
 /// each node's settings then decide.
-fn verification(service: &Value, warn: Warn<'_>) {
-    if service["tls_verify"] == false && !list(&service["ca_certificates"]).is_empty() {
+fn verification(service: &ServiceRecord, warn: Warn<'_>) {
+    if service.tls_verify == Some(false)
+        && service
+            .ca_certificates
+            .as_ref()
+            .is_some_and(|ids| !ids.is_empty())
+    {
         warn(
             Code::NoEffect,
             "ca_certificates",
@@ -212,33 +232,21 @@ fn verification(service: &Value, warn: Warn<'_>) {
     }
 }
 
-fn is_on(value: &Value) -> bool {
-    value.as_f64().is_some_and(|number| number > 0.0)
+fn counts_any(limits: &UnhealthyRecord) -> bool {
+    limits.tcp_failures > 0 || limits.timeouts > 0 || limits.http_failures > 0
 }
 
-fn counts(checks: &Value, kind: &str) -> bool {
-    is_on(&checks["unhealthy"][kind])
+pub(crate) fn has_health_checks(upstream: &UpstreamRecord) -> bool {
+    let checks = &upstream.healthchecks;
+    checks.active.healthy.interval > 0.0 || counts_any(&checks.passive.unhealthy)
 }
 
-fn counts_any(checks: &Value) -> bool {
-    ["tcp_failures", "timeouts", "http_failures"]
-        .iter()
-        .any(|kind| counts(checks, kind))
-}
-
-pub(crate) fn has_health_checks(upstream: &Value) -> bool {
-    let checks = &upstream["healthchecks"];
-    is_on(&checks["active"]["healthy"]["interval"]) || counts_any(&checks["passive"])
-}
-
-fn health_checks(upstream: &Value, warn: Warn<'_>) {
-    let checks = &upstream["healthchecks"];
-    let (active, passive) = (&checks["active"], &checks["passive"]);
-    let (probes, probes_unhealthy) = (
-        is_on(&active["healthy"]["interval"]),
-        is_on(&active["unhealthy"]["interval"]),
-    );
-    let has_path = active["http_path"].as_str().is_some_and(|path| path != "/");
+fn health_checks(upstream: &UpstreamRecord, warn: Warn<'_>) {
+    let checks = &upstream.healthchecks;
+    let (active, passive) = (&checks.active.unhealthy, &checks.passive.unhealthy);
+    let (probes, probes_unhealthy) = (checks.active.healthy.interval > 0.0, active.interval > 0.0);
+    let has_path = !["", "/"].contains(&checks.active.http_path.as_str());
+    let ejects = upstream.ejection_time.is_some_and(|seconds| seconds > 0.0);
     // Active probes of only unhealthy targets are intentional if they serve to restore targets that passive checks have
     // marked unhealthy.
     let is_meant_to_probe = if probes_unhealthy {
@@ -253,7 +261,7 @@ fn health_checks(upstream: &Value, warn: Warn<'_>) {
             Code::NeverUnhealthy,
             "never takes a target out, because all its limits of failures are 0",
         );
-    } else if probes && !counts(active, "tcp_failures") && !counts(passive, "tcp_failures") {
+    } else if probes && active.tcp_failures == 0 && passive.tcp_failures == 0 {
         of_active(
             Code::NeverUnhealthy,
             "never takes out a target that refuses connections, because `unhealthy.tcp_failures` is 0",
@@ -264,30 +272,27 @@ fn health_checks(upstream: &Value, warn: Warn<'_>) {
             "never probes a healthy target, because `healthy.interval` is 0",
         );
     }
-    let comes_back = probes_unhealthy && is_on(&active["healthy"]["successes"]);
+    let comes_back = probes_unhealthy && checks.active.healthy.successes > 0;
     if !comes_back && probes && counts_any(active) {
         of_active(
             Code::NeverHealthy,
             "never brings back a target that it marks unhealthy",
         );
-    } else if !comes_back && counts_any(passive) && !is_on(&upstream["ejection_time"]) {
+    } else if !comes_back && counts_any(passive) && !ejects {
         warn(
             Code::NeverHealthy,
             "healthchecks",
             "never bring back a target that passive checks mark unhealthy",
         );
     }
-    if is_on(&upstream["ejection_time"]) && !counts_any(passive) {
+    if ejects && !counts_any(passive) {
         warn(
             Code::NoEffect,
             "ejection_time",
             "applies only to passive checks, whose limits of failures are all 0",
         );
     }
-    if checks["threshold"]
-        .as_f64()
-        .is_some_and(|percent| percent >= 100.0)
-    {
+    if checks.threshold >= 100.0 {
         warn(
             Code::AlwaysFails,
             "healthchecks.threshold",

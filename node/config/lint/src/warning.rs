@@ -77,8 +77,8 @@ impl fmt::Display for Warning {
 
 /// Returns the label of an entity in warnings. It uses the `name` field, which is never a secret. A plugin instance is
 /// also labelled with its id, because all instances of a plugin share the same name.
-pub(crate) fn label((entity, id): Subject, record: &Value) -> String {
-    match record["name"].as_str() {
+pub(crate) fn label((entity, id): Subject, name: Option<&str>) -> String {
+    match name {
         Some(name) if entity == "plugins" => format!("{id} ({name})"),
         Some(name) => name.to_owned(),
         None => id.to_string(),

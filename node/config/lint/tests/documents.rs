@@ -339,7 +339,7 @@ fn fields_that_do_not_fit_together_are_a_warning() {
         ),
         (
             "services",
-            r#"{"tls_verify": false, "ca_certificates": ["a"]}"#,
+            r#"{"tls_verify": false, "ca_certificates": ["00000000-0000-4000-8000-000000000001"]}"#,
             Code::NoEffect,
         ),
         (

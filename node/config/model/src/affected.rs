@@ -45,7 +45,7 @@ impl Model {
                     Some((None, Some(service))) => _ = affected.services.insert(service),
                     _ => affected.is_all = true,
                 },
-                "targets" => open.extend(self.target(id).map(|target| ("upstreams", target.upstream))),
+                "targets" => open.extend(self.target(id).map(|target| ("upstreams", target.upstream.id))),
                 "upstreams" => open.extend(
                     self.referrers_of(subject)
                         .chain(self.referrers(entity, ANY_UPSTREAM)),

@@ -7,14 +7,13 @@
 mod affected;
 mod entities;
 mod model;
-mod protocols;
 mod references;
 mod snapshot;
 
 pub use affected::Affected;
-pub use entities::{Backend, Listener, PREFIXES_MAX, Plugin, Route, Service, Target};
+pub use entities::{Listener, PREFIXES_MAX, Plugin, Route};
 pub use model::{ENTITIES, Model};
-pub use protocols::{Protocols, Traffic};
 pub use references::{Reference, Subject};
 pub use snapshot::Snapshot;
+pub use troop_entities::{Protocols, Traffic};
 pub use troop_schema::Scope;

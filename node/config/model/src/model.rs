@@ -4,14 +4,13 @@
 //! result does not depend on the order in which changes are applied.
 
 use crate::{
-    entities::{Listener, Plugin, Route, Service, Target, Typed},
-    protocols::Traffic,
+    entities::{Kept, Listener, Plugin, Route},
     references::{Link, Reference, Subject, references},
 };
 use imbl::{OrdMap, OrdSet};
-use serde_json::Value;
 use std::{collections::BTreeMap, sync::Arc};
-use troop_schema::{Descriptors, Scope};
+use troop_entities::{ServiceRecord, TargetRecord, Traffic, Typed, Unreadable, UpstreamRecord};
+use troop_schema::{Descriptors, Scope, mentions_vault};
 use uuid::Uuid;
 
 /// The entity types that a model contains.
@@ -28,8 +27,8 @@ pub const ENTITIES: [&str; 10] = [
     "vaults",
 ];
 
-/// The entity types whose JSON the model does not keep, because no reader needs it and it is large or secret.
-const WITHOUT_RECORD: [&str; 3] = ["certificates", "ca_certificates", "vaults"];
+/// The entity types whose JSON the model never keeps, because no reader needs it and it is large or secret.
+const WITHOUT_JSON: [&str; 3] = ["certificates", "ca_certificates", "vaults"];
 
 #[derive(Clone, Default)]
 pub struct Model(Arc<Tables>);
@@ -50,26 +49,28 @@ struct Tables {
 }
 
 struct Entry {
-    typed: Typed,
+    kept: Kept,
+    /// Whether the entity could be read whole. If not, `kept` has only what could be salvaged.
+    is_whole: bool,
     name: Option<Arc<str>>,
     links: Box<[Link]>,
-    /// The entity as JSON text. A parsed tree would take eight times as much memory.
-    json: Box<[u8]>,
+    /// The entity as JSON text, if it mentions a vault. Only the schema can tell in which fields that is a reference.
+    with_vault: Option<Box<[u8]>>,
     modified: u64,
 }
 
 macro_rules! typed {
-    ($($entity:literal $kind:ident $one:ident $all:ident,)*) => {$(
-        pub fn $one(&self, id: Uuid) -> Option<&$kind> {
-            match &self.entry(($entity, id))?.typed {
-                Typed::$kind(typed) => Some(typed),
+    ($($entity:literal $kind:ident $type:ident $one:ident $all:ident,)*) => {$(
+        pub fn $one(&self, id: Uuid) -> Option<&$type> {
+            match &self.entry(($entity, id))?.kept {
+                Kept::$kind(kept) => Some(kept),
                 _ => None,
             }
         }
 
-        pub fn $all(&self) -> impl Iterator<Item = (Uuid, &$kind)> {
-            self.entries($entity).filter_map(|(id, entry)| match &entry.typed {
-                Typed::$kind(typed) => Some((*id, typed)),
+        pub fn $all(&self) -> impl Iterator<Item = (Uuid, &$type)> {
+            self.entries($entity).filter_map(|(id, entry)| match &entry.kept {
+                Kept::$kind(kept) => Some::<&$type>(kept).map(|kept| (*id, kept)),
                 _ => None,
             })
         }
@@ -85,15 +86,21 @@ impl Model {
     }
 
     /// Applies a write to an entity in the revision `modified`. `written` is the entity's JSON, or `None` for a
-    /// deletion. Entity types that are not in [`ENTITIES`] are ignored, and invalid JSON counts as a deletion.
+    /// deletion. Entity types that are not in [`ENTITIES`] are ignored.
     pub fn apply(&mut self, entity: &str, id: Uuid, written: Option<&[u8]>, modified: u64) {
         let written = written.filter(|_| ENTITIES.contains(&entity));
-        let record = written.and_then(|json| serde_json::from_slice(json).ok());
-        self.apply_parsed(entity, id, written.zip(record.as_ref()), modified);
+        let read = written.map(|json| Typed::read(entity, id, json));
+        self.apply_parsed(entity, id, written.zip(read.as_ref()), modified);
     }
 
-    /// Like [`Model::apply`], for a caller that has already parsed the JSON.
-    pub fn apply_parsed(&mut self, entity: &str, id: Uuid, written: Option<(&[u8], &Value)>, modified: u64) {
+    /// Like [`Model::apply`], for a caller that has already parsed the JSON. The model shares the result.
+    pub fn apply_parsed(
+        &mut self,
+        entity: &str,
+        id: Uuid,
+        written: Option<(&[u8], &Result<Typed, Unreadable>)>,
+        modified: u64,
+    ) {
         let Some(table) = ENTITIES.iter().position(|known| *known == entity) else {
             return;
         };
@@ -101,23 +108,24 @@ impl Model {
         if let Some(old) = tables.entries[table].remove(&id) {
             tables.index((entity, id), &old, false);
         }
-        let Some((json, record)) = written else {
+        let Some((json, read)) = written else {
             return;
         };
-        let name = record[if entity == "vaults" { "prefix" } else { "name" }].as_str();
+        let typed = read.as_ref().unwrap_or_else(|unreadable| &unreadable.salvaged);
+        let name = match typed {
+            Typed::Other(vault) if entity == "vaults" => vault["prefix"].as_str(),
+            _ => typed.name(),
+        };
         let plugin = tables.descriptors.get(name.unwrap_or_default());
-        let references = references(entity, record, plugin).into_iter();
+        let references = references(entity, typed, plugin).into_iter();
         let entry = Entry {
-            typed: Typed::read(entity, id, record, plugin),
+            kept: Kept::of(entity, typed, plugin),
+            is_whole: read.is_ok(),
             name: name.filter(|_| entity != "plugins").map(Arc::from),
             links: references
                 .map(|reference| Link::to(reference.entity, &reference.name))
                 .collect(),
-            json: if WITHOUT_RECORD.contains(&entity) {
-                Box::default()
-            } else {
-                json.into()
-            },
+            with_vault: (!WITHOUT_JSON.contains(&entity) && mentions_vault(json)).then(|| json.into()),
             modified,
         };
         tables.index((entity, id), &entry, true);
@@ -140,28 +148,31 @@ impl Model {
     }
 
     typed! {
-        "routes" Route route routes,
-        "services" Service service services,
-        "plugins" Plugin plugin plugins,
-        "targets" Target target targets,
-        "listeners" Listener listener listeners,
+        "routes" Route Route route routes,
+        "services" Service ServiceRecord service services,
+        "plugins" Plugin Plugin plugin plugins,
+        "upstreams" Upstream UpstreamRecord upstream upstreams,
+        "targets" Target TargetRecord target targets,
+        "listeners" Listener Listener listener listeners,
     }
 
     pub fn ids(&self, entity: &str) -> impl Iterator<Item = Uuid> {
         self.entries(entity).map(|(id, _)| *id)
     }
 
-    /// Returns the parsed JSON of an entity, or null if the model does not have it.
-    pub fn record(&self, subject: Subject) -> Value {
-        let parsed = self
-            .json(subject)
-            .and_then(|json| serde_json::from_slice(json).ok());
-        parsed.unwrap_or_default()
+    /// Returns the typed form of an entity. The model keeps none for certificates, which hold keys.
+    pub fn typed(&self, subject: Subject) -> Option<Typed> {
+        self.entry(subject)?.kept.typed()
     }
 
-    /// Returns the JSON of an entity exactly as it was stored.
-    pub fn json(&self, subject: Subject) -> Option<&[u8]> {
-        Some(&self.entry(subject)?.json)
+    /// Returns whether the entity exists and could be read whole.
+    pub fn is_whole(&self, subject: Subject) -> bool {
+        self.entry(subject).is_some_and(|entry| entry.is_whole)
+    }
+
+    /// Returns the JSON of an entity as it was stored, if some text in it mentions a vault.
+    pub fn json_with_vault(&self, subject: Subject) -> Option<&[u8]> {
+        self.entry(subject)?.with_vault.as_deref()
     }
 
     /// The revision of the entity's last change; `None` if the entity does not exist.
@@ -187,11 +198,15 @@ impl Model {
         }
     }
 
-    /// Returns the references from an entity to other entities. The caller passes the entity's [`Model::record`], so
-    /// that it is parsed only once.
-    pub fn references(&self, subject: Subject, record: &Value) -> Vec<Reference> {
+    /// Returns the references of an entity that may name something which does not exist.
+    pub fn loose_references(&self, subject: Subject) -> Vec<Reference> {
+        let Some(typed @ (Typed::Route(_) | Typed::Plugin(_))) = self.typed(subject) else {
+            return Vec::new();
+        };
         let plugin = self.plugin(subject.1).map(|plugin| plugin.descriptor);
-        references(subject.0, record, plugin.unwrap_or_default())
+        let mut found = references(subject.0, &typed, plugin.unwrap_or_default());
+        found.retain(|reference| reference.may_dangle);
+        found
     }
 
     /// Returns the entities that refer to this name or id, even if no entity with that name or id exists.
@@ -210,7 +225,7 @@ impl Model {
 
     /// Returns the services that receive a route's requests. A `None` entry stands for requests that go to no service.
     pub fn services_of(&self, route: &Route) -> Vec<Option<Uuid>> {
-        let backends = route.backends.iter().filter(|backend| backend.weight > 0);
+        let backends = route.backends().iter().filter(|backend| backend.weight > 0);
         let mut services: Vec<_> = backends
             .map(|weighted| self.backend_service(route, weighted.service.as_deref()))
             .collect();
@@ -226,7 +241,7 @@ impl Model {
             Link::Name(..) => self.find("services", name),
         };
         let names = route
-            .backends
+            .backends()
             .iter()
             .filter_map(|backend| backend.service.as_deref());
         let mut services: Vec<_> = names.map(id).collect();
@@ -249,7 +264,7 @@ impl Model {
         let forwards = move |route: &Route| {
             route.service == Some(service)
                 || route
-                    .backends
+                    .backends()
                     .iter()
                     .filter_map(|backend| backend.service.as_deref())
                     .any(is_it)
@@ -280,7 +295,7 @@ impl Model {
         from.map(|(path, host, id)| (&**path, &**host, *id))
     }
 
-    pub fn targets_of(&self, upstream: Uuid) -> impl Iterator<Item = (Uuid, &Target)> {
+    pub fn targets_of(&self, upstream: Uuid) -> impl Iterator<Item = (Uuid, &TargetRecord)> {
         let ids = self
             .0
             .targets
@@ -363,15 +378,15 @@ impl Tables {
         for link in &entry.links {
             set(&mut self.referrers, (link.clone(), subject), is_in);
         }
-        match &entry.typed {
-            Typed::Plugin(plugin) => set(&mut self.plugins, (plugin.scope, id), is_in),
-            Typed::Target(target) => set(&mut self.targets, (target.upstream, id), is_in),
-            Typed::Route(route) => {
+        match &entry.kept {
+            Kept::Plugin(plugin) => set(&mut self.plugins, (plugin.scope, id), is_in),
+            Kept::Target(target) => set(&mut self.targets, (target.upstream.id, id), is_in),
+            Kept::Route(route) => {
                 for (path, host) in route.prefixes.iter().cloned() {
                     set(&mut self.paths, (path, host, id), is_in);
                 }
             }
-            Typed::Service(_) | Typed::Listener(_) | Typed::Other => {}
+            Kept::Service(_) | Kept::Upstream(_) | Kept::Listener(_) | Kept::Other => {}
         }
     }
 }

@@ -3,6 +3,7 @@
 
 use serde_json::Value;
 use std::sync::Arc;
+use troop_entities::{PluginRecord, RouteRecord, Typed};
 use troop_schema::{Descriptor, Effect, Meaning, Record, VaultReference, values_at};
 use uuid::Uuid;
 
@@ -44,107 +45,150 @@ impl Link {
 
 /// Returns the references in an entity. A plugin's route and service and a target's upstream are omitted, because they
 /// have separate indexes.
-pub(crate) fn references(entity: &str, record: &Value, plugin: Descriptor) -> Vec<Reference> {
-    let mut found = Vec::new();
-    let mut add = |field: &str, entity: &'static str, name: &Value, may_dangle: bool| {
-        let name = name
-            .as_str()
-            .filter(|name| !name.is_empty() && !name.starts_with('{'));
-        found.extend(name.map(|name| Reference {
-            field: field.to_owned(),
-            entity,
-            name: name.to_owned(),
-            may_dangle,
-        }));
-    };
-    let fixed: &[(&str, &'static str)] = match entity {
-        "routes" => &[("service.id", "services")],
-        "services" => &[
-            ("host", "upstreams"),
-            ("client_certificate.id", "certificates"),
-            ("ca_certificates", "ca_certificates"),
-        ],
-        "plugins" => &[
-            ("consumer.id", "consumers"),
-            ("consumer_group.id", "consumer_groups"),
-        ],
-        "upstreams" => &[("client_certificate.id", "certificates")],
-        "snis" => &[("certificate.id", "certificates")],
-        "listeners" => &[
-            ("certificates", "certificates"),
-            ("ca_certificates", "ca_certificates"),
-        ],
-        _ => &[],
-    };
-    for (field, entity) in fixed {
-        values_at(record, field)
-            .into_iter()
-            .for_each(|name| add(field, entity, name, false));
-    }
-    match entity {
-        "routes" => of_route(record, &mut add),
-        "plugins" if record["enabled"] != false => of_plugin(plugin, &record["config"], &mut add),
-        _ => {}
-    }
-    if matches!(entity, "plugins" | "certificates") {
-        vaults(record, &mut |prefix| add("", "vaults", &prefix.into(), false));
-    }
-    found
-}
-
-/// A callback that adds a [`Reference`], given its field, entity type, name and `may_dangle`.
-type Add<'a> = &'a mut dyn FnMut(&str, &'static str, &Value, bool);
-
-fn of_route(route: &Value, add: Add<'_>) {
-    let mut filters = vec![("filters".to_owned(), &route["filters"])];
-    for (at, backend) in values_at(route, "backends").into_iter().enumerate() {
-        add(
-            &format!("backends.{at}.service"),
-            "services",
-            &backend["service"],
-            true,
-        );
-        filters.push((format!("backends.{at}.filters"), &backend["filters"]));
-    }
-    for (field, filter_set) in filters {
-        for (at, name) in values_at(filter_set, "mirrors.service").into_iter().enumerate() {
-            add(&format!("{field}.mirrors.{at}.service"), "services", name, true);
+pub(crate) fn references(entity: &str, typed: &Typed, plugin: Descriptor) -> Vec<Reference> {
+    let mut found = Found::default();
+    match typed {
+        Typed::Route(route) => of_route(route, &mut found),
+        Typed::Service(service) => {
+            found.name("host", "upstreams", &service.host, false);
+            found.key(
+                "client_certificate.id",
+                "certificates",
+                service.client_certificate.map(|key| key.id),
+            );
+            for id in service.ca_certificates.iter().flatten() {
+                found.key("ca_certificates", "ca_certificates", Some(*id));
+            }
+        }
+        Typed::Upstream(upstream) => {
+            found.key(
+                "client_certificate.id",
+                "certificates",
+                upstream.client_certificate.map(|key| key.id),
+            );
+        }
+        Typed::Plugin(instance) => of_instance(instance, plugin, &mut found),
+        Typed::Certificate(certificate) => certificate.texts().for_each(|text| found.vault(text)),
+        Typed::Target(_) => {}
+        Typed::Other(tree) => {
+            let fields: &[(&str, &'static str)] = match entity {
+                "snis" => &[("certificate.id", "certificates")],
+                "listeners" => &[
+                    ("certificates", "certificates"),
+                    ("ca_certificates", "ca_certificates"),
+                ],
+                _ => &[],
+            };
+            for (field, entity) in fields {
+                for name in texts(tree, field) {
+                    found.name(field, entity, name, false);
+                }
+            }
         }
     }
-    for (at, name) in values_at(route, "listeners").into_iter().enumerate() {
-        add(&format!("listeners.{at}"), "listeners", name, true);
+    found.0
+}
+
+#[derive(Default)]
+struct Found(Vec<Reference>);
+
+impl Found {
+    /// Adds a reference by name or id. An empty name refers to nothing, and what a vault reference names is unknown.
+    fn name(&mut self, field: &str, entity: &'static str, name: &str, may_dangle: bool) {
+        if !name.is_empty() && !name.starts_with('{') {
+            self.0.push(Reference {
+                field: field.to_owned(),
+                entity,
+                name: name.to_owned(),
+                may_dangle,
+            });
+        }
+    }
+
+    fn key(&mut self, field: &str, entity: &'static str, id: Option<Uuid>) {
+        if let Some(id) = id {
+            self.name(field, entity, &id.to_string(), false);
+        }
+    }
+
+    fn vault(&mut self, text: &str) {
+        if let Some(reference) = VaultReference::parse(text) {
+            self.name("", "vaults", reference.vault, false);
+        }
+    }
+
+    fn vaults(&mut self, value: &Value) {
+        value.as_str().into_iter().for_each(|text| self.vault(text));
+        let members = value.as_object().into_iter().flat_map(Record::values);
+        members
+            .chain(value.as_array().into_iter().flatten())
+            .for_each(|inner| self.vaults(inner));
     }
 }
 
-fn of_plugin(plugin: Descriptor, config: &Value, add: Add<'_>) {
+fn texts<'v>(tree: &'v Value, path: &str) -> impl Iterator<Item = &'v str> + use<'v> {
+    values_at(tree, path).into_iter().filter_map(Value::as_str)
+}
+
+fn of_route(route: &RouteRecord, found: &mut Found) {
+    found.key("service.id", "services", route.service);
+    for (at, backend) in route.backends().iter().enumerate() {
+        let name = backend.service.as_deref().unwrap_or_default();
+        found.name(&format!("backends.{at}.service"), "services", name, true);
+    }
+    for (field, filters) in route.all_filters() {
+        for (at, mirror) in filters.mirrors.iter().flatten().enumerate() {
+            found.name(
+                &format!("{field}.mirrors.{at}.service"),
+                "services",
+                &mirror.service,
+                true,
+            );
+        }
+    }
+    for (at, name) in route.listeners.iter().flatten().enumerate() {
+        found.name(&format!("listeners.{at}"), "listeners", name, true);
+    }
+}
+
+fn of_instance(instance: &PluginRecord, plugin: Descriptor, found: &mut Found) {
+    found.key("consumer.id", "consumers", instance.consumer.map(|key| key.id));
+    found.key(
+        "consumer_group.id",
+        "consumer_groups",
+        instance.consumer_group.map(|key| key.id),
+    );
+    let config = instance.config.get();
+    if instance.enabled {
+        of_config(plugin, &config, found);
+    }
+    found.vaults(&config);
+}
+
+fn of_config(plugin: Descriptor, config: &Value, found: &mut Found) {
     if plugin.effect == Effect::Authenticates {
-        add("config.anonymous", "consumers", &config["anonymous"], true);
+        found.name(
+            "config.anonymous",
+            "consumers",
+            config["anonymous"].as_str().unwrap_or_default(),
+            true,
+        );
     }
     for field in plugin.paths(Meaning::Authority) {
-        for (at, id) in values_at(config, field).into_iter().enumerate() {
-            add(&format!("config.{field}.{at}"), "ca_certificates", id, true);
+        for (at, id) in texts(config, field).enumerate() {
+            found.name(&format!("config.{field}.{at}"), "ca_certificates", id, true);
         }
     }
     // A plugin with an unknown effect, such as custom code, may choose any upstream. So may a template.
     let mut may_choose_any = plugin.effect == Effect::Unknown;
     for field in plugin.paths(Meaning::Upstream) {
-        for host in values_at(config, field) {
-            may_choose_any |= host.as_str().is_some_and(|host| host.contains("$("));
+        for host in texts(config, field) {
+            may_choose_any |= host.contains("$(");
             // Only `upstream_name` fields must name an upstream. The other such fields may hold DNS names.
-            add("config", "upstreams", host, field.ends_with("upstream_name"));
+            found.name("config", "upstreams", host, field.ends_with("upstream_name"));
         }
     }
     if may_choose_any {
-        add("config", "upstreams", &ANY_UPSTREAM.into(), false);
+        found.name("config", "upstreams", ANY_UPSTREAM, false);
     }
-}
-
-fn vaults(value: &Value, take: &mut dyn FnMut(&str)) {
-    if let Some(reference) = value.as_str().and_then(VaultReference::parse) {
-        take(reference.vault);
-    }
-    let members = value.as_object().into_iter().flat_map(Record::values);
-    members
-        .chain(value.as_array().into_iter().flatten())
-        .for_each(|inner| vaults(inner, take));
 }

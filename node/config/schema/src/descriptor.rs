@@ -226,6 +226,10 @@ impl Descriptor {
         rule.map(|rule| rule(instance)).unwrap_or_default()
     }
 
+    pub fn has_lint(self) -> bool {
+        self.lint.is_some()
+    }
+
     pub fn has(self, property: Property) -> bool {
         use Effect::{Authenticates, Limits, Observes, Transforms};
         let follows = match property {

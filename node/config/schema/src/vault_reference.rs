@@ -91,6 +91,11 @@ impl Entity {
     }
 }
 
+/// Returns whether the JSON of an entity has a vault reference, or a text that looks like one, in any field.
+pub fn mentions_vault(json: &[u8]) -> bool {
+    std::str::from_utf8(json).is_ok_and(|text| text.contains(OPEN))
+}
+
 fn literal_in(layers: Layers<'_>, record: &Record, parent_path: &str, found: &mut Vec<String>) {
     for (name, value) in record {
         let may_have_one = value

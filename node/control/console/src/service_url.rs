@@ -1,7 +1,7 @@
 //! The address of a service as a single `url`, which the Admin API accepts in place of protocol, host, port and path.
 
 use crate::schema::{Field, Shape};
-use serde_json::Value;
+use troop_entities::ServiceRecord;
 
 /// Returns the definition of the `url` input that service forms get.
 pub(crate) fn field() -> Field {
@@ -11,16 +11,16 @@ pub(crate) fn field() -> Field {
     }
 }
 
-pub(crate) fn of(service: &Value) -> Option<String> {
-    let (protocol, host) = (service["protocol"].as_str()?, service["host"].as_str()?);
-    let path = service["path"].as_str().unwrap_or_default();
+pub(crate) fn of(service: &ServiceRecord) -> Option<String> {
+    let host = Some(&service.host).filter(|host| !host.is_empty())?;
+    let (protocol, path) = (&service.protocol, service.path.as_deref().unwrap_or_default());
     // An IPv6 address is stored without brackets.
     let host = if host.contains(':') && !host.starts_with('[') {
         format!("[{host}]")
     } else {
         host.to_owned()
     };
-    Some(format!("{protocol}://{host}:{}{path}", service["port"]))
+    Some(format!("{protocol}://{host}:{}{path}", service.port))
 }
 
 /// Prepends `http://` to a URL that the user typed without a scheme.
@@ -37,10 +37,11 @@ pub(crate) fn completed(typed: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     #[test]
     fn an_address_has_the_parts_of_the_service() {
+        let of = |service: &Value| of(&ServiceRecord::shown(service));
         let service = json!({"protocol": "http", "host": "a.test", "port": 81, "path": "/x"});
         assert_eq!(of(&service).as_deref(), Some("http://a.test:81/x"));
         assert_eq!(of(&Value::Null), None);

@@ -9,18 +9,17 @@ use crate::{
     compile::{Route, RouteEntry, Service},
     config::CompiledConfig,
     plugins::{PluginInstance, PluginRegistry},
-    records::{AuthorityRecord, CONFIG_ENTITIES, CompileError, KeyRecord, read},
+    records::{AuthorityRecord, CONFIG_ENTITIES, CompileError, KeyRecord},
     route_backends::route_of,
     stream_routes::StreamEntry,
     tls_clients::UpstreamTlsKey,
     unusable::listed,
     vaults::{Vaults, is_reference},
 };
-use serde_json::Value;
 use std::{collections::BTreeSet, sync::Arc};
 use troop_backends::{Resolver, TargetEntry, Upstream};
 use troop_entities::{
-    CertificateRecord, PluginRecord, RouteRecord, ServiceRecord, TargetRecord, UpstreamRecord,
+    CertificateRecord, PluginRecord, RouteRecord, ServiceRecord, Typed, Unreadable, UpstreamRecord, whole,
 };
 use troop_model::{Protocols, Subject, Traffic};
 use troop_plugin_api::Scope;
@@ -36,11 +35,6 @@ pub(crate) struct ConfigBuilder {
     /// The ids of the certificates and CA certificates that were written or deleted.
     changed_certificates: BTreeSet<Uuid>,
     streams_changed: bool,
-}
-
-fn may_hold_vault_reference(bytes: &[u8]) -> bool {
-    const MARK: &[u8] = b"{vault://";
-    bytes.windows(MARK.len()).any(|window| window == MARK)
 }
 
 impl ConfigBuilder {
@@ -80,13 +74,12 @@ impl ConfigBuilder {
         // Collect the dependents both before and after the change, because a service may lose the name by which routes
         // refer to it, and a target may move to another upstream.
         let mut dependents = self.dependents((schema, id));
-        let record = written.map(serde_json::from_slice::<Value>).transpose();
-        let parsed = record.as_ref().ok().and_then(Option::as_ref);
+        let read = written.map(|json| Typed::read(schema, id, json));
         self.config
             .model
-            .apply_parsed(schema, id, written.zip(parsed), revision.get());
+            .apply_parsed(schema, id, written.zip(read.as_ref()), revision.get());
         dependents.extend(self.dependents((schema, id)));
-        let compiled = self.compile(schema, id, record);
+        let compiled = self.compile(schema, id, read);
         self.rebuild(dependents);
         compiled
     }
@@ -98,7 +91,7 @@ impl ConfigBuilder {
         match subject {
             ("services", _) => model.referrers_of(subject).collect(),
             ("targets", id) => {
-                BTreeSet::from_iter(model.target(id).map(|target| ("upstreams", target.upstream)))
+                BTreeSet::from_iter(model.target(id).map(|target| ("upstreams", target.upstream.id)))
             }
             _ => BTreeSet::new(),
         }
@@ -118,9 +111,11 @@ impl ConfigBuilder {
                 }
                 "upstreams" => _ = self.upstreams.insert(id),
                 "services" | "plugins" => {
-                    if let record @ Value::Object(_) = self.config.model.record(subject) {
+                    // A plugin instance that cannot be read is compiled too, so that it keeps failing its requests.
+                    let is_compiled = entity == "plugins" || self.config.model.is_whole(subject);
+                    if let Some(typed) = self.config.model.typed(subject).filter(|_| is_compiled) {
                         // `put_or_note` has already recorded and logged any error.
-                        let _ = self.put_or_note(entity, id, &record);
+                        let _ = self.put_or_note(entity, id, &typed);
                     }
                     entities.extend(self.dependents(subject));
                 }
@@ -135,35 +130,36 @@ impl ConfigBuilder {
         &mut self,
         schema: &'static str,
         id: Uuid,
-        record: serde_json::Result<Option<Value>>,
+        read: Option<Result<Typed, Unreadable>>,
     ) -> Result<(), CompileError> {
         self.config.unusable.set(schema, id, None);
-        let record = record.map_err(CompileError::from);
-        let Some(record) =
-            record.inspect_err(|error| self.put_unreadable(schema, id, &Value::Null, error))?
-        else {
-            self.remove(schema, id);
-            return Ok(());
-        };
-        self.put_or_note(schema, id, &record)
+        match read {
+            None => self.remove(schema, id),
+            Some(Ok(typed)) => self.put_or_note(schema, id, &typed)?,
+            Some(Err(Unreadable { error, salvaged })) => {
+                let error = CompileError::from(error);
+                self.put_unusable(schema, id, &salvaged, &error);
+                return Err(error);
+            }
+        }
+        Ok(())
     }
 
-    fn put_or_note(&mut self, schema: &'static str, id: Uuid, record: &Value) -> Result<(), CompileError> {
-        self.put(schema, record).inspect_err(|error| {
+    fn put_or_note(&mut self, schema: &'static str, id: Uuid, typed: &Typed) -> Result<(), CompileError> {
+        self.put(schema, typed).inspect_err(|error| {
             if !matches!(error, CompileError::Unusable) {
-                self.put_unreadable(schema, id, record, error);
+                self.put_unusable(schema, id, typed, error);
             }
         })
     }
 
     /// Handles a record that cannot be compiled. A plugin or certificate stays in the configuration as unusable, so
     /// that whatever depends on it fails. Any other entity is left out.
-    fn put_unreadable(&mut self, schema: &'static str, id: Uuid, record: &Value, error: &CompileError) {
+    fn put_unusable(&mut self, schema: &'static str, id: Uuid, typed: &Typed, error: &CompileError) {
         self.remove(schema, id);
-        if schema == "plugins" {
+        if let Typed::Plugin(salvaged) = typed {
             // The error text is not used, because it may quote a secret.
-            let record = PluginRecord::unreadable(id, record);
-            return self.set_plugin_instance(id, self.plugin_registry.compile(&record, &self.config.vaults));
+            return self.set_plugin_instance(id, self.plugin_registry.compile(salvaged, &self.config.vaults));
         }
         let problem = if schema == "certificates" {
             self.config.certificates.put_unusable(id);
@@ -176,25 +172,33 @@ impl ConfigBuilder {
         self.config.unusable.set(schema, id, Some(&problem));
     }
 
-    fn put(&mut self, schema: &str, record: &Value) -> Result<(), CompileError> {
-        match schema {
-            "certificates" => self.put_certificate(&Arc::new(read(schema, record)?))?,
-            "snis" => self.config.certificates.put_sni(read(schema, record)?),
-            "ca_certificates" => self.put_authority(read(schema, record)?)?,
-            "keys" => self.put_key(&Arc::new(read(schema, record)?)),
-            "listeners" => self.config.listeners.put(read(schema, record)?),
-            "caller_blocks" => self.config.blocks.put(read(schema, record)?),
-            "services" => self.put_service(&read(schema, record)?)?,
-            "routes" => self.put_route(record)?,
-            "plugins" => self.put_plugin(&read(schema, record)?)?,
-            "upstreams" => self.put_upstream(record)?,
-            "targets" => {
-                let record: TargetRecord = read(schema, record)?;
-                let entry = TargetEntry::compile(&record)?;
-                self.config.targets.insert(record.id, Arc::new(entry));
+    fn put(&mut self, schema: &str, typed: &Typed) -> Result<(), CompileError> {
+        match typed {
+            Typed::Route(record) => self.put_route(record)?,
+            Typed::Service(record) => self.put_service(record)?,
+            Typed::Upstream(record) => self.put_upstream(record),
+            Typed::Target(record) => {
+                _ = self
+                    .config
+                    .targets
+                    .insert(record.id, Arc::new(TargetEntry::compile(record)?))
             }
+            Typed::Certificate(record) => self.put_certificate(record)?,
+            Typed::Plugin(record) => self.put_plugin(record)?,
+            Typed::Other(tree) => self.put_other(schema, tree)?,
+        }
+        Ok(())
+    }
+
+    fn put_other(&mut self, schema: &str, tree: &serde_json::Value) -> Result<(), CompileError> {
+        match schema {
+            "snis" => self.config.certificates.put_sni(whole(schema, tree)?),
+            "ca_certificates" => self.put_authority(whole(schema, tree)?)?,
+            "keys" => self.put_key(&Arc::new(whole(schema, tree)?)),
+            "listeners" => self.config.listeners.put(whole(schema, tree)?),
+            "caller_blocks" => self.config.blocks.put(whole(schema, tree)?),
             "vaults" => {
-                self.config.vaults.put(read(schema, record)?);
+                self.config.vaults.put(whole(schema, tree)?);
                 self.vaults_changed = true;
             }
             _ => {}
@@ -385,11 +389,10 @@ impl ConfigBuilder {
         }
     }
 
-    fn put_route(&mut self, record: &Value) -> Result<(), CompileError> {
-        let record: Arc<RouteRecord> = read("routes", record)?;
+    fn put_route(&mut self, record: &Arc<RouteRecord>) -> Result<(), CompileError> {
         let id = record.id;
-        let stream = StreamEntry::compile(&record, self.plugin_registry.flavor())?;
-        let compiled = RouteEntry::compile(&record, self.plugin_registry.flavor())?;
+        let stream = StreamEntry::compile(record, self.plugin_registry.flavor())?;
+        let compiled = RouteEntry::compile(record, self.plugin_registry.flavor())?;
         self.remove_route(id);
         if let Some(entry) = stream {
             self.config.streams.put(entry);
@@ -481,11 +484,10 @@ impl ConfigBuilder {
         }
         let model = self.config.model.clone();
         let plugins = model.ids("plugins").map(|id| ("plugins", id));
-        self.rebuild(plugins.filter(|plugin| model.json(*plugin).is_some_and(may_hold_vault_reference)));
+        self.rebuild(plugins.filter(|plugin| model.json_with_vault(*plugin).is_some()));
     }
 
-    fn put_upstream(&mut self, record: &Value) -> Result<(), CompileError> {
-        let record: UpstreamRecord = read("upstreams", record)?;
+    fn put_upstream(&mut self, record: &Arc<UpstreamRecord>) {
         if let Some(old) = self.config.upstream_records.get(&record.id)
             && old.name != record.name
         {
@@ -497,8 +499,7 @@ impl ConfigBuilder {
             }
         }
         self.upstreams.insert(record.id);
-        self.config.upstream_records.insert(record.id, Arc::new(record));
-        Ok(())
+        self.config.upstream_records.insert(record.id, Arc::clone(record));
     }
 
     fn remove_upstream(&mut self, id: Uuid) {

@@ -287,7 +287,7 @@ impl RouteEntry {
             spec,
             forwarding: Forwarding::compile(record)?,
             snis: snis.unwrap_or_default().into(),
-            service: record.service.map(|s| s.id),
+            service: record.service,
             is_for_websockets,
             listeners: record.listeners.clone(),
             settings: RouteSettings {

@@ -225,7 +225,7 @@ impl PluginRegistry {
             .plugins
             .iter()
             .find(|(plugin, _)| plugin.name() == record.name);
-        let config = || record.config.clone().unwrap_or_default();
+        let config = || record.config.to_record();
         let (position, configured) = match found {
             Some(found @ (plugin, _)) => (
                 Position::new(plugin.priority(), plugin.name()),
@@ -265,7 +265,7 @@ impl PluginRegistry {
             position,
             scope,
             group: record.consumer_group.map(|group| group.id),
-            ordering: record.ordering.clone(),
+            ordering: record.ordering.clone().filter(|_| !record.is_unreadable),
             protocols,
             handler,
             unusable,
@@ -503,9 +503,9 @@ impl PluginInstances {
         let Some(instance) = self.by_id.get(&id) else {
             return Vec::new();
         };
-        let (mut secrets, record) = (instance.vault_values.to_vec(), model.record(("plugins", id)));
-        if let (Some(schema), Some(config)) = (&instance.schema, record["config"].as_object()) {
-            secrets.extend(schema.traced_secrets(config.clone()));
+        let mut secrets = instance.vault_values.to_vec();
+        if let (Some(schema), Some(plugin)) = (&instance.schema, model.plugin(id)) {
+            secrets.extend(schema.traced_secrets(plugin.config.to_record()));
         }
         secrets
     }

@@ -1,8 +1,7 @@
 //! The typed forms of the records that only the data plane reads, and why a record cannot be compiled. The forms that
 //! other crates share are in [`troop_entities`], which also describes how nulls and unknown fields are treated.
 
-use serde::{Deserialize, de::DeserializeOwned};
-use serde_json::Value;
+use serde::Deserialize;
 use std::{collections::BTreeMap, sync::Arc};
 use thiserror::Error;
 use troop_backends::CertifiedKeyError;
@@ -11,16 +10,6 @@ use troop_entities::Reference;
 use troop_expression::ExpressionError;
 use troop_router::RouteError;
 use uuid::Uuid;
-
-/// Deserializes a record that has already been parsed as JSON into its typed form.
-pub(crate) fn read<T: DeserializeOwned>(entity: &str, record: &Value) -> Result<T, CompileError> {
-    // Try without defaults first. Few records need them, and filling them in requires a copy.
-    Ok(T::deserialize(record).or_else(|_| {
-        let mut record = record.clone();
-        troop_schema::fill_nulls(entity, &mut record);
-        T::deserialize(record)
-    })?)
-}
 
 /// A record of the `keys` entity, which holds a key for tokens. It must not be logged.
 #[derive(Deserialize)]

@@ -3,12 +3,13 @@
 //! for plain records are deliberately low, so that a configuration that fits is not rejected.
 
 use crate::records::CONFIG_ENTITIES;
-use serde::Deserialize;
 use serde_json::Value;
+use troop_entities::{PluginRecord, RouteRecord, Typed, Unreadable};
 use troop_expression::{Expression, Flavor, RouteRegex, regex_bytes};
 use troop_model::PREFIXES_MAX;
 use troop_schema::{Descriptors, Meaning};
 use troop_store::ConfigBudget;
+use uuid::Uuid;
 
 /// The router's memory for one combination of host and path. 200 hosts with 200 paths take 8 MiB.
 const INDEX_ENTRY_BYTES: u64 = 200;
@@ -18,20 +19,6 @@ const MODEL_BYTES: u64 = 1_024;
 /// The model's memory for one combination of host and path. It stores at most [`PREFIXES_MAX`] of them per route.
 const MODEL_PREFIX_BYTES: u64 = 150;
 
-/// The fields of a route or plugin record that affect the size estimate.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Fields {
-    hosts: Value,
-    listeners: Value,
-    paths: Value,
-    headers: Value,
-    expression: Value,
-    r#match: Value,
-    name: Value,
-    config: Value,
-}
-
 /// Returns the memory budget for the configuration, with size estimates for the given router flavor.
 pub fn config_budget(memory_bytes: u64, flavor: Flavor, plugins: Descriptors) -> ConfigBudget {
     let estimate = move |entity: &str, record: &[u8]| record_bytes(entity, record, flavor, &plugins);
@@ -39,13 +26,16 @@ pub fn config_budget(memory_bytes: u64, flavor: Flavor, plugins: Descriptors) ->
 }
 
 fn record_bytes(entity: &str, record: &[u8], flavor: Flavor, plugins: &Descriptors) -> u64 {
-    // A record that cannot be parsed is not compiled either, so it counts as empty.
-    let fields = || serde_json::from_slice::<Fields>(record).unwrap_or_default();
+    let expanded = || match Typed::read(entity, Uuid::nil(), record).unwrap_or_else(Unreadable::salvaged) {
+        Typed::Route(route) => route_bytes(&route, flavor),
+        Typed::Plugin(plugin) => plugin_bytes(&plugin, plugins),
+        _ => 0,
+    };
     // Round down to whole KiB, so that a typical edit does not count as growth.
     let text = record.len() as u64 / 1_024 * 1_024;
     text + match entity {
-        "routes" => MODEL_BYTES + text + 2_048 + route_bytes(&fields(), flavor),
-        "plugins" => MODEL_BYTES + text + 512 + plugin_bytes(&fields(), plugins),
+        "routes" => MODEL_BYTES + text + 2_048 + expanded(),
+        "plugins" => MODEL_BYTES + text + 512 + expanded(),
         "services" | "upstreams" | "listeners" => MODEL_BYTES + text + 1_024,
         "snis" | "targets" => MODEL_BYTES / 2 + 256,
         "caller_blocks" => 256,
@@ -54,61 +44,54 @@ fn record_bytes(entity: &str, record: &[u8], flavor: Flavor, plugins: &Descripto
     }
 }
 
-fn route_bytes(route: &Fields, flavor: Flavor) -> u64 {
+fn route_bytes(route: &RouteRecord, flavor: Flavor) -> u64 {
     // Estimate the anchored form that the router compiles, which can be much smaller.
     let of_path =
         |pattern: &str, flavor: Flavor| RouteRegex::estimated_bytes(&flavor.anchored(pattern), flavor);
-    let paths = texts(&route.paths).filter_map(|path| path.strip_prefix('~'));
-    let headers = route.headers.as_object().into_iter().flatten();
-    let headers = headers.flat_map(|(_, values)| texts(values));
+    let paths = route.paths().iter().filter_map(|path| path.strip_prefix('~'));
+    let headers = route
+        .headers
+        .iter()
+        .flat_map(|headers| headers.values().flatten());
     let patterns = headers.filter_map(|value| value.strip_prefix("~*"));
     let mut bytes: u64 = patterns
         .map(|pattern| RouteRegex::estimated_bytes(pattern, flavor))
         .chain(paths.map(|pattern| of_path(pattern, flavor)))
         .sum();
-    let rules = &route.r#match["rules"];
-    for rule in items(rules) {
-        if let Some(pattern) = rule["path"]["regex"].as_str() {
+    for rule in route.rules() {
+        if let Some(pattern) = rule.path.as_ref().and_then(|path| path.regex.as_deref()) {
             bytes += of_path(pattern, Flavor::Traditional);
         }
-        let parts = ["headers", "query"]
-            .into_iter()
-            .flat_map(|part| items(&rule[part]));
-        for pattern in parts.filter_map(|part| part["regex"].as_str()) {
+        let parts = rule.headers.iter().chain(&rule.query).flatten();
+        for pattern in parts.filter_map(|part| part.regex.as_deref()) {
             bytes += RouteRegex::estimated_bytes(pattern, Flavor::Traditional);
         }
     }
-    let lists = [&route.hosts, &route.listeners, &route.paths, rules];
-    let entries: u64 = lists
+    let lengths = [
+        route.hosts.as_ref().map_or(0, Vec::len),
+        route.listeners.as_ref().map_or(0, Vec::len),
+        route.paths().len(),
+        route.rules().len(),
+    ];
+    let entries: u64 = lengths
         .into_iter()
-        .map(|list| items(list).len().max(1) as u64)
+        .map(|length| length.max(1) as u64)
         .fold(1, u64::saturating_mul);
     bytes += entries.min(u64::from(u32::MAX)) * INDEX_ENTRY_BYTES;
     bytes += entries.min(PREFIXES_MAX as u64) * MODEL_PREFIX_BYTES;
-    bytes + route.expression.as_str().map_or(0, Expression::estimated_bytes)
+    bytes + route.expression.as_deref().map_or(0, Expression::estimated_bytes)
 }
 
-fn plugin_bytes(plugin: &Fields, plugins: &Descriptors) -> u64 {
-    let descriptor = plugins.get(plugin.name.as_str().unwrap_or_default());
-    let patterns = descriptor.values(Meaning::Pattern, &plugin.config);
+fn plugin_bytes(plugin: &PluginRecord, plugins: &Descriptors) -> u64 {
+    let descriptor = plugins.get(&plugin.name);
+    let config = plugin.config.get();
+    let patterns = descriptor.values(Meaning::Pattern, &config);
     // Patterns without these characters are compared as plain strings, or add little to a regex set.
     patterns
         .filter_map(Value::as_str)
         .filter(|pattern| pattern.contains(['\\', '{', '[', '*', '+']))
         .map(regex_bytes)
         .sum()
-}
-
-fn texts(value: &Value) -> impl Iterator<Item = &str> {
-    items(value).iter().filter_map(Value::as_str)
-}
-
-/// Returns the elements of a JSON array. Any other value is treated as a list of one.
-fn items(value: &Value) -> &[Value] {
-    match value {
-        Value::Array(list) => list,
-        one => std::slice::from_ref(one),
-    }
 }
 
 #[cfg(test)]
@@ -164,7 +147,7 @@ mod tests {
             ),
             (
                 "routes",
-                json!({"match": {"rules": [{"query": [{"regex": regex}]}]}}),
+                json!({"match": {"rules": [{"query": [{"name": "a", "regex": regex}]}]}}),
                 true,
             ),
             (

@@ -134,7 +134,7 @@ impl StreamEntry {
             name: record.name.clone(),
             preserves_host: record.preserve_host == Some(true),
             alpn: record.alpn.clone(),
-            service: record.service.map(|service| service.id),
+            service: record.service,
             listeners: record.listeners.clone(),
             is_ingress: record.is_ingress(),
             backends: record.backends.clone().unwrap_or_default(),

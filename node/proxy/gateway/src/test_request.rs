@@ -188,7 +188,7 @@ impl TestRequest {
         let route = end
             .route
             .as_ref()
-            .map(|route| config.model.record(("routes", route.id)));
+            .and_then(|route| serde_json::to_value(&*config.model.route(route.id)?.record).ok());
         if let Some(Value::Object(route)) = route {
             traced_route_secrets(route)
                 .iter()

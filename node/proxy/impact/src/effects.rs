@@ -5,7 +5,8 @@
 use crate::side::{Plugins, Share, Side};
 use serde_json::Value;
 use troop_api_types::impact::FindingKind;
-use troop_model::{Plugin, Service};
+use troop_entities::ServiceRecord;
+use troop_model::Plugin;
 use troop_schema::{Effect as PluginKind, Meaning};
 use uuid::Uuid;
 
@@ -139,7 +140,10 @@ impl Comparison<'_> {
 
     /// Returns the effects on every request that moves from the weighted backend `from` to the weighted backend `to`.
     fn of_share(&self, from: &Share, to: &Share) -> Vec<Effect> {
-        match (from.filter("/redirect"), to.filter("/redirect")) {
+        match (
+            from.filter(|filters| &filters.redirect),
+            to.filter(|filters| &filters.redirect),
+        ) {
             (None, Some(_)) => return vec![Effect::harm(FindingKind::Terminated, "would be redirected")],
             (Some(one), Some(other)) if one != other => {
                 return vec![Effect::notice(
@@ -205,22 +209,21 @@ impl Comparison<'_> {
     /// Reports a difference in the route's filters, timeouts or retries. A changed path template is reported as
     /// undecided, because templates are not evaluated per request as other path rewrites are.
     fn other_filters(&self, from: &Share, to: &Share) -> Option<Effect> {
-        const TEMPLATE: &str = "/rewrite/path/template";
-        if from.filter(TEMPLATE) != to.filter(TEMPLATE) {
+        if from.path_template() != to.path_template() {
             return Some(undecided_path());
         }
-        let is_written = !std::ptr::eq(
+        let (old, new) = (
             self.before.model.route(from.route)?,
             self.after.model.route(to.route)?,
         );
-        let (old, new) = (self.before.details(from.route), self.after.details(to.route));
+        let is_written = !std::ptr::eq(old, new);
         // Header values in filters count as secrets.
         let has_secrets = to
-            .filter("/request_headers")
-            .or(to.filter("/response_headers"))
+            .filter(|filters| &filters.request_headers)
+            .or(to.filter(|filters| &filters.response_headers))
             .is_some();
         let is_hidden = has_secrets && !self.compares_secrets && is_written;
-        let differs = from.filters != to.filters || old.timeouts_and_retry != new.timeouts_and_retry;
+        let differs = from.filters != to.filters || old.timeouts != new.timeouts || old.retry != new.retry;
         (is_hidden || differs).then(|| {
             Effect::notice(
                 FindingKind::OtherPlugins,
@@ -342,9 +345,7 @@ impl Comparison<'_> {
 
     fn is_same(&self, one: &Plugin, other: &Plugin) -> bool {
         std::ptr::eq(one, other)
-            || (self.compares_secrets
-                && one.name == other.name
-                && self.before.settings(one) == self.after.settings(other))
+            || (self.compares_secrets && one.name == other.name && one.is_configured_like(other))
     }
 }
 
@@ -371,7 +372,7 @@ fn undecided_path() -> Effect {
     )
 }
 
-fn address(service: &Service) -> String {
+fn address(service: &ServiceRecord) -> String {
     format!("{}://{}:{}", service.protocol, service.host, service.port)
 }
 
@@ -425,7 +426,7 @@ fn lost_protections(
 }
 
 fn has_cors(share: &Share, plugins: &Plugins<'_>) -> bool {
-    plugins.values().any(|plugin| is_cors(plugin)) || share.filter("/cors").is_some()
+    plugins.values().any(|plugin| is_cors(plugin)) || share.filter(|filters| &filters.cors).is_some()
 }
 
 fn is_cors(plugin: &Plugin) -> bool {

@@ -43,24 +43,19 @@ pub(crate) fn implied_headers(request: &SampledRequest, side: &Side<'_>) -> Vec<
         .route
         .filter(|route| side.is_unchanged("routes", *route, request.revision));
     let Some((route, sent)) = route
-        .map(|route| side.details(route))
+        .and_then(|route| side.model.route(route))
         .zip(request.header_names.as_ref())
     else {
         return Vec::new();
     };
-    let implied = route
-        .headers
-        .as_object()
-        .into_iter()
-        .flatten()
-        .filter_map(|(name, values)| {
-            let [value] = &values.as_array()?[..] else {
-                return None;
-            };
-            let (name, value) = (name.to_ascii_lowercase().replace('_', "-"), value.as_str()?);
-            let is_sent_once = sent.split(' ').filter(|sent_name| *sent_name == name).count() == 1;
-            (is_sent_once && !value.starts_with("~*")).then(|| (name, value.to_owned()))
-        });
+    let implied = route.headers.iter().flatten().filter_map(|(name, values)| {
+        let [value] = &values[..] else {
+            return None;
+        };
+        let (name, value) = (name.to_ascii_lowercase().replace('_', "-"), value.as_str());
+        let is_sent_once = sent.split(' ').filter(|sent_name| *sent_name == name).count() == 1;
+        (is_sent_once && !value.starts_with("~*")).then(|| (name, value.to_owned()))
+    });
     implied.collect()
 }
 
@@ -113,7 +108,7 @@ impl Lookup<'_, '_> {
     /// Returns a hash of the conditions that decide whether `route` matches, or `None` if the route certainly matches.
     fn conditions(&self, route: &PossibleRoute) -> Option<u64> {
         self.side.model.route(route.route).filter(|_| !route.is_certain)?;
-        Some(self.side.details(route.route).conditions)
+        Some(self.side.conditions(route.route))
     }
 
     /// Returns the condition hashes of the first `count` candidate routes.
@@ -140,7 +135,14 @@ impl Lookup<'_, '_> {
             let is_unchanged = side.is_unchanged("routes", route.route, since);
             side.model
                 .route(route.route)
-                .filter(|_| is_unchanged && !side.details(route.route).has_several_rules)
+                // Whether a route with several rules has matched says nothing about any single rule.
+                .filter(|_| {
+                    is_unchanged
+                        && side
+                            .model
+                            .route(route.route)
+                            .is_none_or(|found| found.rules().len() < 2)
+                })
         };
         let mut known = HashMap::new();
         let mut skipped = &self.routes[..];

@@ -7,10 +7,11 @@ use std::{
     cell::RefCell,
     collections::{BTreeMap, HashMap, HashSet},
     hash::{DefaultHasher, Hash, Hasher},
-    rc::Rc,
+    sync::Arc,
 };
 use troop_api_types::routing::NamedRecord;
-use troop_model::{Model, Plugin, Route, Scope, Service, Traffic};
+use troop_entities::{FiltersRecord, ServiceRecord};
+use troop_model::{Model, Plugin, Scope, Traffic};
 use troop_schema::Meaning;
 use uuid::Uuid;
 
@@ -24,29 +25,20 @@ pub(crate) struct Share {
     /// The status that these requests get if there is no service to send them to.
     pub(crate) status: u16,
     /// The filters of the route, followed by the filters of the backend.
-    pub(crate) filters: [Value; 2],
+    pub(crate) filters: [Option<Arc<FiltersRecord>>; 2],
 }
 
 impl Share {
-    /// Returns the filter at the JSON `pointer`. A backend's filter overrides the route's filter.
-    pub(crate) fn filter(&self, pointer: &str) -> Option<&Value> {
-        let mut filters = self.filters.iter().rev();
-        filters.find_map(|filters| filters.pointer(pointer).filter(|filter| !filter.is_null()))
+    /// Returns the filter that `part` selects. A backend's filter overrides the route's filter.
+    pub(crate) fn filter<T>(&self, part: fn(&FiltersRecord) -> &Option<Box<T>>) -> Option<&T> {
+        let mut filters = self.filters.iter().rev().flatten();
+        filters.find_map(|filters| part(filters).as_deref())
     }
-}
 
-/// The fields of a route that the configuration model does not parse into typed values.
-pub(crate) struct RouteDetails {
-    pub(crate) headers: Value,
-    pub(crate) timeouts_and_retry: [Value; 2],
-    /// A hash of the route's conditions on values that are not sampled, such as header values. Routes with the same
-    /// conditions have the same hash.
-    pub(crate) conditions: u64,
-    /// Whether the route has more than one match rule. If so, knowing whether the route matched says nothing about any
-    /// single rule.
-    pub(crate) has_several_rules: bool,
-    filters: Value,
-    backends: Value,
+    pub(crate) fn path_template(&self) -> Option<&str> {
+        let mut filters = self.filters.iter().rev().flatten();
+        filters.find_map(|filters| filters.rewrite.as_ref()?.path.as_ref()?.template.as_deref())
+    }
 }
 
 /// The weights of an upstream's targets, keyed by address. Targets with weight 0 are left out.
@@ -56,7 +48,8 @@ pub(crate) type Plugins<'r> = BTreeMap<&'r str, &'r Plugin>;
 
 pub(crate) struct Side<'r> {
     pub(crate) model: &'r Model,
-    details: RefCell<HashMap<Uuid, Rc<RouteDetails>>>,
+    /// The cached results of [`Side::conditions`].
+    conditions: RefCell<HashMap<Uuid, u64>>,
     /// The services of all routes that are attached to specific listeners. The nil id stands for such a route without a
     /// service.
     attached: HashSet<Uuid>,
@@ -64,42 +57,31 @@ pub(crate) struct Side<'r> {
 
 impl<'r> Side<'r> {
     pub(crate) fn of(model: &'r Model) -> Self {
-        let attached = model.routes().filter(|(_, route)| route.has_listeners);
+        let attached = model.routes().filter(|(_, route)| route.listeners.is_some());
         let services = attached.flat_map(|(_, route)| model.services_of(route));
         Side {
             model,
-            details: RefCell::default(),
+            conditions: RefCell::default(),
             attached: services.map(Option::unwrap_or_default).collect(),
         }
     }
 
-    pub(crate) fn details(&self, route: Uuid) -> Rc<RouteDetails> {
-        let parse = || {
-            let (mut record, mut hasher) = (self.model.record(("routes", route)), DefaultHasher::new());
-            let rules = &record["match"]["rules"];
-            // A WebSocket-only route also has an implicit condition on the `Upgrade` header.
-            let upgrade = self.model.route(route).is_some_and(|found_route| {
-                found_route.protocols.traffic() == Traffic::WebSocket
-                    && !found_route.protocols.cover(Traffic::Http)
-            });
-            (
-                &record["headers"],
-                &record["sources"],
-                &record["expression"],
-                upgrade,
-                rules,
-            )
-                .hash(&mut hasher);
-            Rc::new(RouteDetails {
-                conditions: hasher.finish(),
-                has_several_rules: rules.get(1).is_some(),
-                headers: record["headers"].take(),
-                timeouts_and_retry: [record["timeouts"].take(), record["retry"].take()],
-                filters: record["filters"].take(),
-                backends: record["backends"].take(),
-            })
-        };
-        Rc::clone(self.details.borrow_mut().entry(route).or_insert_with(parse))
+    /// Returns a hash of the route's conditions on values that are not sampled, such as header values. Routes with the
+    /// same conditions have the same hash.
+    pub(crate) fn conditions(&self, id: Uuid) -> u64 {
+        *self.conditions.borrow_mut().entry(id).or_insert_with(|| {
+            let mut hasher = DefaultHasher::new();
+            if let Some(route) = self.model.route(id) {
+                (
+                    route.matched_headers(),
+                    &route.sources,
+                    &route.expression,
+                    route.rules(),
+                )
+                    .hash(&mut hasher);
+            }
+            hasher.finish()
+        })
     }
 
     /// Returns whether the entity exists and has not been modified after revision `since`.
@@ -111,28 +93,29 @@ impl<'r> Side<'r> {
 
     /// Returns how a route's requests are divided among services. The list always has at least one item.
     pub(crate) fn shares(&self, id: Uuid) -> Vec<Share> {
-        let (route, details) = (self.model.route(id), self.details(id));
-        let backends = route.map_or(&[][..], |route| &route.backends);
-        let total: u64 = backends.iter().map(|entry| entry.weight).sum();
-        let weighted = backends.iter().enumerate().filter(|(_, entry)| entry.weight > 0);
-        let shares = weighted.map(|(at, backend)| Share {
+        let route = self.model.route(id);
+        let own = route.and_then(|route| route.filters.as_ref());
+        let backends = route.map_or(&[][..], |route| route.backends());
+        let total: u64 = backends.iter().map(|entry| u64::from(entry.weight)).sum();
+        let weighted = backends.iter().filter(|entry| entry.weight > 0);
+        let shares = weighted.map(|backend| Share {
             route: id,
             service: route.and_then(|route| self.model.backend_service(route, backend.service.as_deref())),
-            part: backend.weight as f64 / total as f64,
+            part: f64::from(backend.weight) / total as f64,
             status: backend.status,
-            filters: [details.filters.clone(), details.backends[at]["filters"].clone()],
+            filters: [own.cloned(), backend.filters.clone()],
         });
         let whole = (total == 0).then(|| Share {
             route: id,
             service: route.and_then(|route| route.service),
             part: 1.0,
             status: if backends.is_empty() { 503 } else { 500 },
-            filters: [details.filters.clone(), Value::Null],
+            filters: [own.cloned(), None],
         });
         shares.chain(whole).collect()
     }
 
-    pub(crate) fn service(&self, id: Option<Uuid>) -> Option<&'r Service> {
+    pub(crate) fn service(&self, id: Option<Uuid>) -> Option<&'r ServiceRecord> {
         self.model.service(id?)
     }
 
@@ -156,7 +139,7 @@ impl<'r> Side<'r> {
         Some(
             targets
                 .filter(|(_, target)| target.weight > 0)
-                .map(|(_, target)| (target.address.as_str(), target.weight))
+                .map(|(_, target)| (target.target.as_str(), target.weight.into()))
                 .collect(),
         )
     }
@@ -172,7 +155,7 @@ impl<'r> Side<'r> {
         let traffic = self
             .model
             .route(share.route)
-            .map_or(Traffic::Http, Route::traffic);
+            .map_or(Traffic::Http, |route| route.traffic());
         self.model
             .plugins_of(Scope::of(Some(share.route), share.service), &[], traffic)
     }
@@ -182,18 +165,11 @@ impl<'r> Side<'r> {
         if plugin.descriptor.paths(meaning).next().is_none() {
             return Vec::new();
         }
-        let record = self.model.record(("plugins", plugin.id));
         plugin
             .descriptor
-            .values(meaning, &record["config"])
+            .values(meaning, &plugin.config.get())
             .cloned()
             .collect()
-    }
-
-    /// Returns the fields that determine a plugin instance's behaviour, as opposed to its scope.
-    pub(crate) fn settings(&self, plugin: &Plugin) -> [Value; 3] {
-        let mut record = self.model.record(("plugins", plugin.id));
-        ["config", "partials", "ordering"].map(|field| record[field].take())
     }
 
     /// If the request sample does not cover an entity's traffic, returns a plural description of such entities for the
@@ -213,7 +189,7 @@ impl<'r> Side<'r> {
                 .is_some_and(|found| found.traffic() == Traffic::Stream)
         };
         let is_attached = |route: Option<Uuid>, service: Option<Uuid>| match route {
-            Some(id) => model.route(id).is_some_and(|found| found.has_listeners),
+            Some(id) => model.route(id).is_some_and(|found| found.listeners.is_some()),
             None => service.map_or(!self.attached.is_empty(), |id| self.attached.contains(&id)),
         };
         match entity {
@@ -223,8 +199,8 @@ impl<'r> Side<'r> {
             "services" => is_stream_service(id).then_some(STREAMS),
             "upstreams" | "targets" => is_attached(None, None).then_some(LISTENERS),
             "plugins" => {
-                let Plugin { scope, protocols, .. } = model.plugin(id)?;
-                let is_for_streams = protocols.traffic() == Traffic::Stream
+                let Plugin { scope, traffic, .. } = model.plugin(id)?;
+                let is_for_streams = traffic.traffic() == Traffic::Stream
                     || scope.route.is_some_and(is_stream_route)
                     || scope.service.is_some_and(is_stream_service);
                 let for_consumers = (!scope.is_for_all()).then_some("plugins of consumers");

@@ -1,10 +1,10 @@
 //! What a route does with its requests beyond forwarding them to one service: backends, filters, timeouts and retries.
 //! The values of headers may be secrets, so `Debug` shows nothing of the filters.
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use std::{fmt, sync::Arc};
 
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct BackendRecord {
     /// The name or id of the backend's service. The service does not have to exist.
     pub service: Option<String>,
@@ -15,7 +15,7 @@ pub struct BackendRecord {
 }
 
 /// The filters of a route or backend. They are boxed, because most routes have at most one.
-#[derive(Deserialize, PartialEq)]
+#[derive(Deserialize, Serialize, PartialEq)]
 pub struct FiltersRecord {
     pub request_headers: Option<Box<HeaderEditsRecord>>,
     pub response_headers: Option<Box<HeaderEditsRecord>>,
@@ -31,34 +31,34 @@ impl fmt::Debug for FiltersRecord {
     }
 }
 
-#[derive(Deserialize, PartialEq)]
+#[derive(Deserialize, Serialize, PartialEq)]
 pub struct HeaderEditsRecord {
     pub remove: Option<Vec<String>>,
     pub set: Option<Vec<HeaderRecord>>,
     pub add: Option<Vec<HeaderRecord>>,
 }
 
-#[derive(Deserialize, PartialEq)]
+#[derive(Deserialize, Serialize, PartialEq)]
 pub struct HeaderRecord {
     pub name: String,
     pub value: String,
 }
 
-#[derive(Deserialize, PartialEq)]
+#[derive(Deserialize, Serialize, PartialEq)]
 pub struct RewriteRecord {
     pub host: Option<String>,
     pub path: Option<NewPathRecord>,
 }
 
 /// The ways to give a new path. The schema allows only one of these fields to be set.
-#[derive(Deserialize, PartialEq)]
+#[derive(Deserialize, Serialize, PartialEq)]
 pub struct NewPathRecord {
     pub full: Option<String>,
     pub prefix: Option<String>,
     pub template: Option<String>,
 }
 
-#[derive(Deserialize, PartialEq)]
+#[derive(Deserialize, Serialize, PartialEq)]
 pub struct RedirectRecord {
     pub status: u16,
     pub scheme: Option<Box<str>>,
@@ -67,7 +67,7 @@ pub struct RedirectRecord {
     pub path: Option<NewPathRecord>,
 }
 
-#[derive(Deserialize, PartialEq)]
+#[derive(Deserialize, Serialize, PartialEq)]
 pub struct CorsRecord {
     pub origins: Option<Vec<String>>,
     pub methods: Option<Vec<String>>,
@@ -77,7 +77,7 @@ pub struct CorsRecord {
     pub max_age: u64,
 }
 
-#[derive(Clone, Debug, Deserialize, PartialEq)]
+#[derive(Clone, Debug, Deserialize, Serialize, PartialEq)]
 pub struct Mirror {
     /// The name or id of the service that receives the mirrored requests. The service does not have to exist.
     pub service: String,
@@ -85,7 +85,7 @@ pub struct Mirror {
 }
 
 /// The timeouts of a route, in milliseconds.
-#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, PartialEq)]
 pub struct RouteTimeouts {
     pub request: Option<u32>,
     pub attempt: Option<u32>,
@@ -94,7 +94,7 @@ pub struct RouteTimeouts {
     pub read: Option<u32>,
 }
 
-#[derive(Debug, Deserialize, PartialEq)]
+#[derive(Debug, Deserialize, Serialize, PartialEq)]
 pub struct Retry {
     /// The maximum number of retries after the first attempt.
     pub attempts: u32,

@@ -9,7 +9,7 @@ use std::{
     cell::{OnceCell, RefCell},
     collections::BTreeSet,
 };
-use troop_catalog::{CatalogError, label, parent_id};
+use troop_catalog::{CatalogError, parent_id};
 use troop_model::{Model, Plugin, Route, Scope, Snapshot, Traffic};
 use troop_schema::{Entity, MEMBERSHIPS, Record};
 use troop_stdx::clock::now_ms;
@@ -124,11 +124,8 @@ impl<'a> ProtectedPlugins<'a> {
             // Name the route only if the role wrote it. A route that merely refers to a renamed service may be hidden
             // from the role.
             let is_written = written.iter().any(|(_, candidate, _)| *candidate == id);
-            let route = after.record(("routes", id));
-            match route.as_object().filter(|_| is_written) {
-                Some(route) => taken_away(&label("routes", route), plugin),
-                None => taken_away(&format!("routes/{id}"), plugin),
-            }
+            let name = after.name(("routes", id)).filter(|_| is_written);
+            taken_away(&format!("routes/{}", name.unwrap_or(&id.to_string())), plugin)
         }))
     }
 
@@ -196,12 +193,8 @@ impl<'a> ProtectedPlugins<'a> {
     /// counterpart for the `new` request.
     fn lost<'m>(&self, model: &'m Model, old: Request<'_>, new: Request<'_>) -> Option<&'m Plugin> {
         let [old, new] = [old, new].map(|(scope, groups, traffic)| model.plugins_of(scope, groups, traffic));
-        let is_same = |one: Uuid, other: Uuid| {
-            let [one, other] = [one, other].map(|id| model.record((PLUGINS, id)));
-            one["config"] == other["config"] && one["ordering"] == other["ordering"]
-        };
         old.into_values().find(|plugin| {
-            let is_kept = |other: &&Plugin| other.id == plugin.id || is_same(other.id, plugin.id);
+            let is_kept = |other: &&Plugin| other.id == plugin.id || other.is_configured_like(plugin);
             self.is_protected(&plugin.name) && !new.get(plugin.name.as_str()).is_some_and(is_kept)
         })
     }

@@ -144,14 +144,12 @@ impl<'m> Requests<'m> {
             Ok(EffectivePlugin {
                 id: plugin.id,
                 name: plugin.name.clone(),
-                instance_name: self.model.record(("plugins", plugin.id))["instance_name"]
-                    .as_str()
-                    .map(str::to_owned),
+                instance_name: plugin.instance_name.clone(),
                 priority: priority(plugin),
                 scope: named_scope(api, view, plugin.scope)?,
                 state: self.state(plugin),
-                access_before: plugin.before.clone(),
-                access_after: plugin.after.clone(),
+                access_before: plugin.before().to_vec(),
+                access_after: plugin.after().to_vec(),
             })
         });
         described.collect()
@@ -172,7 +170,7 @@ impl<'m> Requests<'m> {
         };
         match () {
             () if !plugin.enabled => PluginState::Disabled,
-            () if !plugin.protocols.cover(self.traffic) => PluginState::OtherProtocols,
+            () if !plugin.traffic.cover(self.traffic) => PluginState::OtherProtocols,
             () if !self.scopes.iter().any(runs) => PluginState::Overridden,
             () if plugin.scope.is_for_all() && self.scopes.iter().all(runs) => PluginState::Runs,
             () => PluginState::Conditional,

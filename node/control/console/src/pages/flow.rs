@@ -16,6 +16,7 @@ use troop_api_types::{
     lists::SortedPage,
     targets::{TargetPage, TargetWithHealth},
 };
+use troop_entities::{BackendRecord, RouteRecord, ServiceRecord};
 
 const TARGETS_SHOWN: usize = 6;
 pub(super) const ROUTES_SHOWN: usize = 8;
@@ -39,10 +40,10 @@ pub(super) struct Traffic<'a> {
 
 impl Backend {
     pub(super) async fn of_route(api: &AdminApi, route: &Value) -> Result<Self, Refused> {
-        let Some(id) = route["service"]["id"].as_str() else {
+        let Some(id) = RouteRecord::shown(route).service else {
             return Ok(Backend::default());
         };
-        let service = api.local(&format!("/services/{}", escape(id))).await;
+        let service = api.local(&format!("/services/{id}")).await;
         Backend::of_service(api, service.unwrap_or_default()).await
     }
 
@@ -63,13 +64,13 @@ impl Backend {
     }
 
     fn stages(&self, traffic: Traffic<'_>) -> Markup {
-        let service = &self.service;
+        let (service, typed) = (&self.service, ServiceRecord::shown(&self.service));
         html! {
             (stage(Icon::Service, "Service", &html! {
                 @if service.is_null() { p.soft { "None: unless a plugin responds, requests get 503." } } @else {
                     div { a.name href=(format!("/entities/services/{}", text(&service["id"]))) { (name_of(service)) } (off(service)) }
-                    div.figures { span.name { (service_url::of(service).unwrap_or_default()) } }
-                    @if service["enabled"] == false { p.field-error { "Its routes match no request." } }
+                    div.figures { span.name { (service_url::of(&typed).unwrap_or_default()) } }
+                    @if !typed.enabled { p.field-error { "Its routes match no request." } }
                 }
             }))
             (stage(Icon::Target, "Targets", &html! { @match &self.targets {
@@ -116,7 +117,7 @@ pub(super) async fn of_route(
     backend: &Backend,
     traffic: Traffic<'_>,
 ) -> Markup {
-    let id = text(&route["id"]);
+    let (id, typed) = (text(&route["id"]), RouteRecord::shown(route));
     let request = html! {
         div { a.name href=(format!("/entities/routes/{id}")) { (name_of(route)) } }
         dl { @for field in ["listeners", "hosts", "paths", "methods", "snis", "headers", "sources", "destinations", "expression"] {
@@ -127,17 +128,17 @@ pub(super) async fn of_route(
                 value => { dt { (field) } dd { code { (text(value)) } } },
             }
         }
-        @if route["match"]["rules"].is_array() {
-            dt { "rules" } dd { (chips(&route_text::rules(&route["match"]["rules"]), VALUES_SHOWN)) }
+        @if !typed.rules().is_empty() {
+            dt { "rules" } dd { (chips(&route_text::rules(&typed), VALUES_SHOWN)) }
         } }
         @if let Some(report) = traffic.routes { (figures::line(report, report.of_entity(&id))) }
     };
     html! { div.flow {
         (stage(Icon::Route, "Route", &request))
         (plugins(api, &format!("route={id}")).await)
-        @if let Some(status) = route["filters"]["redirect"]["status"].as_u64() {
+        @if let Some(status) = typed.filters.as_ref().and_then(|filters| Some(filters.redirect.as_ref()?.status)) {
             (stage(Icon::Service, "Redirect", &html! { p { "Requests get " (status) " before plugins run." } }))
-        } @else if let Some(backends) = route["backends"].as_array() {
+        } @else if let Some(backends) = &typed.backends {
             (stage(Icon::Service, "Services, by weight", &weighted(backends)))
         } @else {
             (backend.stages(traffic))
@@ -145,14 +146,14 @@ pub(super) async fn of_route(
     } }
 }
 
-fn weighted(backends: &[Value]) -> Markup {
+fn weighted(backends: &[BackendRecord]) -> Markup {
     html! {
         ul { @for backend in backends { li {
-            @match backend["service"].as_str() {
+            @match &backend.service {
                 Some(service) => a.name href=(format!("/entities/services/{}", escape(service))) { (service) },
-                None => span.soft { "None: requests get " (text(&backend["status"])) },
+                None => span.soft { "None: requests get " (backend.status) },
             }
-            div.figures { "weight " (text(&backend["weight"])) }
+            div.figures { "weight " (backend.weight) }
         } } }
         p.hint { "The plugins of the service that a request goes to run too." }
     }

@@ -13,6 +13,7 @@ use http::Method;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 use troop_api_types::changes::BatchResponse;
+use troop_entities::RouteRecord;
 use uuid::{Builder, Uuid};
 
 /// How many names are tried for the new service and route. If a name is taken, a number is appended.
@@ -175,8 +176,9 @@ async fn first_request(request: &PageRequest, route: &str) -> PageResult {
     let port = plain_port(&request.api).await?;
     // A role that is limited to some entities may not read the nodes' traffic counters.
     let traffic = request.api.find("/troop/traffic").await?;
-    let path = route["paths"][0].as_str().unwrap_or("/");
-    let url = route_url::path(&route)
+    let typed = RouteRecord::shown(&route);
+    let path = typed.paths().first().map_or("/", String::as_str);
+    let url = route_url::path(&typed)
         .zip(port)
         .map(|(path, port)| format!("http://{}:{port}{path}", request.api.host()));
     let content = html! {

@@ -13,6 +13,7 @@ use crate::{
 };
 use maud::{Markup, html};
 use serde_json::Value;
+use troop_entities::{RouteRecord, ServiceRecord};
 
 const FIELDS_MAX: usize = 4;
 const VALUES_SHOWN: usize = 3;
@@ -84,11 +85,13 @@ impl<'a> Columns<'a> {
 
     fn cell(&self, column: &Column<'_>, record: &Value) -> Markup {
         match column {
-            Column::Address => html! { span.name.soft { (service_url::of(record).unwrap_or_default()) } },
+            Column::Address => {
+                html! { span.name.soft { (service_url::of(&ServiceRecord::shown(record)).unwrap_or_default()) } }
+            }
             Column::Requests => html! {
                 span.methods { (chips(&record["methods"], VALUES_SHOWN)) }
                 @for field in ["listeners", "hosts", "paths", "snis"] { (chips(&record[field], VALUES_SHOWN)) }
-                (chips(&route_text::rules(&record["match"]["rules"]), VALUES_SHOWN))
+                (chips(&route_text::rules(&RouteRecord::shown(record)), VALUES_SHOWN))
                 @if let Some(expression) = record["expression"].as_str() { span.chip { (expression) } }
             },
             Column::Scope => match parents(record).as_slice() {
@@ -97,7 +100,7 @@ impl<'a> Columns<'a> {
             },
             Column::Field(field) => match (&field.shape, &record[&field.name]) {
                 (_, Value::Null) if field.name == "service" => {
-                    chips(&route_text::backends(&record["backends"]), VALUES_SHOWN)
+                    chips(&route_text::backends(&RouteRecord::shown(record)), VALUES_SHOWN)
                 }
                 (_, Value::Null) => html! {},
                 (Shape::Foreign(schema), other) => {

@@ -23,6 +23,7 @@ use crate::{
 use http::{Method, StatusCode};
 use maud::{Markup, html};
 use serde_json::{Map, Value, json};
+use troop_entities::ServiceRecord;
 
 /// The vault type that is preselected in the form for a new vault.
 const VAULT: &str = "env";
@@ -197,7 +198,7 @@ pub(crate) async fn change(request: &PageRequest, kinds: &Kinds, kind: &Kind, id
     }
     if kind.schema == "services" {
         fields.push(service_url::field());
-        record["url"] = json!(service_url::of(&record));
+        record["url"] = json!(service_url::of(&ServiceRecord::shown(&record)));
     }
     name_others(&request.api, kinds, &fields, &mut record).await;
     let is_outdated = request.form.get("revision") != revision.as_deref();

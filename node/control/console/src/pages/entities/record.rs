@@ -22,6 +22,7 @@ use crate::{
 use maud::{Markup, html};
 use serde_json::{Map, Value};
 use std::collections::HashMap;
+use troop_entities::RouteRecord;
 
 const MASK: &str = "••••••";
 /// The maximum number of dependent entities of each type that the "Used by" section shows.
@@ -75,10 +76,10 @@ pub(crate) async fn page(request: &PageRequest, kinds: &Kinds, kind: &Kind, id: 
             @else if shown != record && request.api.sees_secrets() { a href=(format!("{page_url}?secrets=1")) { "Show secrets" } }
         }
         div #record data-live {
-            div.scroll { table { tbody { @for row in &set { (field_row(row, &others)) } } } }
+            div.scroll { table { tbody { @for row in &set { (field_row(row, &shown, &others)) } } } }
             @if !defaults.is_empty() { details {
                 summary { "Settings with their defaults" }
-                div.scroll { table { tbody { @for row in &defaults { (field_row(row, &others)) } } } }
+                div.scroll { table { tbody { @for row in &defaults { (field_row(row, &shown, &others)) } } } }
             } }
             details { summary { "As JSON" } pre { (serde_json::to_string_pretty(&shown).unwrap_or_default()) } }
             details { summary { "As YAML" } pre { (troop_declarative::to_yaml(&shown)) } }
@@ -130,11 +131,11 @@ fn switch(page_url: &str, enabled: bool) -> Markup {
 
 /// Returns an example URL that the route matches, or `None` if none can be derived easily.
 fn example(request: &PageRequest, route: &Value) -> Option<String> {
-    let path = route_url::path(route)?;
-    let host = route["hosts"][0].as_str().unwrap_or_else(|| request.api.host());
-    let is_https = route["protocols"]
-        .as_array()
-        .is_some_and(|protocols| !protocols.iter().any(|protocol| protocol == "http"));
+    let route = RouteRecord::shown(route);
+    let path = route_url::path(&route)?;
+    let host = route.hosts.iter().flatten().next();
+    let host = host.map_or_else(|| request.api.host(), String::as_str);
+    let is_https = !route.protocols.iter().any(|protocol| protocol == "http");
     let scheme = if is_https { "https" } else { "http" };
     Some(format!("{scheme}://{}{path}", host.replace('*', "www")))
 }
@@ -197,14 +198,14 @@ fn sort<'a>(
     }
 }
 
-fn field_row(row: &Row<'_>, others: &HashMap<String, (String, String)>) -> Markup {
+fn field_row(row: &Row<'_>, record: &Value, others: &HashMap<String, (String, String)>) -> Markup {
     html! {
         tr {
             th scope="row" title=(row.field.description) { (row.name) }
             td { @match others.get(&row.name) {
                 Some((address, name)) => a.name href=(address) { (name) },
-                None if row.name == "match.rules" => (chips(&route_text::rules(row.value), usize::MAX)),
-                None if row.name == "backends" => (chips(&route_text::backends(row.value), usize::MAX)),
+                None if row.name == "match.rules" => (chips(&route_text::rules(&RouteRecord::shown(record)), usize::MAX)),
+                None if row.name == "backends" => (chips(&route_text::backends(&RouteRecord::shown(record)), usize::MAX)),
                 None => (value(row.value)),
             } }
         }
