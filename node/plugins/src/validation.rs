@@ -12,7 +12,7 @@ use troop_schema::{Descriptors, FieldErrors, MASK, Meaning, PluginSchema, Record
 use uuid::Uuid;
 
 /// Returns a plugin's schema. For a bundled plugin, it includes the check that calls `configure`.
-pub(crate) fn schema(plugin: &dyn Plugin, bundled: fn() -> Vec<Arc<dyn Plugin>>) -> PluginSchema {
+pub(crate) fn schema(plugin: &dyn Plugin, fresh: fn(&str) -> Option<Arc<dyn Plugin>>) -> PluginSchema {
     let (name, schema) = (plugin.name(), plugin.schema());
     if !schema.is_described() {
         return schema;
@@ -25,8 +25,7 @@ pub(crate) fn schema(plugin: &dyn Plugin, bundled: fn() -> Vec<Arc<dyn Plugin>>)
             return Ok(());
         }
         // The check uses a fresh plugin object, because a plugin tracks its instances and shares state between them.
-        let plugin = bundled().into_iter().find(|candidate| candidate.name() == name);
-        let configured = plugin.map_or(Ok(()), |plugin| configure(&*plugin, instance));
+        let configured = fresh(name).map_or(Ok(()), |plugin| configure(&*plugin, instance));
         configured.map_err(|error| {
             let mut errors = FieldErrors::new();
             errors.set_path(&format!("config.{}", error.field), error.reason);
