@@ -32,6 +32,8 @@ mod tag_list;
 mod tags;
 mod unique;
 mod unknown_entities;
+mod validated;
+mod validation;
 mod write;
 
 pub use bulk::{BulkWrite, Conditions};
@@ -47,3 +49,4 @@ pub use prepared_write::PreparedWrite;
 pub use relations::{Referrer, UniqueKey};
 pub use replacement::Unnamed;
 pub use tags::TagFilter;
+pub use validated::Validated;

@@ -4,6 +4,7 @@ use crate::{
     layout::{self, IndexRow},
     level_marks,
     replacement::Unnamed,
+    validated::Validated,
 };
 use troop_schema::{Entity, Record};
 use troop_store::{Ensure, Guard, Key, Op, RequestId, Revision, Txn};
@@ -20,6 +21,7 @@ pub struct PreparedWrite {
     /// The record to return in the response. For a delete, this is the record as it was before.
     pub record: Record,
     pub unnamed: Unnamed,
+    pub validated: Validated,
 }
 
 impl PreparedWrite {
@@ -31,6 +33,7 @@ impl PreparedWrite {
             id,
             record: Record::new(),
             unnamed: Unnamed::None,
+            validated: Validated::default(),
         }
     }
 
@@ -94,6 +97,7 @@ impl PreparedWrite {
         self.guards.extend(other.guards);
         self.ops.extend(other.ops);
         self.ensures.extend(other.ensures);
+        self.validated.add(other.validated);
     }
 
     pub(crate) fn and(mut self, other: PreparedWrite) -> Self {

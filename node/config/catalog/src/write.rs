@@ -272,6 +272,7 @@ impl Catalog {
             self.guard_code(&mut prepared);
         }
         prepared.put(entity, id, old, &record);
+        prepared.validated.note(&prepared.ops);
         prepared.record = self.show(entity, record, now_ms);
         self.put_names(view, entity, candidate.names.as_deref(), &mut prepared, context)?;
         Ok(prepared)

@@ -276,6 +276,18 @@ impl Registry {
         self.validate(entity, &record, false)
     }
 
+    /// Validates a record that is already in its stored form. If a plugin converts it for storage, that form need not fit
+    /// the schema, and is accepted.
+    ///
+    /// # Errors
+    /// Returns all validation errors of the record.
+    pub fn check_stored(&self, entity: &Entity, record: &Record) -> Result<(), ValidationError> {
+        if entity.layers(record).conversions().next().is_some() {
+            return Ok(());
+        }
+        self.validate(entity, record, false)
+    }
+
     /// Validates a single value against a field definition.
     ///
     /// # Errors

@@ -13,8 +13,14 @@ pub struct Author {
     pub guard: Option<GuardRequest>,
     /// Whether this is a dry run, in which the change goes through every check but nothing is written.
     pub is_dry_run: bool,
-    /// Whether troop itself makes the change, rather than a client with a role.
-    pub is_internal: bool,
+    pub origin: Origin,
+}
+
+/// Whether a client or troop itself makes a change. Only the constructors of [`Author`] decide that. Troop may store
+/// asterisks and change the entities of Kubernetes, but the rights of the writer's role apply to every author.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Origin {
+    is_internal: bool,
 }
 
 impl Author {
@@ -25,7 +31,7 @@ impl Author {
             comment,
             guard: None,
             is_dry_run: false,
-            is_internal: false,
+            origin: Origin { is_internal: false },
         }
     }
 
@@ -33,9 +39,13 @@ impl Author {
     /// entities.
     pub fn troop(actor: impl Into<String>) -> Self {
         Author {
-            is_internal: true,
+            origin: Origin { is_internal: true },
             ..Author::new(actor, None)
         }
+    }
+
+    pub(crate) fn is_internal(&self) -> bool {
+        self.origin.is_internal
     }
 
     pub fn rolls_out(&self) -> bool {

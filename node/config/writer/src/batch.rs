@@ -63,7 +63,8 @@ impl Batch {
 
 impl Collected {
     fn add(&mut self, view: &dyn ReadView, prepared: &mut PreparedWrite) -> Result<(), ChangeError> {
-        self.plan.add(&self.writes.over(view), prepared.ops.clone())?;
+        self.plan
+            .add_prepared(&self.writes.over(view), prepared.ops.clone(), &prepared.validated)?;
         let guards = take(&mut prepared.guards).into_iter();
         self.plan
             .require(guards.filter(|guard| !self.writes.covers(guard)));
@@ -110,9 +111,10 @@ mod tests {
     }
 
     fn put(n: u8) -> Op {
+        let service = serde_json::json!({"host": "a.test", "port": n, "protocol": "http", "enabled": true});
         Op::Put {
             key: key(n),
-            value: vec![n].into(),
+            value: service.to_string().into(),
         }
     }
 
@@ -143,7 +145,12 @@ mod tests {
             read(&*store, |view| {
                 batch.add::<ChangeError>(view, |view| {
                     let rows = view.scan(&Key::record("services", &[]), after.map(key).as_ref(), limit)?;
-                    seen = rows.iter().map(|(_, row)| row.value[0]).collect();
+                    let port = |value: &[u8]| {
+                        serde_json::from_slice::<serde_json::Value>(value).unwrap()["port"]
+                            .as_u64()
+                            .unwrap()
+                    };
+                    seen = rows.iter().map(|(_, row)| port(&row.value)).collect();
                     assert_eq!(view.get(&key(1))?, None);
                     Ok(None)
                 })

@@ -319,7 +319,7 @@ impl CollectedChanges {
     /// Moves the operations and preconditions collected so far into the plan.
     fn move_into_plan(&mut self, view: &dyn ReadView) -> Result<(), ChangeError> {
         self.plan.rely_on(self.bulk_write.take_conditions());
-        self.plan.add(view, self.bulk_write.take_ops())
+        self.plan.add_valid(view, self.bulk_write.take_ops())
     }
 }
 

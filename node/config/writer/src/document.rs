@@ -373,7 +373,7 @@ fn compare(
     let mut plan = writer.plan(author, view.revision(), reads);
     plan.replace_rollouts(replaced.iter().map(|guard| guard.revision).collect());
     plan.rely_on(bulk_write.take_conditions());
-    plan.add(view, ops)?;
+    plan.add_valid(view, ops)?;
     Ok(PlannedDocument {
         document,
         plan,

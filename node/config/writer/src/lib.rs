@@ -29,7 +29,7 @@ mod write_queues;
 mod writer;
 
 pub use attempts::{Prepared, write};
-pub use author::Author;
+pub use author::{Author, Origin};
 pub use batch::Batch;
 pub use change_sets::{ChangeSets, Committing, CompleteChangeSet, OpenChangeSet};
 pub use config_store::ConfigStore;

@@ -21,7 +21,7 @@ use crate::{
 use dependencies::{Dependencies, guarded_key};
 use staging::Staging;
 use std::{mem::take, sync::Arc, time::Duration};
-use troop_catalog::{Conditions, PreparedWrite};
+use troop_catalog::{Conditions, PreparedWrite, Validated};
 use troop_store::{FailedCondition, Guard, Op, Outcome, ProposeError, ReadView, Revision, Store, Txn, read};
 
 /// The default timeout for committing a plan. It is generous: a hundred thousand consumers with their keys are applied
@@ -50,6 +50,8 @@ pub struct Plan {
     /// The pending rollouts that will be aborted before this change is committed.
     replaced_rollouts: Vec<Revision>,
     within: Duration,
+    /// Whether some operations were refused. The rest of such a change must not be applied.
+    is_refused: bool,
 }
 
 impl Writer {
@@ -71,7 +73,7 @@ impl Writer {
             guards: take(&mut prepared.guards),
             ensures: take(&mut prepared.ensures),
         });
-        plan.add(view, take(&mut prepared.ops))?;
+        plan.add_prepared(view, take(&mut prepared.ops), &prepared.validated)?;
         Ok(plan)
     }
 }
@@ -87,18 +89,44 @@ impl Plan {
             required: Vec::new(),
             replaced_rollouts: Vec::new(),
             within: COMMIT_TIMEOUT,
+            is_refused: false,
             writer,
         }
     }
 
-    /// Adds operations that the catalog has already validated. `view` is the state before these operations. After an
-    /// error, the plan must not be committed.
+    /// Validates the entities that `ops` write, checks them against every rule, and adds them. `view` is the state before
+    /// these operations. After an error, the plan cannot be committed.
     pub fn add(&mut self, view: &dyn ReadView, ops: Vec<Op>) -> Result<(), ChangeError> {
-        if !self.author().is_internal && ops.iter().any(changes_entity) {
+        self.add_prepared(view, ops, &Validated::default())
+    }
+
+    /// Like [`Plan::add`], but does not validate again what the catalog has `validated`.
+    pub fn add_prepared(
+        &mut self,
+        view: &dyn ReadView,
+        ops: Vec<Op>,
+        validated: &Validated,
+    ) -> Result<(), ChangeError> {
+        let valid = self.writer.catalog.validate_ops(view, &ops, validated);
+        self.is_refused |= valid.is_err();
+        valid?;
+        self.add_valid(view, ops)
+    }
+
+    /// Like [`Plan::add`], for the entities that this crate has validated when it read a document or a change set.
+    pub(crate) fn add_valid(&mut self, view: &dyn ReadView, ops: Vec<Op>) -> Result<(), ChangeError> {
+        self.check_and_push(view, ops)
+            .inspect_err(|_| self.is_refused = true)
+    }
+
+    fn check_and_push(&mut self, view: &dyn ReadView, ops: Vec<Op>) -> Result<(), ChangeError> {
+        if ops.iter().any(changes_entity) {
             self.authorize(view, &ops)?;
-            let registry = self.writer.catalog.registry();
-            refuse_masks(registry, view, &ops)?;
-            managed::refuse_changes(registry, view, &ops)?;
+            if !self.author().is_internal() {
+                let registry = self.writer.catalog.registry();
+                refuse_masks(registry, view, &ops)?;
+                managed::refuse_changes(registry, view, &ops)?;
+            }
         }
         self.growth.add(&*self.writer.store, view, &ops)?;
         self.dependencies.note(&ops);
@@ -109,6 +137,11 @@ impl Plan {
     /// Writes the operations added so far to the Raft log as staged chunks, if the change needs several log entries.
     /// This keeps a large change out of memory. The chunks stay invisible until the commit.
     pub async fn flush(&mut self) -> Result<(), ChangeError> {
+        if self.is_refused {
+            return Err(ChangeError::Invalid(
+                "a part of this change was refused, so none of it is applied".to_owned(),
+            ));
+        }
         self.staging.write_full_chunks().await
     }
 

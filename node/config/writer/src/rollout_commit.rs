@@ -94,6 +94,7 @@ fn plan(
     let mut plan = writer.plan(author, since, reads);
     plan.rely_on(conditions);
     plan.require([pending]);
-    plan.add(view, ops)?;
+    // The plan that stored the rollout has validated its entities.
+    plan.add_valid(view, ops)?;
     Ok(Some(plan))
 }

@@ -83,7 +83,7 @@ fn plan_of(recorder: &Arc<Recorder>, ops: Vec<Op>, since: Revision) -> Plan {
     let catalog = Catalog::new(Arc::new(Registry::new(Vec::new()).unwrap()));
     let writer = Writer::with_all_rights(&ConfigStore::alone(recorder.clone()), Arc::new(catalog));
     let mut plan = writer.plan(Author::troop("test"), since, Reads::Everything);
-    read(&**recorder, |view| plan.add(view, ops)).unwrap();
+    read(&**recorder, |view| plan.add_valid(view, ops)).unwrap();
     plan
 }
 
@@ -226,4 +226,26 @@ async fn the_way_for_system_rows_refuses_entities_and_their_index_rows() {
         let written = store.write_rows("test", Conditions::default(), ops, COMMIT_TIMEOUT);
         assert_eq!(written.await.is_ok(), expected);
     }
+}
+
+#[tokio::test]
+async fn a_plan_validates_its_entities_and_commits_nothing_after_a_refusal() {
+    let recorder = Arc::new(Recorder::default());
+    let target = |number: u128, weight: i64| {
+        let id = uuid::Uuid::from_u128(number);
+        let record =
+            serde_json::json!({"id": id, "upstream": {"id": id}, "target": "a.test:80", "weight": weight});
+        vec![Op::Put {
+            key: Key::record("targets", id.as_bytes()),
+            value: record.to_string().into(),
+        }]
+    };
+    let mut plan = plan_of(&recorder, Vec::new(), Revision::ZERO);
+    read(&*recorder, |view| {
+        plan.add(view, target(1, 5)).unwrap();
+        let refusal = plan.add(view, target(2, -1)).unwrap_err().to_string();
+        assert!(refusal.contains("weight: value should be between"), "{refusal}");
+    });
+    assert!(matches!(plan.commit().await, Err(ChangeError::Invalid(_))));
+    assert_eq!(*recorder.applied().borrow(), Revision::ZERO);
 }

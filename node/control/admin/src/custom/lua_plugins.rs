@@ -23,7 +23,7 @@ use http::StatusCode;
 use serde_json::{Map, Value, json};
 use std::{collections::BTreeMap, sync::Arc};
 use troop_api_types::plugins::{Plugin, PluginList, UploadedPlugin};
-use troop_catalog::{Catalog, PluginCode, PluginCodeError};
+use troop_catalog::{Catalog, PluginCode, PluginCodeError, Validated};
 use troop_runtime::blocking;
 use troop_schema::{Record, WriteContext};
 use troop_stdx::clock::now_ms;
@@ -287,12 +287,17 @@ fn check(files: &Files) -> Result<(), ApiError> {
 struct Change {
     /// The operations to commit. The list is empty if the uploaded code equals the stored code.
     ops: Vec<Op>,
+    validated: Validated,
     is_new: bool,
 }
 
 impl Change {
     fn of(ops: Vec<Op>) -> Self {
-        Change { ops, is_new: false }
+        Change {
+            ops,
+            validated: Validated::default(),
+            is_new: false,
+        }
     }
 }
 
@@ -328,6 +333,7 @@ fn prepare(
             .map_err(refused)?,
     );
     Ok(Change {
+        validated: next.vouch_for(view, &ops)?,
         ops,
         is_new: stored.is_none(),
     })
@@ -359,7 +365,7 @@ async fn write(
             catalog.check_code(view)?;
             let change = prepare(catalog, view)?;
             let mut plan = writer.plan(author, view.revision(), Reads::Plugins);
-            plan.add(view, change.ops)?;
+            plan.add_prepared(view, change.ops, &change.validated)?;
             Ok::<_, ApiError>((plan, change.is_new, view.revision()))
         });
         let (plan, is_new, since) = planning.await?;
