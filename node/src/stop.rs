@@ -37,12 +37,7 @@ pub async fn stop(
         () = tokio::time::sleep(times.notice) => {}
         () = shutdown.stopping() => {}
     }
-    if !cluster.is_edge()
-        && store
-            .members()
-            .iter()
-            .all(|member| member.id == cluster.node_id())
-    {
+    if !cluster.is_edge() && !store.has_other_members() {
         tokio::select! {
             _ = tokio::time::timeout(times.timeout, gateway.control.drain_open()) => {}
             () = shutdown.stopping() => {}

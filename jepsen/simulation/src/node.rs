@@ -8,7 +8,7 @@ use crate::{
 use anyhow::Result;
 use std::{
     rc::Rc,
-    sync::{Arc, LazyLock},
+    sync::{Arc, LazyLock, OnceLock},
     time::Duration,
 };
 use tokio::runtime::Handle;
@@ -121,7 +121,8 @@ fn process(machine: Machine, loaded: &Loaded) -> Process<'_> {
     }
 }
 
-struct Simulated<'a>(&'a Process<'a>);
+/// The cell receives the store when it is opened, because the simulation also reads and writes below the plans.
+struct Simulated<'a>(&'a Process<'a>, &'a OnceLock<Arc<RaftStore>>);
 
 impl Program for Simulated<'_> {
     type Plugins = ();
@@ -135,7 +136,8 @@ impl Program for Simulated<'_> {
         Ok(((), Schemas { catalog, descriptors }))
     }
 
-    fn store_opened(&mut self, _: &Arc<RaftStore>, advertise: String) -> Result<String> {
+    fn store_opened(&mut self, store: &Arc<RaftStore>, advertise: String) -> Result<String> {
+        self.1.get_or_init(|| Arc::clone(store));
         Ok(advertise)
     }
 
@@ -160,16 +162,15 @@ pub async fn start(machine: Machine, settings: Settings) -> Result<Result<Node, 
         token: settings.token,
         cluster_secret: Some(ClusterSecret::new(SECRET)),
     };
-    let (replica, proxy) = match troop_replica::start(process, joining, Simulated(process)).await? {
+    let opened = OnceLock::new();
+    let (replica, proxy) = match troop_replica::start(process, joining, Simulated(process, &opened)).await? {
         Started::Serving(replica, (), proxy) => (replica, proxy),
         Started::Ended(exit_reason) => return Ok(Err(exit_reason)),
     };
-    let cluster = replica.admin_cluster(
-        process,
-        replica.store.applied(),
-        Some(proxy.rollout_reports),
-        None,
-    );
+    let store = opened
+        .into_inner()
+        .expect("invariant: a serving node has opened its store");
+    let cluster = replica.admin_cluster(process, store.applied(), Some(proxy.rollout_reports), None);
     let options = Options {
         revision_headers: RevisionHeaders::Always,
         ..Options::default()
@@ -179,8 +180,8 @@ pub async fn start(machine: Machine, settings: Settings) -> Result<Result<Node, 
     let access = AccessControl::new(Arc::clone(&admin), AdminToken::generate());
     Ok(Ok(Node {
         cluster: Arc::clone(&replica.cluster),
-        store: Arc::clone(&replica.store),
-        records: EncryptedStore::new(replica.store.clone(), Keys::of(process.settings)),
+        store: Arc::clone(&store),
+        records: EncryptedStore::new(store, Keys::of(process.settings)),
         admin: Authenticated::new(admin, &access, false),
         _replica: Rc::new(replica),
     }))

@@ -21,7 +21,7 @@ use troop_gateway::{
 };
 use troop_replica::{Process, Replica};
 use troop_stdx::clock::now_s;
-use troop_store::{ReadView, Store as _, read};
+use troop_store::{ReadView, read};
 use troop_topics::Handlers;
 use troop_traffic::{Cause, ErrorKind, NodeCounts, Routing, Tally};
 use troop_writer::guards::{PendingChange, StoredGuard};
@@ -41,7 +41,7 @@ struct Traffic {
 impl MadeUpProxy {
     pub fn start(process: &Process<'_>, replica: &Replica) -> MadeUpProxy {
         let (node, records) = (replica.cluster.node_id(), Arc::clone(&replica.records));
-        replica.cluster.set_served(replica.store.applied());
+        replica.cluster.set_served(replica.store.readable().applied());
         let traffic = Arc::new(Traffic {
             node,
             counts: Mutex::new(NodeCounts::new(now_s())),

@@ -11,10 +11,9 @@ use troop_export::Exporter;
 use troop_gateway::{CertificateExpiry, CounterSnapshot, GatewayStatus, ResponseTimes, kong_metrics};
 use troop_kubernetes::supervision::Kubernetes;
 use troop_plugin_api::Node;
-use troop_raft_store::RaftStore;
+use troop_replica::StoreHandle;
 use troop_runtime::TaskSet;
 use troop_stdx::clock::now_ms;
-use troop_store::Store;
 use troop_telemetry::{Exposition, metric};
 use troop_traffic::latency;
 
@@ -25,7 +24,7 @@ pub struct Metrics {
     pub node: Node,
     pub gateway: GatewayStatus,
     pub cluster: Arc<Cluster>,
-    pub store: Arc<RaftStore>,
+    pub store: StoreHandle,
     pub tasks: TaskSet,
     pub exporter: Option<Arc<Exporter>>,
     pub backups: Arc<Backups>,
@@ -127,7 +126,7 @@ impl Metrics {
 
     fn write_history(&self, text: &mut Exposition) {
         // If the store cannot be read, `/status` reports it; the metric is omitted.
-        if let Ok(summary) = self.store.summary() {
+        if let Ok(summary) = self.store.readable().summary() {
             text.number(metric::HISTORY_EVENTS, summary.events_kept);
         }
     }

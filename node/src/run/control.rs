@@ -136,7 +136,7 @@ impl Control<'_> {
             node: self.plugins.node.clone(),
             gateway: self.proxy.gateway.status(),
             cluster: Arc::clone(&self.replica.cluster),
-            store: Arc::clone(&self.replica.store),
+            store: self.replica.store.clone(),
             tasks: self.process.tasks.clone(),
             exporter: self.proxy.exporter.clone(),
             backups: Arc::clone(&self.backups),

@@ -15,7 +15,7 @@ pub fn start_backups(process: &Process<'_>, replica: &Replica, target: Option<Ta
     let node = BackupNode::new(&replica.cluster, &replica.store);
     let backups = Backups::new(
         node,
-        replica.store.clone(),
+        replica.store.readable(),
         process.settings,
         target,
         process.background(),

@@ -235,8 +235,25 @@ impl TestCluster {
         let ops = vec![Op::Put { key, value }];
         until("a write is committed", || {
             let Node { cluster, runtime } = self.leader();
+            // The tests write entities, which the cluster's own writer refuses.
+            let txn = troop_store::Txn {
+                request: troop_store::RequestId {
+                    client: rand::random(),
+                    sequence: 0,
+                },
+                guards: Vec::new(),
+                ops: ops.clone(),
+                ensures: Vec::new(),
+                stamped_at_ms: troop_stdx::clock::now_ms(),
+                actor: "test".to_owned(),
+            };
+            let deadline = crate::records::writer::WRITE_DEADLINE;
             runtime
-                .block_on(cluster.writer.write(Vec::new(), ops.clone()))
+                .block_on(troop_store::WritableStore::propose(
+                    &*cluster.store,
+                    txn,
+                    deadline,
+                ))
                 .ok()
         });
     }

@@ -1,5 +1,6 @@
 //! Connects backups with the cluster and the store.
 
+use crate::store_handle::StoreHandle;
 use futures_util::{FutureExt as _, future::BoxFuture};
 use std::{io, sync::Arc};
 use troop_backup::{
@@ -23,7 +24,7 @@ pub struct BackupNode {
 }
 
 impl BackupNode {
-    pub fn new(cluster: &Arc<Cluster>, store: &Arc<RaftStore>) -> Arc<Self> {
+    pub fn new(cluster: &Arc<Cluster>, StoreHandle(store): &StoreHandle) -> Arc<Self> {
         Arc::new(BackupNode {
             cluster: Arc::clone(cluster),
             store: Arc::clone(store),

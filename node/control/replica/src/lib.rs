@@ -22,9 +22,11 @@ pub mod recover;
 mod replica;
 pub mod restore;
 mod start;
+mod store_handle;
 mod without_proxy;
 
 pub use process::{ExitReason, Process};
 pub use replica::{Replica, STOP_TIMEOUT};
 pub use start::{Joining, Program, Schemas, Started, start};
+pub use store_handle::StoreHandle;
 pub use without_proxy::WithoutProxy;

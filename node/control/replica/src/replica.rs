@@ -5,6 +5,7 @@ use crate::{
     encryption::AdminEncryption,
     leadership::leads,
     process::{ExitReason, Process},
+    store_handle::StoreHandle,
 };
 use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;
@@ -17,7 +18,6 @@ use troop_cluster::{
 };
 use troop_encryption::rewriter::Rewriter;
 use troop_gateway::sharing::rollout_reports::RolloutReports;
-use troop_raft_store::RaftStore;
 use troop_runtime::TaskSet;
 use troop_store::Revision;
 use troop_topics::{Exchange, keep_exchanging};
@@ -32,8 +32,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_millis(200);
 
 pub struct Replica {
     pub cluster: Arc<Cluster>,
-    /// The underlying store, which returns values as they are stored, possibly encrypted.
-    pub store: Arc<RaftStore>,
+    pub store: StoreHandle,
     /// The store that all readers and writers of the configuration use. It encrypts and decrypts values.
     pub records: Arc<ConfigStore>,
     pub encryption: Arc<Rewriter>,

@@ -9,6 +9,7 @@ use crate::{
     options,
     process::{ExitReason, Process},
     replica::Replica,
+    store_handle::StoreHandle,
 };
 use anyhow::{Context as _, Result};
 use std::{net::SocketAddr, sync::Arc};
@@ -163,7 +164,7 @@ async fn open(
     cluster_tasks::take_part(process, &cluster, found);
     Ok(Replica {
         cluster,
-        store,
+        store: StoreHandle(store),
         records,
         encryption,
         catalog,

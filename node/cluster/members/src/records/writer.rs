@@ -1,4 +1,5 @@
-//! Proposes transactions on the cluster's membership rows, each with a request id and a timestamp.
+//! Proposes transactions on the cluster's membership rows, each with a request id and a timestamp. Entities are
+//! refused, because only a plan may change them.
 
 use std::{
     sync::{
@@ -45,6 +46,18 @@ impl Writer {
         ops: Vec<Op>,
         ensures: Vec<Ensure>,
     ) -> Result<Outcome, ProposeError> {
+        let changes_entity = |op: &Op| match op {
+            Op::Put { key, .. } | Op::Delete { key } => !key.is_system(),
+            Op::Unstage { .. } => true,
+            // A rewrite only encrypts or decrypts what a row holds.
+            Op::Rewrite { .. } | Op::Emit { .. } | Op::CompactEvents { .. } => false,
+        };
+        if ops.iter().any(changes_entity) {
+            let actor = &self.actor;
+            return Err(ProposeError::Refused(format!(
+                "{actor} has changed an entity without a plan"
+            )));
+        }
         let request = RequestId {
             client: self.client,
             sequence: self.sequence.fetch_add(1, Ordering::Relaxed),
@@ -83,7 +96,29 @@ pub(crate) async fn wait_until_applied(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use troop_store::MemoryStore;
+    use troop_store::{Key, MemoryStore};
+
+    #[tokio::test]
+    async fn an_entity_is_refused_and_a_system_row_is_written() {
+        let writer = Writer::new(Arc::new(MemoryStore::new()), "test".to_owned());
+        let put = |key: Key| {
+            writer.write(
+                Vec::new(),
+                vec![Op::Put {
+                    key,
+                    value: "a".into(),
+                }],
+            )
+        };
+        assert!(matches!(
+            put(Key::record("services", b"a")).await,
+            Err(ProposeError::Refused(_))
+        ));
+        assert!(matches!(
+            put(Key::system("test", b"a")).await,
+            Ok(Outcome::Applied(_))
+        ));
+    }
 
     #[tokio::test]
     async fn a_node_that_is_behind_says_that_the_change_was_made() {
