@@ -84,23 +84,28 @@ impl Defaults<'_, '_> {
             (is_unset(value) && !(value.is_array() && needs_elements()))
                 || field.default.as_ref() == Some(value)
         };
-        if field.is_unlisted && record.get(name).is_none_or(is_unused) {
-            // In a PATCH body the empty value is kept, because it still has to overwrite the stored value.
-            if self.input_kind != InputKind::Partial {
-                record.remove(name);
+        let filled = match record.get_mut(name) {
+            None if field.is_unlisted => return Ok(()),
+            Some(value) if field.is_unlisted && is_unused(value) => {
+                // In a PATCH body the empty value is kept, because it still has to overwrite the stored value.
+                if self.input_kind != InputKind::Partial {
+                    record.remove(name);
+                }
+                return Ok(());
             }
-            return Ok(());
-        }
-        if !record.contains_key(name) {
-            let has_default = field.default_if.is_none_or(|condition| condition(record));
-            match self.missing(field) {
-                Some(value) if has_default => record.insert(name.to_owned(), value),
-                Some(_) => record.insert(name.to_owned(), Value::Null),
-                None => return Ok(()),
-            };
-        }
-        let value = record.get_mut(name).expect("invariant: inserted above if absent");
-        self.value(field, value).map_err(|error| match error {
+            Some(value) => self.value(field, value),
+            None => {
+                let has_default = field.default_if.is_none_or(|condition| condition(record));
+                let Some(default) = self.missing(field) else {
+                    return Ok(());
+                };
+                let mut value = if has_default { default } else { Value::Null };
+                let filled = self.value(field, &mut value);
+                record.insert(name.to_owned(), value);
+                filled
+            }
+        };
+        filled.map_err(|error| match error {
             // Kong: the error of a nested shorthand is reported without the path of its enclosing records.
             FieldError::Fields(inner) if matches!(field.kind, Kind::Record(_)) => inner,
             error => FieldErrors::of(name, error),

@@ -4,6 +4,7 @@ use crate::{
     check::Check,
     conversion::Conversion,
     field::{Field, Kind, Shape, Shorthand},
+    record::first_and_rest,
 };
 
 /// A base schema and the subschema that overrides it.
@@ -52,7 +53,7 @@ impl<'a> Layers<'a> {
 
     /// Returns the field at a path such as `config.redis.host`.
     pub(crate) fn field_at(&self, path: &str) -> Option<&'a Field> {
-        match path.split_once('.') {
+        match first_and_rest(path) {
             None => self.field(path),
             Some((head, rest)) => match &self.field(head)?.kind {
                 Kind::Record(shape) => Layers::plain(shape).field_at(rest),

@@ -416,7 +416,9 @@ fn merge(layers: Layers<'_>, mut change: Record, stored: &Record) -> Record {
 /// Adds deprecated field names, with the values of the new ones, at every depth.
 fn add_old_names(layers: Layers<'_>, record: &mut Record) {
     for (name, field) in layers.fields() {
-        if let (Kind::Record(shape), Some(Value::Object(inner))) = (&field.kind, record.get_mut(name)) {
+        if let Kind::Record(shape) = &field.kind
+            && let Some(Value::Object(inner)) = record.get_mut(name)
+        {
             add_old_names(Layers::plain(shape), inner);
         }
     }

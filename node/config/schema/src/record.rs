@@ -11,13 +11,19 @@ pub type Record = serde_json::Map<String, Value>;
 /// Returns the value at a path such as `config.redis.host`, or null if there is none.
 pub(crate) fn value_at<'a>(record: &'a Record, path: &str) -> &'a Value {
     const NOTHING: &Value = &Value::Null;
-    match path.split_once('.') {
+    match first_and_rest(path) {
         None => record.get(path).unwrap_or(NOTHING),
         Some((head, rest)) => match record.get(head) {
             Some(Value::Object(inner)) => value_at(inner, rest),
             _ => NOTHING,
         },
     }
+}
+
+/// Splits a path at its first dot. For a few bytes, this is much faster than `split_once`.
+pub(crate) fn first_and_rest(path: &str) -> Option<(&str, &str)> {
+    let dot = path.bytes().position(|byte| byte == b'.')?;
+    Some((&path[..dot], &path[dot + 1..]))
 }
 
 /// Returns all non-null values at a dotted path. Lists along the path and at its end are flattened.

@@ -226,11 +226,13 @@ struct Checks<'a> {
 
 impl Checks<'_> {
     fn run(&self, errors: &mut FieldErrors) {
+        let has_references = self.record.values().any(holds_vault_reference);
         for check in self.layers.checks() {
-            let unknown_yet = check
-                .paths()
-                .iter()
-                .any(|path| is_vault_reference(self.value(path)));
+            let unknown_yet = has_references
+                && check
+                    .paths()
+                    .iter()
+                    .any(|path| is_vault_reference(self.value(path)));
             if !unknown_yet && let Err(error) = self.validate(check, errors) {
                 errors.add_entity_error(error);
             }
@@ -256,6 +258,12 @@ impl Checks<'_> {
                 text::exclusive_sets(&[a, b])
             }),
             Check::Distinct(fields) => ensure(self.are_distinct(fields), || text::distinct(fields)),
+            // Most conditional checks forbid a field that is not set, so their conditions do not matter.
+            Check::Conditional {
+                then_field,
+                then_match,
+                ..
+            } if errors.is_empty() && self.is_unset_as_required(then_field, then_match) => Ok(()),
             Check::Conditional { then_field, .. } if self.is_replaced(then_field) => Ok(()),
             Check::Conditional {
                 if_field,
@@ -287,6 +295,14 @@ impl Checks<'_> {
                 validate.call(self.record)
             }
         }
+    }
+
+    /// Returns whether `conditions` ask only that the field at `path` is null, and it is.
+    fn is_unset_as_required(&self, path: &str, conditions: &Match) -> bool {
+        matches!(conditions.rules[..], [Rule::Eq(Value::Null)])
+            && !conditions.required
+            && self.value(path).is_null()
+            && self.layers.field_at(path).is_none_or(|field| !field.required)
     }
 
     /// Returns whether a sibling field that has a value is declared to stand [instead of](Field::instead_of) the field
@@ -359,6 +375,14 @@ impl Checks<'_> {
             .iter()
             .enumerate()
             .all(|(at, value)| !values[..at].contains(value))
+    }
+}
+
+/// Returns whether a value that a check can name is a vault reference. Checks do not look into lists.
+fn holds_vault_reference(value: &Value) -> bool {
+    match value {
+        Value::Object(members) => members.values().any(holds_vault_reference),
+        value => is_vault_reference(value),
     }
 }
 
