@@ -102,7 +102,7 @@ pub const BUGS: [Bug; 19] = [
         lasting: false,
         edits: &[Edit {
             file: "node/config/catalog/src/unique.rs",
-            good: "                None => prepared.guards.push(Guard::Absent(key)),\n",
+            good: "                None => prepared.guards.push(Guard::Absent(key.clone())),\n",
             bad: "                None => {}\n",
         }],
     },

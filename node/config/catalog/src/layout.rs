@@ -171,6 +171,14 @@ pub(crate) fn index_rows(entity: &Entity, record: &Record) -> Vec<(Key, IndexRow
     index_rows
 }
 
+/// The index rows that a write removes, and those that it adds.
+pub(crate) type IndexChanges = (Vec<Key>, Vec<(Key, IndexRow)>);
+
+pub(crate) fn index_changes(entity: &Entity, old: Option<&Record>, new: &Record) -> IndexChanges {
+    let old = old.map(|old| index_rows(entity, old)).unwrap_or_default();
+    difference(old, index_rows(entity, new))
+}
+
 fn unique_keys(entity: &Entity, record: &Record, index_rows: &mut Vec<(Key, IndexRow)>) {
     if entity.has_names_first() {
         unique_keys_alone(entity, record, index_rows);

@@ -1,7 +1,7 @@
 //! A prepared write: its operations, together with their preconditions (`guards`) and postconditions (`ensures`).
 
 use crate::{
-    layout::{self, IndexRow},
+    layout::{self, IndexChanges, IndexRow},
     level_marks,
     replacement::Unnamed,
     validated::Validated,
@@ -65,13 +65,22 @@ impl PreparedWrite {
 
     /// Writes a record and its new index rows, and removes those that only `old` had.
     pub(crate) fn put(&mut self, entity: &Entity, id: Uuid, old: Option<&Record>, new: &Record) {
+        self.put_indexed(entity, id, (old, new), layout::index_changes(entity, old, new));
+    }
+
+    /// Like [`PreparedWrite::put`], for a caller that has already worked out the index rows.
+    pub(crate) fn put_indexed(
+        &mut self,
+        entity: &Entity,
+        id: Uuid,
+        (old, new): (Option<&Record>, &Record),
+        (removed, written): IndexChanges,
+    ) {
         self.ops.push(Op::Put {
             key: layout::record(entity.name(), id),
             value: encode(new),
         });
         self.ops.extend(level_marks::of_write(entity, id, old, Some(new)));
-        let old = old.map(|old| layout::index_rows(entity, old)).unwrap_or_default();
-        let (removed, written) = layout::difference(old, layout::index_rows(entity, new));
         self.ops.extend(removed.into_iter().map(|key| Op::Delete { key }));
         self.ops
             .extend(written.into_iter().map(|(key, index_row)| Op::Put {

@@ -12,7 +12,7 @@ use crate::{
 };
 use serde_json::Value;
 use troop_schema::{Entity, Record};
-use troop_store::{Guard, ReadView};
+use troop_store::{Guard, Key, ReadView};
 use uuid::Uuid;
 
 impl Catalog {
@@ -20,23 +20,20 @@ impl Catalog {
         &self,
         view: &dyn ReadView,
         entity: &Entity,
-        old: Option<&Record>,
-        new: &Record,
+        written: &[(Key, IndexRow)],
         now_ms: u64,
         prepared: &mut PreparedWrite,
     ) -> Result<(), CatalogError> {
-        let old_rows = old.map(|old| layout::index_rows(entity, old)).unwrap_or_default();
-        let (_, written) = layout::difference(old_rows, layout::index_rows(entity, new));
         for (key, index_row) in written {
             let IndexRow::UniqueKey(values) = index_row else {
                 continue;
             };
-            match view.get(&key)? {
-                None => prepared.guards.push(Guard::Absent(key)),
+            match view.get(key)? {
+                None => prepared.guards.push(Guard::Absent(key.clone())),
                 Some(row) => {
                     let owner = Uuid::from_slice(&row.value).unwrap_or_default();
                     self.remove_expired(view, entity, owner, now_ms, prepared, || {
-                        CatalogError::Unique(values)
+                        CatalogError::Unique(values.clone())
                     })?;
                 }
             }

@@ -266,12 +266,13 @@ impl Catalog {
             }
             None => self.reserve_id(view, entity, id, now_ms, &mut prepared)?,
         }
-        self.reserve_unique_keys(view, entity, old, &record, now_ms, &mut prepared)?;
+        let index = layout::index_changes(entity, old, &record);
+        self.reserve_unique_keys(view, entity, &index.1, now_ms, &mut prepared)?;
         self.guard_parents(view, entity, old, &record, candidate.new_parent, &mut prepared)?;
         if self.depends_on_code(entity) {
             self.guard_code(&mut prepared);
         }
-        prepared.put(entity, id, old, &record);
+        prepared.put_indexed(entity, id, (old, &record), index);
         prepared.validated.note(&prepared.ops);
         prepared.record = self.show(entity, record, now_ms);
         self.put_names(view, entity, candidate.names.as_deref(), &mut prepared, context)?;
