@@ -36,6 +36,10 @@ impl RolloutSource for StoredRollout {
         Ok(stage.filter(|stage| stage.percent > 0))
     }
 
+    fn has_any(&self, view: &dyn ReadView) -> Result<bool, ViewError> {
+        Ok(!StoredGuard::rollouts(view)?.is_empty())
+    }
+
     fn change(
         &self,
         view: &dyn ReadView,

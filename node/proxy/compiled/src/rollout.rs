@@ -24,6 +24,11 @@ pub trait RolloutSource: Send + Sync {
     /// Returns the current stage of the running roll-out, or `None` if this node is not part of one.
     fn stage(&self, view: &dyn ReadView) -> Result<Option<RolloutStage>, ViewError>;
 
+    /// Returns whether any roll-out is pending, also one in which this node takes no part.
+    fn has_any(&self, _view: &dyn ReadView) -> Result<bool, ViewError> {
+        Ok(true)
+    }
+
     /// Returns the pending change of the roll-out identified by `revision`, or `None` if that roll-out has ended.
     fn change(
         &self,
@@ -72,6 +77,20 @@ pub struct RolloutContext {
     /// The id of the roll-out that this process last recorded on disk. That roll-out may be served again after another
     /// roll-out has temporarily taken its place.
     pub noted: Mutex<Option<Uuid>>,
+    /// The last reviewed revision, if no roll-out was pending then.
+    pub idle_at: Mutex<Option<Revision>>,
+}
+
+/// Returns whether `page` continues after `since`, and each of its revisions changes an entity.
+fn changes_entities_throughout(since: Revision, page: &EventPage) -> bool {
+    let changes = page
+        .events
+        .iter()
+        .filter(|event| matches!(event.body, troop_store::EventBody::Crud { .. }));
+    let reached = changes.fold(since.get(), |reached, event| {
+        reached + u64::from(event.revision.get() == reached + 1)
+    });
+    reached > since.get() && reached == page.upto.get()
 }
 
 pub(crate) struct Attempt {
@@ -97,6 +116,15 @@ impl RolloutContext {
         view: &dyn ReadView,
         page: &EventPage,
     ) -> Result<(), ViewError> {
+        // A roll-out begins with a revision that changes no entity, so other revisions need no search of the store.
+        let mut idle_at = self.idle_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_still_idle = idle_at
+            .take()
+            .is_some_and(|since| changes_entities_throughout(since, page));
+        if current.is_none() && (is_still_idle || !self.options.source.has_any(view)?) {
+            *idle_at = Some(page.upto);
+            return Ok(());
+        }
         let stage = self.options.source.stage(view)?;
         if let Some(attempt) = current {
             let is_overwritten = attempt

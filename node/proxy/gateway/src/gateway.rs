@@ -352,6 +352,7 @@ impl Gateway {
             closed_ports: Box::new(move || open_ports.warnings(Revision::ZERO)),
             status: watch::Sender::new(None),
             noted: Default::default(),
+            idle_at: Default::default(),
         });
         context.status.subscribe()
     }
