@@ -20,6 +20,7 @@ use rocksdb::{
     ReadOptions, WriteBatch, checkpoint::Checkpoint,
 };
 use std::{
+    collections::BTreeMap,
     fs, io,
     path::{Path, PathBuf},
     sync::{Arc, PoisonError, RwLock},
@@ -76,6 +77,8 @@ pub struct OpenState {
     /// scans can start after this key. Otherwise each step of a history compaction would iterate over the tombstones of
     /// the earlier steps, up to a million in one revision.
     last_removed_event: RwLock<Option<Bytes>>,
+    /// The values of the table `Meta` as they were last written. It has a few keys, and each entry reads several of them.
+    meta: RwLock<BTreeMap<Bytes, Bytes>>,
 }
 
 impl StateDb {
@@ -234,6 +237,7 @@ impl OpenState {
             dir,
             is_read_only: false,
             last_removed_event: RwLock::default(),
+            meta: RwLock::default(),
         })
     }
 
@@ -248,12 +252,16 @@ impl OpenState {
             dir: dir.clone(),
             is_read_only: true,
             last_removed_event: RwLock::default(),
+            meta: RwLock::default(),
         })
     }
 
     /// Writes all changes as one batch, unsynced.
     pub fn write(&self, changes: Changes) -> Result<(), DiskError> {
         let (mut batch, mut removed_event) = (WriteBatch::default(), None);
+        let (mut meta, cached) = (Vec::new(), || {
+            self.meta.write().unwrap_or_else(PoisonError::into_inner)
+        });
         for ((table, key), value) in changes {
             match &value {
                 Some(value) => batch.put_cf(self.family(table), &key, value),
@@ -261,9 +269,14 @@ impl OpenState {
             }
             if table == Table::Events && value.is_none() {
                 removed_event = Some(key);
+            } else if table == Table::Meta {
+                // Until the write has succeeded, readers must ask the database.
+                cached().remove(&key);
+                meta.extend(value.map(|value| (key, value)));
             }
         }
         self.db.write(batch).map_err(database("write", self.dir.path()))?;
+        cached().extend(meta);
         if removed_event.is_some() {
             *self
                 .last_removed_event
@@ -275,6 +288,7 @@ impl OpenState {
 
     /// Writes key-value pairs from a snapshot, bypassing the write-ahead log. Call [`OpenState::flush`] afterwards.
     pub fn load(&self, table: Table, pairs: Vec<Pair>) -> Result<(), DiskError> {
+        self.meta.write().unwrap_or_else(PoisonError::into_inner).clear();
         let mut batch = WriteBatch::default();
         for (key, value) in pairs {
             batch.put_cf(self.family(table), key, value);
@@ -375,6 +389,11 @@ impl OpenState {
 
 impl StateView for OpenState {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StateError> {
+        if table == Table::Meta
+            && let Some(value) = self.meta.read().unwrap_or_else(PoisonError::into_inner).get(key)
+        {
+            return Ok(Some(value.clone()));
+        }
         let value = self
             .db
             .get_pinned_cf(self.family(table), key)
