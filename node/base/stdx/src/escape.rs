@@ -38,7 +38,11 @@ fn needs_escape(letter: char) -> bool {
 }
 
 fn escaped_if(text: &str, needs_escape: impl Fn(char) -> bool) -> Cow<'_, str> {
-    if !text.contains(&needs_escape) {
+    // Without an early exit, the compiler checks many bytes at once.
+    let is_printable_ascii = text
+        .bytes()
+        .fold(true, |so_far, byte| so_far & (b' '..=b'~').contains(&byte));
+    if is_printable_ascii || !text.contains(&needs_escape) {
         return Cow::Borrowed(text);
     }
     let mut out = String::with_capacity(text.len());

@@ -3,9 +3,9 @@
 //! line that was changed, removed or inserted later breaks the chain, except at the end of the log.
 
 use crate::calendar::write_iso;
+use aws_lc_rs::digest::{SHA256, digest};
 use serde::Serialize;
 use serde_json::Value;
-use sha2::{Digest as _, Sha256};
 use thiserror::Error;
 
 /// The text that precedes the hash at the end of a line. The hash has `HASH_DIGITS` hexadecimal digits.
@@ -160,7 +160,7 @@ fn split(line: &str) -> Option<(&str, &str)> {
 }
 
 fn hash_of(text: &str) -> String {
-    hex::encode(Sha256::digest(text))
+    hex::encode(digest(&SHA256, text.as_bytes()))
 }
 
 #[cfg(test)]
