@@ -33,7 +33,7 @@ fn survives_crashes(operation: &str, machine: usize, stride: usize) {
 
 #[test]
 fn the_guarantees_hold_under_random_faults_and_a_seed_gives_the_same_trace_twice() {
-    let [first, again, one, other] = ["random/2", "random/2", "write/1", "write/2"].map(passes);
+    let [first, again, one, other] = ["random/3", "random/3", "write/1", "write/2"].map(passes);
     assert!(
         first["crashes"].as_u64() >= Some(10) && first["writes"].as_u64() >= Some(50),
         "{first}"

@@ -16,7 +16,11 @@ use rcgen::{
 };
 use rustls_pki_types::{CertificateDer, CertificateSigningRequestDer, pem::PemObject};
 use serde::{Deserialize, Serialize};
-use std::{fmt, time::Duration};
+use std::{
+    fmt,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
 use thiserror::Error;
 use troop_store::codec;
 use uuid::Uuid;
@@ -75,11 +79,12 @@ struct Stored {
 }
 
 /// The cluster's certificate authority, including its private key.
+#[derive(Clone)]
 pub struct Authority {
     cluster_id: Uuid,
     certificate_pem: String,
     certificate: CertificateDer<'static>,
-    issuer: Issuer<'static, KeyPair>,
+    issuer: Arc<Issuer<'static, KeyPair>>,
 }
 
 impl Authority {
@@ -97,7 +102,7 @@ impl Authority {
             cluster_id,
             certificate_pem: certificate.pem(),
             certificate: certificate.into(),
-            issuer: Issuer::new(params, key),
+            issuer: Arc::new(Issuer::new(params, key)),
         })
     }
 
@@ -158,6 +163,18 @@ impl Authority {
     }
 
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, AuthorityError> {
+        // The duties of a node read the authority every second, and parsing a key includes a multiplication on the curve.
+        static LAST: Mutex<Option<(Vec<u8>, Authority)>> = Mutex::new(None);
+        let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, authority)) = last.as_ref().filter(|(known, _)| known == bytes) {
+            return Ok(authority.clone());
+        }
+        let authority = Authority::parse(bytes)?;
+        *last = Some((bytes.to_vec(), authority.clone()));
+        Ok(authority)
+    }
+
+    fn parse(bytes: &[u8]) -> Result<Self, AuthorityError> {
         let (version, payload) = bytes
             .split_first()
             .ok_or_else(|| AuthorityError::Damaged("it is empty".into()))?;
@@ -170,7 +187,7 @@ impl Authority {
         let key = KeyPair::from_pem(stored.key_pem.expose()).map_err(damaged)?;
         Ok(Authority {
             cluster_id: stored.cluster_id,
-            issuer: Issuer::from_ca_cert_der(&certificate, key).map_err(damaged)?,
+            issuer: Arc::new(Issuer::from_ca_cert_der(&certificate, key).map_err(damaged)?),
             certificate_pem: stored.certificate_pem,
             certificate,
         })
