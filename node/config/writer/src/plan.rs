@@ -148,7 +148,8 @@ impl Plan {
     /// Applies the change and returns its revision, or `None` if a concurrent write changed data that the plan had
     /// read. A dry run returns the revision that it was planned on.
     pub async fn commit(mut self) -> Result<Option<Revision>, ChangeError> {
-        let committed = self.check_and_propose().await;
+        // The box keeps the future of every endpoint that writes small, and so cheap to move.
+        let committed = Box::pin(self.check_and_propose()).await;
         if !matches!(committed, Ok(Some(_)) | Err(ChangeError::Unknown { .. })) {
             self.staging.discard().await;
         }

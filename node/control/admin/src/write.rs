@@ -102,7 +102,7 @@ impl ApiContext {
             served,
         })?;
         if request.wants_impact() {
-            response = self.with_impact(response, attempt.ops).await?;
+            response = Box::pin(self.with_impact(response, attempt.ops)).await?;
         }
         attempt.warnings.attach_to(&mut response);
         Ok(response)
@@ -142,7 +142,7 @@ impl ApiContext {
             written,
             Ok((Attempt { prepared: None, .. }, _)) | Err(ApiError::NotFound)
         );
-        if has_nothing && is_delete && self.withdraw_deleted(request, prepare).await? {
+        if has_nothing && is_delete && Box::pin(self.withdraw_deleted(request, prepare)).await? {
             return Ok(Attempt {
                 revision: read(&*self.whole_store, |view| view.revision()),
                 ..Attempt::default()
@@ -164,7 +164,7 @@ impl ApiContext {
         view: &dyn ReadView,
         context: &mut WriteContext<'_>,
         prepare: &impl PrepareWrite,
-    ) -> Result<(Option<Plan>, Attempt), ApiError> {
+    ) -> Result<(Option<Box<Plan>>, Attempt), ApiError> {
         if let Some(stored) = self.stored_response(request, view)? {
             return Ok((None, Attempt::repeated(stored)));
         }
@@ -188,13 +188,14 @@ impl ApiContext {
             attempt.ops.clone_from(&prepared.ops);
         }
         let plan = self.writer().plan_write(view, request.author(), prepared)?;
-        Ok((Some(plan), attempt))
+        // The plan is large, and passes through several futures.
+        Ok((Some(Box::new(plan)), attempt))
     }
 
     async fn completed(
         &self,
         request: &ApiRequest,
-        planned: Result<(Option<Plan>, Attempt), ApiError>,
+        planned: Result<(Option<Box<Plan>>, Attempt), ApiError>,
     ) -> Prepared<Attempt, ApiError> {
         let (plan, mut attempt) = match planned {
             Ok(planned) => planned,
@@ -206,7 +207,7 @@ impl ApiContext {
                     .complete(request, &mut plan, &prepared.record, &mut attempt.warnings)
                     .await
                 {
-                    Ok(()) => Prepared::Write(plan, attempt),
+                    Ok(()) => Prepared::Write(*plan, attempt),
                     Err(error) => Prepared::Nothing(Err(error)),
                 }
             }
