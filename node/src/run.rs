@@ -92,6 +92,7 @@ fn run(loaded: &Loaded, prepared: Prepared) -> Result<ExitReason> {
         tracing::warn!("{warning}");
     }
     crate::host::allocator::purge_in_background();
+    crate::host::allocator::serve_count();
     // An error means that the same provider is installed already.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let raft = runtime("raft", troop_raft_store::options::RUNTIME_THREADS)?;

@@ -1,16 +1,16 @@
 //! What a proxied request costs in allocations and system calls, for each version of HTTP. Unlike time, these counts do not
 //! depend on the machine. A ceiling rises only for a reason that the commit gives.
 //!
-//! One client sends one request after the other, so no two requests share a system call. Timers add to both counts, and more
-//! so on a busy machine, so the lowest count of several rounds is taken.
+//! One client sends one request after the other, so no two requests share a system call. The system calls are those of the
+//! worker's thread, and the allocations are counted for each request.
 
-use crate::write_cost::allocations;
 use serde_json::json;
 use std::{cell::LazyCell, fs, net::SocketAddr, path::Path, process::Command};
 use tempfile::TempDir;
 use tokio::{net::TcpStream, runtime::Runtime};
 use troop_test_kit::http3::{self, Http3Client};
 use troop_tests::{
+    allocations::{Allocations, per_operation},
     http_server::{HttpServer, response},
     node::Node,
     ports,
@@ -19,15 +19,15 @@ use troop_tests::{
 };
 
 const REQUESTS: u32 = 200;
-/// Rounds are repeated until the counts are below their ceilings, which on an idle machine takes one round.
-const ROUNDS_MAX: usize = 30;
+/// The first requests open connections and fill caches, and are not counted.
+const WARM_REQUESTS: u32 = 20;
 const LARGE_BYTES: usize = 4 << 20;
 
 /// The name of each workload, with its ceilings for allocations and for system calls. HTTP/3 has the widest margin, because
 /// timing decides how many acknowledgements travel in packets of their own.
 const CEILINGS: [(&str, [f64; 2]); 4] = [
-    ("HTTP/1.1", [1.0, 4.3]),
-    ("a new connection", [17.0, 10.5]),
+    ("HTTP/1.1", [0.0, 4.3]),
+    ("a new connection", [16.0, 10.5]),
     ("HTTP/2", [11.0, 4.3]),
     ("HTTP/3", [21.0, 6.5]),
 ];
@@ -51,6 +51,8 @@ fn a_request_stays_below_its_ceilings_of_allocations_and_system_calls() {
         // The headers with latencies change more often on a busy machine, and each change allocates.
         ("headers", "server_tokens, X-Kong-Request-Id"),
         ("proxy_access_log", "off"),
+        // A sampled request allocates four times, and at this rate most requests would be sampled.
+        ("request_sample", "off"),
     ];
     let (mut node, mut strace) = (Node::new("node", &settings), Command::new("strace"));
     // Each thread gets a file with a line for each call. How often a thread waits depends on the timing, so that is left out.
@@ -62,6 +64,8 @@ fn a_request_stays_below_its_ceilings_of_allocations_and_system_calls() {
         "--output",
     ]);
     strace.arg(traces.path().join("calls"));
+    let allocations = Allocations::open();
+    strace.envs([allocations.variable()]);
     node.start_under(strace);
     node.wait_healthy();
     let origin = HttpServer::start(|request| {
@@ -98,7 +102,7 @@ fn a_request_stays_below_its_ceilings_of_allocations_and_system_calls() {
     ];
     let mut exceeded = Vec::new();
     for (client, (name, ceilings)) in clients.into_iter().zip(CEILINGS) {
-        let counts = per_request(&node, traces.path(), ceilings, client);
+        let counts = per_request(&node, traces.path(), &allocations, client);
         println!("{name}: {counts:?} allocations and system calls");
         assert!(counts[1] >= 3.0, "strace has missed calls of {name}");
         if counts[0] > ceilings[0] || counts[1] > ceilings[1] {
@@ -120,30 +124,17 @@ fn a_request_stays_below_its_ceilings_of_allocations_and_system_calls() {
     );
 }
 
-/// The allocations are those of the whole process, less what reading them and an equally long pause cost.
-fn per_request(node: &Node, traces: &Path, ceilings: [f64; 2], send: &mut dyn FnMut() -> u16) -> [f64; 2] {
-    let mut lowest = [f64::MAX; 2];
-    for _ in 0..ROUNDS_MAX {
-        let (before, calls_before, started) = (
-            allocations(node),
-            worker_calls(node, traces),
-            std::time::Instant::now(),
-        );
-        (0..REQUESTS).for_each(|_| assert_eq!(send(), 200));
-        let (took, calls, after) = (
-            started.elapsed(),
-            worker_calls(node, traces) - calls_before,
-            allocations(node),
-        );
-        std::thread::sleep(took);
-        let allocated = (after - before).saturating_sub(allocations(node) - after);
-        let counts = [allocated as f64, calls as f64].map(|count| count / f64::from(REQUESTS));
-        lowest = [0, 1].map(|at| lowest[at].min(counts[at]));
-        if lowest[0] <= ceilings[0] && lowest[1] <= ceilings[1] {
-            break;
-        }
-    }
-    lowest
+fn per_request(
+    node: &Node,
+    traces: &Path,
+    allocations: &Allocations,
+    send: &mut dyn FnMut() -> u16,
+) -> [f64; 2] {
+    (0..WARM_REQUESTS).for_each(|_| assert_eq!(send(), 200));
+    let calls_before = worker_calls(node, traces);
+    let [allocated] = per_operation([allocations], REQUESTS.into(), |_| assert_eq!(send(), 200));
+    let calls = worker_calls(node, traces) - calls_before;
+    [allocated as f64, calls as f64 / f64::from(REQUESTS)]
 }
 
 fn worker_calls(node: &Node, traces: &Path) -> usize {

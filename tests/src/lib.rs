@@ -14,6 +14,7 @@
 //! Failures are panics that carry the facts.
 
 pub mod admin;
+pub mod allocations;
 pub mod background;
 pub mod browser;
 pub mod cluster;

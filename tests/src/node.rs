@@ -195,11 +195,16 @@ impl Node {
         self.start_under(shell);
     }
 
-    /// Starts the process as the argument of another program, which has to become that process.
+    /// Starts the process as the argument of another program, which has to become that process. The process
+    /// gets only the environment variables that were set on `other`.
     pub fn start_under(&mut self, mut other: Command) {
         let node = self.command();
         other.arg(node.get_program()).args(node.get_args());
-        other.env_clear().current_dir(self.home.path());
+        let own = other
+            .get_envs()
+            .filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned())));
+        let own = Vec::from_iter(own);
+        other.env_clear().envs(own).current_dir(self.home.path());
         self.spawn(other, &[]);
     }
 

@@ -4,16 +4,25 @@
 #[cfg(not(without_jemalloc))]
 pub use super::jemalloc::{purge, purge_in_background};
 
+use std::os::unix::net::UnixDatagram;
+
 #[cfg_attr(debug_assertions, global_allocator)]
 static COUNTING: &stats_alloc::StatsAlloc<std::alloc::System> = &stats_alloc::INSTRUMENTED_SYSTEM;
 
-/// Returns a comment line for the end of `/metrics` with the number of allocations so far. It is empty in an optimised
-/// build.
-pub fn metrics_comment() -> String {
-    match COUNTING.stats() {
-        counts if counts.allocations == 0 => String::new(),
-        counts => format!("# allocations {}\n", counts.allocations + counts.reallocations),
-    }
+/// In a debug build, answers each datagram on the Unix socket that the variable `ALLOCATIONS_SOCKET` names with the number
+/// of allocations so far. That allocates nothing itself, so a test can count a single request.
+pub fn serve_count() {
+    let path = std::env::var_os("ALLOCATIONS_SOCKET").filter(|_| cfg!(debug_assertions));
+    let Some(socket) = path.and_then(|path| UnixDatagram::bind(path).ok()) else {
+        return;
+    };
+    std::thread::spawn(move || {
+        while let Ok((_, asker)) = socket.recv_from(&mut [0]) {
+            let counts = COUNTING.stats();
+            let count = (counts.allocations + counts.reallocations) as u64;
+            let _gone = socket.send_to_addr(&count.to_le_bytes(), &asker);
+        }
+    });
 }
 
 /// Does nothing, because the system allocator decides by itself when to return free pages.

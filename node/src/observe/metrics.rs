@@ -71,7 +71,7 @@ impl Metrics {
             plugin.report(&self.node, &mut text);
         }
         troop_lua::report_metrics(&mut text);
-        text.finish() + &crate::host::allocator::metrics_comment()
+        text.finish()
     }
 
     fn write_services(&self, verdict: &Verdict, text: &mut Exposition) {
