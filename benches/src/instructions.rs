@@ -1,4 +1,4 @@
-//! Instructions per proxied request in user space. Other processes do not influence this figure.
+//! Instructions per proxied request, and per write, in user space. Other processes do not influence this figure.
 //!
 //! Counts N requests, then 2N. The difference is the cost of N requests without anything that happens once.
 //! The kernel is not included; troop and nginx make the same four or five system calls per request.
@@ -26,11 +26,13 @@ use std::{
 const CONNECTIONS: usize = 16;
 /// Requests before counting.
 const WARM_REQUESTS: usize = 1_000;
+const WARM_WRITES: usize = 50;
+const WRITES: usize = 1_000;
 
 /// Counts troop, and nginx unless disabled.
-pub fn measure(troop: &Path, args: &InstructionsArgs, report: &mut Report) -> Result<()> {
+pub fn measure(program: &Path, args: &InstructionsArgs, report: &mut Report) -> Result<()> {
     let origin = origin::start(machine::cores())?;
-    let (troop, [keyed, advanced, five]) = of_troop(troop, origin, args)?;
+    let (troop, [keyed, advanced, five]) = of_troop(program, origin, args)?;
     let note = format!("{:.0} more in other threads", troop.elsewhere);
     report.count(
         "user instructions per request",
@@ -65,6 +67,13 @@ pub fn measure(troop: &Path, args: &InstructionsArgs, report: &mut Report) -> Re
         five,
         "",
         "instructions_per_request_five_plugins",
+        "",
+    );
+    report.count(
+        "user instructions per write of a service, all threads",
+        per_write(program, args)?,
+        "",
+        "instructions_per_write",
         "",
     );
     if !args.without_nginx {
@@ -124,6 +133,27 @@ fn of_troop(troop: &Path, origin: SocketAddr, args: &InstructionsArgs) -> Result
     node.add_route_with_five_plugins(request_kind::JWT_SECRET)?;
     let five = count_kind(RequestKind::FivePlugins, "hot-five-plugins.md")?;
     Ok((plain, [keyed, advanced, five]))
+}
+
+/// Counts all threads of a single node, while one client creates one service after the other.
+fn per_write(troop: &Path, args: &InstructionsArgs) -> Result<f64> {
+    let dir = tempfile::tempdir()?;
+    let files = Files::of("writes", dir.path(), args)?;
+    let mut callgrind = Callgrind::new(&files.0);
+    let setup = Setup {
+        prefix: callgrind.prefix(),
+        ..Setup::on_proxy_core(troop)
+    };
+    let node = Node::create(&setup, dir.path())?;
+    let mut admin = node.admin()?;
+    let mut write = |number: usize| {
+        let service = serde_json::json!({"name": format!("s-{number}"), "host": "localhost"});
+        admin.post("/services", &service).map(drop)
+    };
+    (0..WARM_WRITES).try_for_each(&mut write)?;
+    callgrind.zero(node.program.pid())?;
+    (WARM_WRITES..WARM_WRITES + WRITES).try_for_each(&mut write)?;
+    Ok(callgrind.dump(node.program.pid())?.total() as f64 / WRITES as f64)
 }
 
 fn of_nginx(origin: SocketAddr, args: &InstructionsArgs) -> Result<Cost> {
