@@ -21,6 +21,7 @@ use crate::{
 };
 use bytes::Bytes;
 use serde::Serialize;
+use std::collections::BTreeSet;
 use xxhash_rust::xxh3::xxh3_128;
 
 /// For how many log entries a request's outcome is kept to recognize retries. That is half a minute at 3,000 writes a
@@ -72,6 +73,7 @@ pub fn continue_at(
         summary: *summary,
         revision,
         ordinal: 0,
+        absent: BTreeSet::new(),
     };
     execution.emit(EventBody::Broadcast {
         channel: RESTORED_CHANNEL.to_owned(),
@@ -147,7 +149,12 @@ fn attempt(
             return Ok(Err(FailedCondition::Guard(at as u32)));
         }
     }
+    let absent = txn.guards.iter().filter_map(|guard| match guard {
+        Guard::Absent(key) => Some(key),
+        _ => None,
+    });
     let mut execution = TxnExecution {
+        absent: absent.collect(),
         overlay: Overlay::new(base),
         summary: before,
         revision,
@@ -194,6 +201,8 @@ struct TxnExecution<'a> {
     summary: StateSummary,
     revision: Revision,
     ordinal: u32,
+    /// The rows that a guard has just found absent, and that have not been written since.
+    absent: BTreeSet<&'a Key>,
 }
 
 impl TxnExecution<'_> {
@@ -283,6 +292,7 @@ impl TxnExecution<'_> {
 
     /// Writes a row, and adds it to the digest.
     fn store(&mut self, key: &Key, row: &Row) -> Result<(), StateError> {
+        self.absent.remove(key);
         let bytes = encode(Table::Rows, Kind::Row, key.as_bytes(), row)?;
         self.summary.digest = self
             .summary
@@ -302,6 +312,9 @@ impl TxnExecution<'_> {
 
     /// Returns the stored row and subtracts it from the digest.
     fn take(&mut self, key: &Key) -> Result<Option<Row>, StateError> {
+        if self.absent.contains(key) {
+            return Ok(None);
+        }
         let Some(bytes) = self.overlay.get(Table::Rows, key.as_bytes())? else {
             return Ok(None);
         };

@@ -42,7 +42,7 @@ pub(crate) struct Reservation(Arc<ConfigBudget>, u64);
 impl Growth {
     pub fn of(store: &dyn Store, ops: &[Op]) -> Result<Self, ProposeError> {
         let mut growth = Growth::default();
-        read(store, |view| growth.add(store, view, ops))?;
+        read(store, |view| growth.add(store, view, ops, |_| false))?;
         Ok(growth)
     }
 
@@ -57,11 +57,13 @@ impl Growth {
         move || SHARE.sync_scope(share, work)
     }
 
+    /// `is_absent` may spare the read of a row that is known not to exist.
     pub(crate) fn add(
         &mut self,
         store: &dyn Store,
         view: &dyn ReadView,
         ops: &[Op],
+        is_absent: impl Fn(&Key) -> bool,
     ) -> Result<(), ProposeError> {
         let Some(budget) = store.budget() else {
             return Ok(());
@@ -79,6 +81,7 @@ impl Growth {
             self.added_bytes += bytes;
             self.removed_bytes += match self.written.insert(key.clone(), bytes) {
                 Some(earlier) => earlier,
+                None if is_absent(key) => 0,
                 None => {
                     let stored = view.get(key).map_err(unreadable)?;
                     budget.bytes_of(entity, stored.as_ref().map(|row| &row.value[..]))

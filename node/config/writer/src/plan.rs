@@ -22,7 +22,9 @@ use dependencies::{Dependencies, guarded_key};
 use staging::Staging;
 use std::{mem::take, sync::Arc, time::Duration};
 use troop_catalog::{Conditions, PreparedWrite, Validated};
-use troop_store::{FailedCondition, Guard, Op, Outcome, ProposeError, ReadView, Revision, Store, Txn, read};
+use troop_store::{
+    FailedCondition, Guard, Key, Op, Outcome, ProposeError, ReadView, Revision, Store, Txn, read,
+};
 
 /// The default timeout for committing a plan. It is generous: a hundred thousand consumers with their keys are applied
 /// in a few seconds.
@@ -128,7 +130,10 @@ impl Plan {
                 managed::refuse_changes(registry, view, &ops)?;
             }
         }
-        self.growth.add(&*self.writer.store, view, &ops)?;
+        // The write of a single entity begins with the guard for its id.
+        let first = self.dependencies.conditions.guards.first();
+        let is_absent = |key: &Key| matches!(first, Some(Guard::Absent(absent)) if absent == key);
+        self.growth.add(&*self.writer.store, view, &ops, is_absent)?;
         self.dependencies.note(&ops);
         self.staging.push(ops);
         Ok(())

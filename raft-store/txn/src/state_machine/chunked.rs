@@ -74,6 +74,7 @@ impl ChunkedApply {
     pub fn apply_next(&mut self, batch: &mut Overlay<'_>) -> Result<Option<Outcome>, StateError> {
         let revision = Revision::new(self.index);
         let mut execution = TxnExecution {
+            absent: std::collections::BTreeSet::new(),
             overlay: Overlay::new(batch),
             summary: self.summary,
             revision,
