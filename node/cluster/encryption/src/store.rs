@@ -5,7 +5,7 @@
 use crate::{
     key_ring::Keys,
     transaction::{PART_GROWTH_BYTES, encrypted},
-    view::DecryptedView,
+    view::{DecryptedView, is_plain},
 };
 use futures_util::future::BoxFuture;
 use std::{
@@ -106,7 +106,7 @@ impl Store for EncryptedStore {
 
     fn events(&self, after: Revision, limit: usize) -> Result<EventPage, EventsError> {
         let EventPage { events, upto } = self.store.events(after, limit)?;
-        if events.is_empty() {
+        if events.iter().all(is_plain) {
             return Ok(EventPage { events, upto });
         }
         let events = read(&*self.store, |view| {

@@ -18,6 +18,19 @@ pub struct DecryptedView<'a> {
     ring: OnceCell<Arc<KeyRing>>,
 }
 
+/// Returns whether an event has no encrypted value, so that it can be passed on without a view of the store.
+pub(crate) fn is_plain(event: &Event) -> bool {
+    match &event.body {
+        EventBody::Crud {
+            entity, old_entity, ..
+        } => entity
+            .iter()
+            .chain(old_entity)
+            .all(|value| number_in(value).is_none()),
+        EventBody::Broadcast { data, .. } => number_in(data).is_none(),
+    }
+}
+
 impl<'a> DecryptedView<'a> {
     pub fn new(view: &'a dyn ReadView, keys: &'a Keys) -> Self {
         DecryptedView {
