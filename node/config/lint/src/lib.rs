@@ -18,6 +18,7 @@ mod values;
 mod warning;
 
 pub use document::of_document;
+pub use relations::CHECKED;
 pub use stored::{FullPass, Written};
 pub use troop_model::Subject;
 pub use values::of_record;

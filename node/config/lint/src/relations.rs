@@ -21,7 +21,7 @@ use troop_schema::{Code, Effect, Meaning, Record, Registry};
 use uuid::Uuid;
 
 /// The entity types that are linted as part of a configuration model.
-pub(crate) const CHECKED: [&str; 6] = [
+pub const CHECKED: [&str; 6] = [
     "services",
     "routes",
     "plugins",

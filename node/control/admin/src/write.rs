@@ -223,7 +223,7 @@ impl ApiContext {
             matches!(request.method, Method::POST | Method::PUT) && prepared.unnamed != Unnamed::Kept;
         // A warning may quote values that the client sent, but never a stored secret. So only an entity that the client
         // sent in full is checked before masking.
-        let of_sent = is_sent.then(|| Warnings::of_write(self, prepared));
+        let of_sent = is_sent.then(|| Warnings::of_write(self, request, prepared));
         if self.role.limits().is_some_and(|rights| !rights.secrets) {
             masked_write(
                 self.registry(),
@@ -231,7 +231,7 @@ impl ApiContext {
                 is_sent.then(|| request.payload.fields()),
             );
         }
-        of_sent.unwrap_or_else(|| Warnings::of_write(self, prepared))
+        of_sent.unwrap_or_else(|| Warnings::of_write(self, request, prepared))
     }
 
     /// Aborts any pending rollout that would create the entity that this request deletes. Returns whether there was

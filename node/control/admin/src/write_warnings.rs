@@ -47,7 +47,7 @@ pub(crate) enum Findings {
 }
 
 impl Warnings {
-    pub(crate) fn of_write(api: &ApiContext, prepared: &mut PreparedWrite) -> Self {
+    pub(crate) fn of_write(api: &ApiContext, request: &ApiRequest, prepared: &mut PreparedWrite) -> Self {
         let Some(entity) = written_entity(api, prepared) else {
             return Warnings::default();
         };
@@ -58,6 +58,17 @@ impl Warnings {
                 label(entity.name(), &prepared.record),
                 paths.join(", ")
             ));
+        }
+        // The lint of the whole change covers the values of an entity in the model. A role that does not see all
+        // warnings of that lint still gets those about what it has sent.
+        if troop_lint::CHECKED.contains(&entity.name())
+            && api.role.limits().is_none()
+            && request.batch.is_none()
+        {
+            return Warnings {
+                dropped,
+                ..Warnings::default()
+            };
         }
         // Move the record out and back instead of cloning it, because a clone would cost more than the check.
         let record = Value::Object(std::mem::take(&mut prepared.record));
