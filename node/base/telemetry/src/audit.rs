@@ -118,9 +118,13 @@ impl AuditChain {
             entry,
             previous: &self.previous,
         };
-        let json = serde_json::to_string(&line).expect("invariant: texts and numbers can be written as JSON");
+        let mut json = Vec::with_capacity(512);
+        serde_json::to_writer(&mut json, &line).expect("invariant: texts and numbers can be written as JSON");
+        let mut text = String::from_utf8(json).expect("invariant: JSON is UTF-8");
         // Escape the text before hashing it, because no byte may change afterwards.
-        let mut text = troop_stdx::escaped(&json).into_owned();
+        if let std::borrow::Cow::Owned(escaped) = troop_stdx::escaped(&text) {
+            text = escaped;
+        }
         text.pop();
         let hash = hash_of(&text);
         text.push_str(HASH_MEMBER);

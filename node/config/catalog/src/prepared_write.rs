@@ -116,7 +116,8 @@ impl PreparedWrite {
 }
 
 fn encode<B: From<Vec<u8>>>(record: &Record) -> B {
-    serde_json::to_vec(record)
-        .expect("invariant: a JSON object can be written as JSON")
-        .into()
+    // Most entities fit, which spares the steps in which the buffer would grow.
+    let mut json = Vec::with_capacity(512);
+    serde_json::to_writer(&mut json, record).expect("invariant: a JSON object can be written as JSON");
+    json.into()
 }

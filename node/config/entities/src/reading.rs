@@ -39,15 +39,16 @@ impl Typed {
     /// # Errors
     /// Fails if fields are missing or have types that this release does not know.
     pub fn read(entity: &str, id: Uuid, json: &[u8]) -> Result<Typed, Unreadable> {
-        // Nearly all entities can be read in one pass, without a tree.
+        // Nearly all entities can be read in one pass, without a tree. The text is checked for UTF-8 once, as a whole.
+        let text = std::str::from_utf8(json).unwrap_or_default();
         let typed = match entity {
-            "routes" => serde_json::from_slice(json).map(|record| Typed::Route(Arc::new(record))),
-            "services" => serde_json::from_slice(json).map(|record| Typed::Service(Arc::new(record))),
-            "upstreams" => serde_json::from_slice(json).map(|record| Typed::Upstream(Arc::new(record))),
-            "targets" => serde_json::from_slice(json).map(|record| Typed::Target(Arc::new(record))),
-            "certificates" => serde_json::from_slice(json).map(|record| Typed::Certificate(Arc::new(record))),
-            "plugins" => serde_json::from_slice(json).map(|record| Typed::Plugin(Arc::new(record))),
-            _ => serde_json::from_slice(json).map(|record| Typed::Other(Arc::new(record))),
+            "routes" => serde_json::from_str(text).map(|record| Typed::Route(Arc::new(record))),
+            "services" => serde_json::from_str(text).map(|record| Typed::Service(Arc::new(record))),
+            "upstreams" => serde_json::from_str(text).map(|record| Typed::Upstream(Arc::new(record))),
+            "targets" => serde_json::from_str(text).map(|record| Typed::Target(Arc::new(record))),
+            "certificates" => serde_json::from_str(text).map(|record| Typed::Certificate(Arc::new(record))),
+            "plugins" => serde_json::from_str(text).map(|record| Typed::Plugin(Arc::new(record))),
+            _ => serde_json::from_str(text).map(|record| Typed::Other(Arc::new(record))),
         };
         typed.or_else(|_| match serde_json::from_slice(json) {
             Ok(tree) => Typed::of_tree(entity, id, &tree),

@@ -105,7 +105,9 @@ impl Model {
             return;
         };
         let (tables, entity) = (Arc::make_mut(&mut self.0), ENTITIES[table]);
-        if let Some(old) = tables.entries[table].remove(&id) {
+        // Removing a key copies shared nodes of the map even if the key is absent.
+        let exists = tables.entries[table].contains_key(&id);
+        if exists && let Some(old) = tables.entries[table].remove(&id) {
             tables.index((entity, id), &old, false);
         }
         let Some((json, read)) = written else {

@@ -75,7 +75,9 @@ impl HttpBody for Body {
 }
 
 pub fn json(status: StatusCode, document: &Value) -> Response {
-    let bytes = serde_json::to_vec(document).expect("invariant: a JSON value has string keys only");
+    // Most entities fit, which spares the steps in which the buffer would grow.
+    let mut bytes = Vec::with_capacity(1_024);
+    serde_json::to_writer(&mut bytes, document).expect("invariant: a JSON value has string keys only");
     with_type(status, JSON, bytes.into())
 }
 

@@ -73,7 +73,12 @@ impl ConfigBuilder {
         };
         // Collect the dependents both before and after the change, because a service may lose the name by which routes
         // refer to it, and a target may move to another upstream.
-        let mut dependents = self.dependents((schema, id));
+        let existed = self.config.model.modified((schema, id)).is_some();
+        let mut dependents = if existed {
+            self.dependents((schema, id))
+        } else {
+            BTreeSet::new()
+        };
         let read = written.map(|json| Typed::read(schema, id, json));
         self.config
             .model
