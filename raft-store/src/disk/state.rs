@@ -500,9 +500,15 @@ fn families() -> Vec<ColumnFamilyDescriptor> {
         let mut blocks = BlockBasedOptions::default();
         blocks.set_block_cache(&cache);
         blocks.set_bloom_filter(BLOOM_BITS, false);
+        let mut named = format!("bottommost_file_compaction_delay={CLEANUP_DELAY_S}");
+        // Each entry writes next to its predecessor's keys in these tables, but alternates between kinds of keys. With a
+        // hint for each first byte, the write buffer need not search for the place.
+        if matches!(table, Table::Sessions | Table::Meta) {
+            named.push_str(";memtable_insert_with_hint_prefix_extractor=rocksdb.CappedPrefix.1");
+        }
         let mut options = rocksdb::Options::default()
-            .get_options_from_string(format!("bottommost_file_compaction_delay={CLEANUP_DELAY_S}"))
-            .expect("invariant: RocksDB has this option");
+            .get_options_from_string(named)
+            .expect("invariant: RocksDB has these options");
         options.set_block_based_table_factory(&blocks);
         options.set_write_buffer_size(WRITE_BUFFER_BYTES);
         // Creating an entity looks up keys that do not exist: its id, its unique values and its request id. A Bloom
