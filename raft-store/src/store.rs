@@ -255,8 +255,7 @@ impl RaftStore {
     pub fn status(&self) -> RaftStatus {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
-        let has_resigned = metrics.state == openraft::ServerState::Leader
-            && metrics.current_term == self.resigned_term.load(Ordering::Relaxed);
+        let has_resigned = self.has_resigned(&metrics);
         let role = match metrics.state {
             _ if self.is_edge() => "edge",
             _ if has_resigned => "follower",
@@ -268,9 +267,7 @@ impl RaftStore {
         };
         let silence_max = self.timing().silence_max();
         let leads = metrics.current_leader == Some(self.options.node_id);
-        let leader = metrics
-            .current_leader
-            .filter(|_| !has_resigned && (leads || self.leader_contact.within(silence_max)));
+        let leader = self.leader_in(&metrics);
         let quorum = if leads {
             !has_resigned && is_followed(&metrics, silence_max)
         } else {
@@ -288,6 +285,26 @@ impl RaftStore {
             applied_index: self.progress.applied_index(),
             stopped,
         }
+    }
+
+    /// Returns the `leader` of [`RaftStore::status`], without the work for the rest. Each write asks several times.
+    pub(crate) fn known_leader(&self) -> Option<u64> {
+        let leader = self.leader_in(&self.raft().metrics().borrow_watched());
+        leader.filter(|_| self.stopped_because().is_none())
+    }
+
+    fn leader_in(&self, metrics: &openraft::RaftMetrics<crate::types::Types>) -> Option<u64> {
+        let is_heard = |leader: &u64| {
+            *leader == self.options.node_id || self.leader_contact.within(self.timing().silence_max())
+        };
+        metrics
+            .current_leader
+            .filter(|leader| !self.has_resigned(metrics) && is_heard(leader))
+    }
+
+    fn has_resigned(&self, metrics: &openraft::RaftMetrics<crate::types::Types>) -> bool {
+        metrics.state == openraft::ServerState::Leader
+            && metrics.current_term == self.resigned_term.load(Ordering::Relaxed)
     }
 
     /// Returns a receiver whose value is set to the reason once Raft has stopped on this node. Local reads still work

@@ -97,7 +97,7 @@ impl RaftStore {
     /// Whether the leader lease is valid on this node: it is the leader and a majority has recently responded, or it is
     /// a follower that has recently heard from the leader.
     pub(super) fn holds_lease(&self) -> bool {
-        let (lease, leader) = (self.election_timing().lease(), self.status().leader);
+        let (lease, leader) = (self.election_timing().lease(), self.known_leader());
         if leader == Some(self.node_id()) {
             return is_followed(&self.raft().metrics().borrow_watched(), lease);
         }

@@ -315,7 +315,7 @@ async fn wait_for_index(store: &RaftStore, index: u64, until: Instant) -> Result
 /// Completes when a different node becomes the leader. The caller then resends its request to the new leader, which is
 /// safe because duplicates are detected.
 async fn leader_changed(store: &RaftStore) {
-    let known_leader = store.status().leader;
+    let known_leader = store.known_leader();
     let (mut changes, metrics) = (leader_changes(store), store.raft().server_metrics());
     loop {
         let leads = metrics.borrow_watched().current_leader;
@@ -335,7 +335,7 @@ enum Target {
 }
 
 fn find_leader(store: &RaftStore) -> Target {
-    match store.status().leader {
+    match store.known_leader() {
         Some(id) if id == store.node_id() => Target::Local,
         Some(id) => Target::Node(id),
         None => Target::Unknown,

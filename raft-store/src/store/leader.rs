@@ -23,9 +23,9 @@ use troop_store::{ChangeNote, Op, Txn, codec, entry::ENTRY_MAX_BYTES, feature_le
 impl RaftStore {
     /// Proposes an encoded transaction if this node is the leader, and waits until it is applied here.
     pub(crate) async fn write_local(&self, packed: Bytes) -> LocalWrite {
-        let status = self.status();
-        if status.leader != Some(self.node_id()) {
-            return LocalWrite::NotLeader(status.leader, "this node is not the leader".into());
+        let leader = self.known_leader();
+        if leader != Some(self.node_id()) {
+            return LocalWrite::NotLeader(leader, "this node is not the leader".into());
         }
         if self.disk_times().hangs() {
             return LocalWrite::NotLeader(None, "the leader's disk hangs".into());
