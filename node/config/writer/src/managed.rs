@@ -43,8 +43,15 @@ pub(crate) fn refuse_changes(
     registry: &Registry,
     view: &dyn ReadView,
     ops: &[Op],
+    is_absent: impl Fn(&Key) -> bool,
 ) -> Result<(), ChangeError> {
-    if !has_controller(view)? {
+    // A new entity without a managed id in it neither belongs to the controller nor refers to its entities.
+    let is_unrelated = |op: &Op| match op {
+        Op::Put { key, value } if key.as_record().is_some() => is_absent(key) && !may_have_managed_id(value),
+        Op::Delete { key } => key.as_record().is_none(),
+        _ => true,
+    };
+    if ops.iter().all(is_unrelated) || !has_controller(view)? {
         return Ok(());
     }
     for op in ops {
@@ -77,6 +84,12 @@ pub(crate) fn refuse_changes(
         }
     }
     Ok(())
+}
+
+/// Returns whether the JSON of an entity has [`managed::ID_PREFIX`] in hexadecimal anywhere.
+fn may_have_managed_id(json: &[u8]) -> bool {
+    const _: () = assert!(matches!(managed::ID_PREFIX, [0x6b, 0x38]));
+    std::str::from_utf8(json).map_or(true, |text| text.contains("6b38") || text.contains("6B38"))
 }
 
 /// Rejects a new reference to an entity that the Kubernetes controller manages. The controller may delete or replace

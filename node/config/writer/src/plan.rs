@@ -124,15 +124,15 @@ impl Plan {
     fn check_and_push(&mut self, view: &dyn ReadView, ops: Vec<Op>) -> Result<(), ChangeError> {
         if ops.iter().any(changes_entity) {
             self.authorize(view, &ops)?;
-            if !self.author().is_internal() {
-                let registry = self.writer.catalog.registry();
-                refuse_masks(registry, view, &ops)?;
-                managed::refuse_changes(registry, view, &ops)?;
-            }
         }
         // The write of a single entity begins with the guard for its id.
         let first = self.dependencies.conditions.guards.first();
         let is_absent = |key: &Key| matches!(first, Some(Guard::Absent(absent)) if absent == key);
+        if !self.author().is_internal() && ops.iter().any(changes_entity) {
+            let registry = self.writer.catalog.registry();
+            refuse_masks(registry, view, &ops)?;
+            managed::refuse_changes(registry, view, &ops, is_absent)?;
+        }
         self.growth.add(&*self.writer.store, view, &ops, is_absent)?;
         self.dependencies.note(&ops);
         self.staging.push(ops);
