@@ -164,7 +164,10 @@ fn split(line: &str) -> Option<(&str, &str)> {
 }
 
 fn hash_of(text: &str) -> String {
-    hex::encode(digest(&SHA256, text.as_bytes()))
+    let mut digits = [0; HASH_DIGITS];
+    hex::encode_to_slice(digest(&SHA256, text.as_bytes()), &mut digits)
+        .expect("invariant: the length is that of a digest");
+    String::from_utf8_lossy(&digits).into_owned()
 }
 
 #[cfg(test)]

@@ -4,9 +4,9 @@
 //! The fingerprint is the SHA-256 of the whole certificate, not of its public key, so two clusters created from one
 //! stolen key would still differ.
 
+use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 use std::{fmt, str::FromStr};
 use thiserror::Error;
 
@@ -20,7 +20,7 @@ pub struct NotAFingerprint;
 
 impl Fingerprint {
     pub fn of_certificate(der: &[u8]) -> Self {
-        Fingerprint(Sha256::digest(der).into())
+        Fingerprint::from_bytes(digest(&SHA256, der).as_ref()).expect("invariant: a digest has 32 bytes")
     }
 
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {

@@ -128,8 +128,9 @@ impl LookupCache {
     /// Builds a key from an id and a name. It is not inlined, to keep the path for the common keys small.
     #[inline(never)]
     fn hashed_with_id(&self, schema: &str, id: Option<Uuid>, name: &str) -> CacheKey {
-        let id = id.map(|id| id.to_string()).unwrap_or_default();
-        self.hashed(schema, "", &format!("{id} {name}"))
+        let mut buffer = Uuid::encode_buffer();
+        let id = id.map_or("", |id| id.hyphenated().encode_lower(&mut buffer));
+        self.hashed(schema, "", &[id, " ", name].concat())
     }
 
     /// Builds a key from a field value. `schema` and `field` are constants, so a fast hash is enough for them, but
