@@ -28,7 +28,7 @@ pub enum Typed {
 
 /// Why an entity cannot be read whole, and what is left of it.
 pub struct Unreadable {
-    /// It may quote a secret.
+    /// The error of the parser, whose text may quote a secret.
     pub error: serde_json::Error,
     pub salvaged: Typed,
 }
