@@ -80,7 +80,7 @@ pub use field_errors::{ENTITY, FieldError, FieldErrors};
 pub use function::Function;
 pub use hazard::{Admission, EntityRisks, Hazard, Risk};
 pub use level_requirement::Conditions;
-pub use masking::{HiddenPart, MessageMask, hidden_parts, traced_route_secrets};
+pub use masking::{HiddenPart, MessageMask, has_mask, hidden_parts, traced_route_secrets};
 pub use masking_rule::{MASK, Masking};
 pub use message::Message;
 pub use named_services::{backend_services, mirror_services, route_filters};

@@ -10,6 +10,7 @@ mod parts;
 mod records;
 mod traced;
 
+pub use kept::has_mask;
 pub(crate) use kept::keep_secrets;
 pub use messages::MessageMask;
 pub(crate) use messages::masked_errors;

@@ -47,7 +47,8 @@ pub(crate) fn keep_secrets(layers: Layers<'_>, record: &mut Record, stored: &Rec
     }
 }
 
-fn has_mask(value: &Value) -> bool {
+/// Returns whether any text in `value` contains the asterisks that stand for a secret.
+pub fn has_mask(value: &Value) -> bool {
     match value {
         Value::String(text) => text.contains(MASK),
         Value::Array(list) => list.iter().any(has_mask),

@@ -10,7 +10,7 @@ use std::path::Path;
 use serde_json::Value;
 use troop_declarative::limits::DOCUMENT_MAX_BYTES;
 use troop_declarative::{Dialect, Export, Format, Loader, MinimalExport, Outside, environment};
-use troop_schema::MASK;
+use troop_schema::{MASK, has_mask};
 
 use super::file::with_context;
 use super::inventory::Inventory;
@@ -189,15 +189,6 @@ fn download(
         inventory.records.drop_consumers(&inventory.registry);
     }
     Ok(inventory)
-}
-
-fn has_mask(value: &Value) -> bool {
-    match value {
-        Value::String(text) => text.contains(MASK),
-        Value::Array(list) => list.iter().any(has_mask),
-        Value::Object(members) => members.values().any(has_mask),
-        _ => false,
-    }
 }
 
 /// Creates or truncates a file and makes it readable only by its owner, because an export contains credentials and
