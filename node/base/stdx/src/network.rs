@@ -17,6 +17,17 @@ impl Network {
         self.0.contains(&address.to_canonical())
     }
 
+    /// Returns whether this network has every address of `other`.
+    pub fn covers(self, other: Network) -> bool {
+        self.0.contains(&other.0)
+    }
+
+    /// Returns whether the network is so large that it stands for everybody. The largest private networks, `10.0.0.0/8`
+    /// and `fc00::/7`, are not.
+    pub fn is_vast(self) -> bool {
+        self.0.prefix_len() < if self.0.addr().is_ipv4() { 8 } else { 7 }
+    }
+
     /// Returns the first and the last address of the network.
     pub fn bounds(self) -> (IpAddr, IpAddr) {
         (self.0.network(), self.0.broadcast())

@@ -1,15 +1,13 @@
-//! Reads from a plugin instance what its fields [declare](crate::access::Access) about access: its credentials, and its
-//! lists of allowed and denied clients. An automatic undo uses them to leave a revocation in place.
+//! Lets a field [declare](crate::access::Access) how it decides about access, and collects these declarations for an
+//! entity or a plugin.
 
 use crate::{
-    access::Access,
+    access::{Access, AccessRule},
+    entity::Entity,
     field::{Field, Kind, Shape},
     masking_rule::Masking,
-    record::{Record, value_at},
-    registry::Registry,
+    record::Record,
 };
-use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
 
 impl Field {
     /// Declares that whoever knows the value can be admitted as a client. The value is masked, and an automatic undo never
@@ -24,78 +22,57 @@ impl Field {
         self.masked(Masking::Whole)
     }
 
-    /// Declares that the field lists the clients, issuers or CAs that are admitted.
-    pub fn allow_list(mut self) -> Self {
-        self.access = Some(Access::AllowList);
+    /// Declares how the field decides which clients are admitted.
+    pub fn access(mut self, access: Access) -> Self {
+        self.access = Some(access);
         self
     }
 
-    /// Declares that the field lists the clients that are refused.
-    pub fn deny_list(mut self) -> Self {
-        self.access = Some(Access::DenyList);
-        self
+    fn may_hold_secret(&self) -> bool {
+        let is_masked = !matches!(self.masking, Masking::Derived | Masking::Never);
+        let in_nested = match &self.kind {
+            Kind::Record(shape) => shape.fields().any(|(_, field)| field.may_hold_secret()),
+            Kind::Array(inner) | Kind::Set(inner) | Kind::Map(_, inner) => inner.may_hold_secret(),
+            _ => false,
+        };
+        self.secret || self.referenceable || is_masked || in_nested
     }
 }
 
-/// The values in a plugin instance that decide which clients are admitted. It has no `Debug`, because it holds secrets.
-#[derive(Default)]
-pub struct AccessValues {
-    /// The credentials and the vault references to credentials. Each line counts as one, so that adding a user to a
-    /// password file removes none.
-    pub credentials: BTreeSet<String>,
-    /// The entries of each allow list, by the path of its field.
-    pub allowed: BTreeMap<String, BTreeSet<String>>,
-    /// The entries of each deny list, by the path of its field.
-    pub denied: BTreeMap<String, BTreeSet<String>>,
+/// Returns one rule for each field of a plugin's `config`.
+pub(crate) fn access_rules(config: &Shape) -> Vec<AccessRule> {
+    let rule = |(name, field): (&'static str, &Field)| AccessRule {
+        field: name,
+        access: field.access,
+        default: field.default.clone().unwrap_or_default(),
+        is_masked: field.may_hold_secret(),
+    };
+    config
+        .fields
+        .iter()
+        .map(|(name, field)| rule((*name, field)))
+        .collect()
 }
 
-impl Registry {
-    /// Returns the values in a plugin instance that decide which clients are admitted. If this registry lacks the plugin,
-    /// every text in the configuration may be a credential.
-    pub fn access_values(&self, instance: &Record) -> AccessValues {
-        let (mut found, config) = (AccessValues::default(), value_at(instance, "config"));
-        let name = value_at(instance, "name").as_str().unwrap_or_default();
-        match (self.plugin(name), config) {
-            (Some(plugin), Value::Object(config)) => found.add_record(plugin.config(), config, "config"),
-            _ => found.add_credentials(config),
-        }
-        found
-    }
-}
-
-impl AccessValues {
-    fn add_record(&mut self, shape: &Shape, record: &Record, path: &str) {
-        for (name, field) in shape.fields() {
-            let (value, path) = (value_at(record, name), format!("{path}.{name}"));
-            let entries = || value.as_array().into_iter().flatten().map(Value::to_string);
-            match field.access {
-                Some(Access::Credential(condition)) if condition(record) => self.add_credentials(value),
-                Some(Access::AllowList) => self.allowed.entry(path).or_default().extend(entries()),
-                Some(Access::DenyList) => self.denied.entry(path).or_default().extend(entries()),
-                _ => self.add_nested(field, value, &path),
-            }
-        }
+impl Entity {
+    /// Returns a rule for each field that declares how it decides about access.
+    pub fn access_rules(&self) -> Vec<AccessRule> {
+        let mut rules = access_rules(self.shape());
+        rules.retain(|rule| rule.access.is_some());
+        rules
     }
 
-    fn add_nested(&mut self, field: &Field, value: &Value, path: &str) {
-        match (&field.kind, value) {
-            (Kind::Record(shape), Value::Object(record)) => self.add_record(shape, record, path),
-            (Kind::Array(element) | Kind::Set(element), Value::Array(list)) => {
-                list.iter().for_each(|one| self.add_nested(element, one, path));
-            }
-            (Kind::Map(_, values), Value::Object(map)) => {
-                map.values().for_each(|one| self.add_nested(values, one, path));
-            }
-            _ => {}
-        }
-    }
-
-    fn add_credentials(&mut self, value: &Value) {
-        match value {
-            Value::String(text) => self.credentials.extend(text.lines().map(str::to_owned)),
-            Value::Array(list) => list.iter().for_each(|one| self.add_credentials(one)),
-            Value::Object(members) => members.values().for_each(|one| self.add_credentials(one)),
-            _ => {}
-        }
+    /// Returns the values with which a client proves that it holds this credential, each with the name of its field.
+    pub fn proofs<'r>(&self, record: &'r Record) -> Vec<(&'static str, &'r str)> {
+        let fields = self
+            .shape()
+            .fields
+            .iter()
+            .filter(|(_, field)| match field.access {
+                Some(Access::Credential(condition)) => condition(record),
+                _ => field.secret && self.admission().is_some(),
+            });
+        let proofs = fields.filter_map(|(name, _)| Some((*name, record.get(*name)?.as_str()?)));
+        proofs.collect()
     }
 }

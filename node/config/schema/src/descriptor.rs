@@ -4,6 +4,7 @@
 //! `Unknown`.
 
 use crate::{
+    access::AccessRule,
     level_rules::LevelRule,
     plugin_lint::{InstanceLint, LintRule},
     record::{Record, value_at, values_at},
@@ -88,6 +89,10 @@ pub enum Meaning {
     GlobalTokens,
     /// A port that receives requests instead of the service's port.
     Port,
+    /// The status with which the plugin responds instead of the service.
+    Status,
+    /// Whether the lists of groups also apply to the names of consumer groups.
+    ConsumerGroups,
     /// The id of a CA certificate.
     Authority,
     /// A server name for which the plugin obtains a certificate. It may contain one `*`, and a port, which is ignored.
@@ -163,6 +168,8 @@ pub struct Descriptor {
     pub fields: &'static [(&'static str, Meaning)],
     /// The names of the fields that most users fill in, separated by spaces.
     pub essential: &'static str,
+    /// The entity type of the credentials that consumers must have to pass this plugin.
+    pub credentials: Option<&'static str>,
     properties: &'static [Property],
     lint: Option<LintRule>,
 }
@@ -183,6 +190,7 @@ impl Descriptor {
             level: None,
             fields: &[],
             essential: "",
+            credentials: None,
             properties: &[],
             lint: None,
         }
@@ -208,6 +216,11 @@ impl Descriptor {
 
     pub const fn essential(self, essential: &'static str) -> Self {
         Descriptor { essential, ..self }
+    }
+
+    pub const fn credentials(mut self, entity: &'static str) -> Self {
+        self.credentials = Some(entity);
+        self
     }
 
     pub const fn properties(self, properties: &'static [Property]) -> Self {
@@ -265,14 +278,22 @@ impl Descriptor {
     }
 }
 
-/// The descriptors of all bundled plugins, keyed by plugin name. Each comes with the feature levels that the fields of its
-/// plugin declare, which apply to stored instances also while the plugin is not enabled.
+/// The descriptors of all bundled plugins, keyed by plugin name. Each comes with what the fields of its plugin declare
+/// about feature levels and access, which applies to stored instances also while the plugin is not enabled.
 #[derive(Clone, Debug, Default)]
-pub struct Descriptors(pub(crate) Arc<BTreeMap<&'static str, (Descriptor, Vec<LevelRule>)>>);
+pub struct Descriptors(pub(crate) Arc<BTreeMap<&'static str, (Descriptor, FieldRules)>>);
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct FieldRules {
+    pub(crate) levels: Vec<LevelRule>,
+    pub(crate) access: Vec<AccessRule>,
+}
 
 impl FromIterator<(&'static str, Descriptor)> for Descriptors {
     fn from_iter<I: IntoIterator<Item = (&'static str, Descriptor)>>(named: I) -> Self {
-        let named = named.into_iter().map(|(name, one)| (name, (one, Vec::new())));
+        let named = named
+            .into_iter()
+            .map(|(name, one)| (name, (one, FieldRules::default())));
         Descriptors(Arc::new(named.collect()))
     }
 }
@@ -286,7 +307,12 @@ impl Descriptors {
     }
 
     pub(crate) fn level_rules(&self, name: &str) -> &[LevelRule] {
-        self.0.get(name).map_or(&[], |(_, rules)| rules)
+        self.0.get(name).map_or(&[], |(_, rules)| &rules.levels)
+    }
+
+    /// Returns one rule for each field in the `config` of a bundled plugin, and no rule for any other plugin.
+    pub fn access_rules(&self, name: &str) -> &[AccessRule] {
+        self.0.get(name).map_or(&[], |(_, rules)| &rules.access)
     }
 
     /// Returns these descriptors together with `others`, which replace those of the same name.

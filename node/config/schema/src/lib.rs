@@ -14,6 +14,7 @@
 
 mod access;
 mod access_facts;
+mod access_values;
 mod check;
 mod conversion;
 mod defaults;
@@ -69,7 +70,8 @@ mod warning_code;
 mod websocket;
 mod write_context;
 
-pub use access_facts::AccessValues;
+pub use access::{Access, AccessRule, Entries};
+pub use access_values::AccessValues;
 pub use check::{Branch, Check, Match};
 pub use conversion::{Conversion, Convert};
 pub use descriptor::{Category, Descriptor, Descriptors, Effect, Meaning, Privilege, Property};

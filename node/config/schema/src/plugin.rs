@@ -3,9 +3,11 @@
 //! Multi-field checks name their fields by the path from the root of the record, such as `config.minute`.
 
 use crate::{
+    access::Access,
+    access_facts::access_rules,
     check::Check,
     conversion::Conversion,
-    descriptor::{Descriptor, Descriptors, Property},
+    descriptor::{Descriptor, Descriptors, FieldRules, Property},
     document,
     entity::Entity,
     field::{Field, Shape, Shorthand},
@@ -51,7 +53,11 @@ impl Descriptors {
     pub fn of(schemas: impl IntoIterator<Item = impl Borrow<PluginSchema>>) -> Self {
         let named = |schema: &PluginSchema| {
             let descriptor = schema.descriptor?;
-            Some((schema.name, (descriptor, rules_of(&schema.config, &["config"]))))
+            let rules = FieldRules {
+                levels: rules_of(&schema.config, &["config"]),
+                access: access_rules(&schema.config),
+            };
+            Some((schema.name, (descriptor, rules)))
         };
         let named = schemas.into_iter().filter_map(|one| named(one.borrow()));
         Descriptors(Arc::new(named.collect()))
@@ -87,6 +93,20 @@ impl PluginSchema {
     /// Attaches the plugin's descriptor. A plugin without a descriptor has the effect `Unknown`.
     pub fn described(mut self, descriptor: Descriptor) -> Self {
         self.descriptor = Some(descriptor);
+        self
+    }
+
+    /// Declares that these fields of the configuration have no influence on which clients are admitted. `names` are
+    /// separated by white space. A plugin that controls access must declare every field, here or with [`Field::access`].
+    ///
+    /// # Panics
+    /// Panics if the configuration lacks one of the fields.
+    pub fn neutral_to_access(mut self, names: &str) -> Self {
+        for name in names.split_whitespace() {
+            let found = self.config.fields.iter_mut().find(|(known, _)| *known == name);
+            let (_, field) = found.expect("invariant: a schema declares facts only of its own fields");
+            field.access = Some(Access::Neutral);
+        }
         self
     }
 

@@ -3,7 +3,7 @@
 //! place that does so, and a test checks that no field of troop's own depends on it.
 
 use crate::{
-    access::Access,
+    access::{Access, Entries},
     field::{Field, Kind, Shape},
     masking_rule::Masking,
     rule::Rule,
@@ -40,8 +40,8 @@ pub(crate) fn guess_access(config: &mut Shape) {
             name.ends_with("value") || name.ends_with("values") || names_headers(name) || names_a_url(name);
         let is_of_redis = path.contains("redis") || name.contains("redis");
         field.access = field.access.or(match name {
-            "deny" => Some(Access::DenyList),
-            _ if ALLOW_LISTS.contains(&name) => Some(Access::AllowList),
+            "deny" => Some(Access::DenyList(Entries::Names)),
+            _ if ALLOW_LISTS.contains(&name) => Some(Access::AllowList(Entries::Names)),
             _ if is_secret && any_text(field, &|_| true) && !is_sent_on && !is_of_redis => {
                 Some(Access::Credential(|_| true))
             }

@@ -31,7 +31,7 @@ use troop_plugins_shared::{
     unambiguous_json,
 };
 use troop_schema::{
-    Category, Check, Descriptor, Effect, Field, Match, Meaning, PluginSchema, Property, Rule,
+    Access, Category, Check, Descriptor, Effect, Entries, Field, Match, Meaning, PluginSchema, Property, Rule,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Authorizes)
@@ -70,28 +70,30 @@ impl Plugin for AiPromptGuard {
             vec![
                 (
                     "allow_patterns",
-                    patterns("If set, a prompt must match at least one of these regular expressions."),
+                    patterns("If set, a prompt must match at least one of these regular expressions.")
+                        .access(Access::Alternatives(Entries::Patterns)),
                 ),
                 (
                     "deny_patterns",
-                    patterns("Regular expressions. A prompt that matches any of them is rejected."),
+                    patterns("Regular expressions. A prompt that matches any of them is rejected.")
+                        .access(Access::Requirement),
                 ),
                 (
                     "allow_all_conversation_history",
-                    flag(false).describe(
+                    flag(false).access(Access::SKIPS).describe(
                         "If true, the messages before the user's last message in a chat are not checked \
                          against the patterns.",
                     ),
                 ),
-                ("max_request_body_size", max_body_field()),
+                ("max_request_body_size", max_body_field().access(Access::Selects)),
                 (
                     "match_all_roles",
-                    flag(false).describe(
+                    flag(false).access(Access::CHECKS).describe(
                         "Whether messages of all roles are checked. If false, only the user's messages are \
                          checked.",
                     ),
                 ),
-                ("llm_format", llm_format_with_levels()),
+                ("llm_format", llm_format_with_levels().access(Access::Opaque)),
             ],
         )
         .check(Check::AtLeastOneOf(vec![

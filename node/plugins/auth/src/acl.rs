@@ -5,11 +5,14 @@ mod handler;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::flag;
-use troop_schema::{Category, Check, Descriptor, Effect, Field, PluginSchema, Property, Shape};
+use troop_schema::{
+    Access, Category, Check, Descriptor, Effect, Entries, Field, Meaning, PluginSchema, Property, Shape,
+};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
     .summary("Only some groups of consumers may pass.")
-    .properties(&[Property::NeedsCaller]);
+    .properties(&[Property::NeedsCaller])
+    .fields(&[("include_consumer_groups", Meaning::ConsumerGroups)]);
 
 pub struct Acl;
 
@@ -23,7 +26,9 @@ impl Plugin for Acl {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema().described(DESCRIPTOR)
+        schema()
+            .described(DESCRIPTOR)
+            .neutral_to_access("hide_groups_header")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
@@ -40,13 +45,13 @@ fn schema() -> PluginSchema {
             (
                 "allow",
                 Field::array(Field::string())
-                    .allow_list()
+                    .access(Access::AllowList(Entries::Groups))
                     .describe("Groups whose consumers are allowed. Cannot be combined with `deny`."),
             ),
             (
                 "deny",
                 Field::array(Field::string())
-                    .deny_list()
+                    .access(Access::DenyList(Entries::Groups))
                     .describe("Groups whose consumers are refused. Cannot be combined with `allow`."),
             ),
             (
@@ -57,7 +62,7 @@ fn schema() -> PluginSchema {
             ),
             (
                 "always_use_authenticated_groups",
-                flag(false).describe(
+                flag(false).access(Access::Selects).describe(
                     "Whether groups from an authentication plugin, such as those in a token, take the place \
                      of the consumer's ACL groups when `allow` and `deny` are applied.",
                 ),
@@ -68,6 +73,7 @@ fn schema() -> PluginSchema {
                     .default(false)
                     .unlisted()
                     .since(4)
+                    .access(Access::Selects)
                     .describe("Whether `allow` and `deny` may also contain the names of consumer groups."),
             ),
         ]),

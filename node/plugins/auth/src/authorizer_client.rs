@@ -9,7 +9,7 @@ use troop_plugins_shared::{
     client_certificate::ClientCertificate,
     config::{Milliseconds, flag, wrong},
 };
-use troop_schema::{Field, typedef};
+use troop_schema::{Access, Field, typedef};
 
 /// The maximum number of idle connections to the authorizer. Every request calls the authorizer, so the pool needs as
 /// many connections as there are concurrent calls.
@@ -25,22 +25,28 @@ pub(crate) fn fields() -> [(&'static str, Field); 4] {
                 .required()
                 .default(TIMEOUT_MS)
                 .troop_specific()
+                .access(Access::Neutral)
                 .describe("Timeout for the whole authorization request, in ms."),
         ),
         (
             "ssl_verify",
-            flag(true).describe("Whether the certificate of the authorization server is verified."),
+            flag(true)
+                .access(Access::CHECKS)
+                .describe("Whether the certificate of the authorization server is verified."),
         ),
         (
             "ssl_trusted_certificate",
-            typedef::certificate().troop_specific().describe(
-                "CA certificates for verifying the authorization server, in PEM. If null, the node's \
+            typedef::certificate()
+                .troop_specific()
+                .access(Access::Selects)
+                .describe(
+                    "CA certificates for verifying the authorization server, in PEM. If null, the node's \
                  trusted CAs are used.",
-            ),
+                ),
         ),
         (
             "client_certificate_id",
-            typedef::uuid().troop_specific().describe(
+            typedef::uuid().troop_specific().access(Access::Selects).describe(
                 "Id of the client certificate that the gateway presents to the authorization server.",
             ),
         ),

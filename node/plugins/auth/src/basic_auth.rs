@@ -9,7 +9,8 @@ use troop_plugins_shared::config::{anonymous, hide_credentials, realm};
 use troop_schema::{Category, Descriptor, Effect, PluginSchema};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
-    .summary("Clients send a user name and a password.");
+    .summary("Clients send a user name and a password.")
+    .credentials("basicauth_credentials");
 
 pub struct BasicAuth;
 

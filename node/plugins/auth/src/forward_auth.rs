@@ -10,7 +10,9 @@ use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{flag, refuse_foreign};
-use troop_schema::{Category, Descriptor, Effect, Field, Masking, Meaning, PluginSchema, Property, typedef};
+use troop_schema::{
+    Access, Category, Descriptor, Effect, Field, Masking, Meaning, PluginSchema, Property, typedef,
+};
 use url_template::UrlTemplate;
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
@@ -36,7 +38,9 @@ impl Plugin for ForwardAuth {
         let mut fields = call_fields();
         fields.extend(decision_fields());
         fields.extend(authorizer_client::fields());
-        PluginSchema::new(self.name(), fields).described(DESCRIPTOR)
+        PluginSchema::new(self.name(), fields)
+            .described(DESCRIPTOR)
+            .neutral_to_access("response_cookies refusal signin_url signin_redirect_param")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
@@ -58,7 +62,7 @@ fn call_fields() -> Vec<(&'static str, Field)> {
     vec![
         (
             "url",
-            url(UrlTemplate::of_authorizer).required().masked(Masking::Url).describe(
+            url(UrlTemplate::of_authorizer).required().masked(Masking::Url).access(Access::Opaque).describe(
                 "URL of the authorization server. Variables such as `$host` are allowed only in the query. \
                  As the one exception, the path may end with `$request_uri` if no query follows.",
             ),
@@ -68,24 +72,24 @@ fn call_fields() -> Vec<(&'static str, Field)> {
             typedef::http_method()
                 .required()
                 .default("GET")
-                .describe("HTTP method of the request to the authorization server."),
+                .access(Access::Opaque).describe("HTTP method of the request to the authorization server."),
         ),
         (
             "preserve_method",
-            flag(false).describe(
+            flag(false).access(Access::Opaque).describe(
                 "Whether the authorization server is called with the client's method instead of `method`.",
             ),
         ),
         (
             "trust_forward_header",
-            Field::boolean().default(false).unlisted().since(5).describe(
+            Field::boolean().default(false).unlisted().since(5).access(Access::Opaque).describe(
                 "Whether `X-Forwarded-*` headers from a proxy in `trusted_ips` are passed to the \
                  authorization server.",
             ),
         ),
         (
             "request_headers",
-            names_field().describe(
+            names_field().access(Access::Opaque).describe(
                 "Request headers that are passed to the authorization server. An empty list passes all \
                  headers.",
             ),
@@ -93,11 +97,11 @@ fn call_fields() -> Vec<(&'static str, Field)> {
         (
             "extra_headers",
             Field::map(typedef::header_name(), Field::string().referenceable())
-                .describe("Additional headers that are sent to the authorization server."),
+                .access(Access::Opaque).describe("Additional headers that are sent to the authorization server."),
         ),
         (
             "forward_body",
-            flag(false).describe("Whether the request body is passed to the authorization server."),
+            flag(false).access(Access::Opaque).describe("Whether the request body is passed to the authorization server."),
         ),
         (
             "max_body_size",
@@ -105,7 +109,7 @@ fn call_fields() -> Vec<(&'static str, Field)> {
                 .required()
                 .between(1, 8 << 20)
                 .default(1 << 20)
-                .describe(
+                .access(Access::MAXIMUM).describe(
                     "Maximum size of a request body, in bytes, if `forward_body` is true. Larger requests \
                      get a 413.",
                 ),
@@ -122,14 +126,14 @@ fn decision_fields() -> Vec<(&'static str, Field)> {
     vec![
         (
             "response_headers",
-            names_field().describe(
+            names_field().access(Access::Requirement).describe(
                 "Headers of the authorization server's 2xx response that are passed on to the service. Any \
                  values that the client sends in these headers are always removed.",
             ),
         ),
         (
             "response_headers_regex",
-            pattern.describe(
+            pattern.access(Access::Requirement).describe(
                 "Headers whose names match this case-insensitive regular expression are treated like those \
                  in `response_headers`.",
             ),

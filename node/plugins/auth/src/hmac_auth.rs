@@ -9,11 +9,12 @@ use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{anonymous, flag, hide_credentials, realm};
-use troop_schema::{Category, Descriptor, Effect, Field, Masking, PluginSchema, Property};
+use troop_schema::{Access, Category, Descriptor, Effect, Field, Masking, PluginSchema, Property};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .summary("Clients sign their requests.")
-    .properties(&[Property::ProtectsByBody]);
+    .properties(&[Property::ProtectsByBody])
+    .credentials("hmacauth_credentials");
 
 pub struct HmacAuth;
 
@@ -43,28 +44,28 @@ fn schema() -> PluginSchema {
             ("hide_credentials", hide_credentials()),
             (
                 "clock_skew",
-                Field::number().default(300).gt(0).describe(
+                Field::number().default(300).gt(0).access(Access::MAXIMUM).describe(
                     "Maximum difference between the date of a request and the clock of the node, in seconds.",
                 ),
             ),
             ("anonymous", anonymous()),
             (
                 "validate_request_body",
-                flag(false).describe("Whether the body must match the header `Digest`."),
+                flag(false).access(Access::CHECKS).describe("Whether the body must match the header `Digest`."),
             ),
             (
                 "enforce_headers",
                 Field::array(Field::string())
                     .default(json!([]))
                     .masked(Masking::AfterName)
-                    .describe("Headers that signatures must cover."),
+                    .access(Access::Requirement).describe("Headers that signatures must cover."),
             ),
             (
                 "algorithms",
                 Field::array(Field::string().one_of(ALGORITHMS).or_unlisted(["hmac-sha224"]))
                     .values_since(4, ["hmac-sha224"])
                     .default(json!(ALGORITHMS))
-                    .describe("Signature algorithms that are accepted."),
+                    .access(Access::Accepts).describe("Signature algorithms that are accepted."),
             ),
             ("realm", realm()),
         ],

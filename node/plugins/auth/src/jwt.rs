@@ -10,11 +10,12 @@ use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{anonymous, flag, realm, run_on_preflight};
-use troop_schema::{Category, Check, Descriptor, Effect, Field, Match, PluginSchema, Rule};
+use troop_schema::{Access, Category, Check, Descriptor, Effect, Field, Match, PluginSchema, Rule};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .summary("Clients send a signed token.")
-    .essential("claims_to_verify key_claim_name maximum_expiration anonymous");
+    .essential("claims_to_verify key_claim_name maximum_expiration anonymous")
+    .credentials("jwt_secrets");
 
 pub struct Jwt;
 
@@ -44,26 +45,26 @@ fn schema() -> PluginSchema {
         vec![
             (
                 "uri_param_names",
-                names(json!(["jwt"])).describe("Query arguments that may hold the token."),
+                names(json!(["jwt"])).access(Access::Accepts).describe("Query arguments that may hold the token."),
             ),
             (
                 "cookie_names",
-                names(json!([])).describe("Cookies that may hold the token."),
+                names(json!([])).access(Access::Accepts).describe("Cookies that may hold the token."),
             ),
             (
                 "key_claim_name",
-                Field::string().default("iss").describe(
+                Field::string().default("iss").access(Access::Selects).describe(
                     "Claim that identifies the consumer's JWT credential. Its value must equal the \
                          credential's `key`.",
                 ),
             ),
             (
                 "secret_is_base64",
-                flag(false).describe("Whether the `secret` of credentials is written in Base64."),
+                flag(false).access(Access::Selects).describe("Whether the `secret` of credentials is written in Base64."),
             ),
             (
                 "claims_to_verify",
-                Field::set(Field::string().one_of(["exp", "nbf"])).describe(
+                Field::set(Field::string().one_of(["exp", "nbf"])).access(Access::Requirement).describe(
                     "Claims that every token must have and that are verified: `exp` (expiry) and `nbf` (not \
                      before).",
                 ),
@@ -72,14 +73,14 @@ fn schema() -> PluginSchema {
             ("run_on_preflight", run_on_preflight()),
             (
                 "maximum_expiration",
-                Field::number().default(0).between(0, 31_536_000).describe(
+                Field::number().default(0).between(0, 31_536_000).access(Access::OPTIONAL_MAXIMUM).describe(
                     "Maximum remaining lifetime of an accepted token, in seconds. 0 means no limit.",
                 ),
             ),
             (
                 "header_names",
                 names(json!(["authorization"]))
-                    .describe("Headers that may hold the token, in the form `Bearer TOKEN`."),
+                    .access(Access::Accepts).describe("Headers that may hold the token, in the form `Bearer TOKEN`."),
             ),
             ("realm", realm()),
         ],

@@ -23,7 +23,7 @@ use troop_plugins_shared::{
     config::{anonymous, flag, named_header, run_on_preflight, wrong},
     named_file,
 };
-use troop_schema::{Category, Descriptor, Effect, Field, Masking, Meaning, PluginSchema};
+use troop_schema::{Access, Category, Descriptor, Effect, Entries, Field, Masking, Meaning, PluginSchema};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .summary("Clients send a token of Keycloak.")
@@ -60,6 +60,7 @@ impl Plugin for JwtKeycloak {
         PluginSchema::new("jwt-keycloak", fields())
             .without_consumer()
             .described(DESCRIPTOR)
+            .neutral_to_access("iss_key_grace_period")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
@@ -86,7 +87,7 @@ fn fields() -> Vec<(&'static str, Field)> {
             texts()
                 .required()
                 .len_min(1)
-                .allow_list()
+                .access(Access::TrustList(Entries::Names))
                 .masked(Masking::Url)
                 .describe("Issuers whose tokens are accepted, such as `https://idp.example/realms/shop`."),
         ),
@@ -95,12 +96,14 @@ fn fields() -> Vec<(&'static str, Field)> {
             Field::string()
                 .one_of(["RS256", "RS384", "RS512", "ES256", "ES384", "ES512"])
                 .default("RS256")
+                .access(Access::Selects)
                 .describe("Algorithm with which tokens must be signed."),
         ),
         (
             "claims_to_verify",
             Field::set(Field::string().one_of(["exp", "nbf"]))
                 .default(json!(["exp"]))
+                .access(Access::Requirement)
                 .describe("Time claims that every token must have and that are verified."),
         ),
         (
@@ -108,6 +111,7 @@ fn fields() -> Vec<(&'static str, Field)> {
             Field::number()
                 .default(0)
                 .between(0, 31_536_000)
+                .access(Access::OPTIONAL_MAXIMUM)
                 .describe("Maximum remaining lifetime of an accepted token, in seconds. 0 means no limit."),
         ),
         (
@@ -122,30 +126,35 @@ fn fields() -> Vec<(&'static str, Field)> {
             Field::string()
                 .default("%s/.well-known/openid-configuration")
                 .masked(Masking::Url)
+                .access(Access::Selects)
                 .describe("URL of the discovery document; `%s` is replaced with the issuer's URL."),
         ),
         (
             "scope",
-            roles("The token must have at least one of these scopes."),
+            roles("The token must have at least one of these scopes.")
+                .access(Access::Alternatives(Entries::Names)),
         ),
         (
             "roles",
             roles(
                 "The token must have at least one of these client roles. Only roles of the Keycloak client \
                  that requested the token count.",
-            ),
+            )
+            .access(Access::Alternatives(Entries::Names)),
         ),
         (
             "realm_roles",
-            roles("The token must have at least one of these realm roles."),
+            roles("The token must have at least one of these realm roles.")
+                .access(Access::Alternatives(Entries::Names)),
         ),
         (
             "client_roles",
-            roles("The token must have at least one of these client roles, each written as `client:role`."),
+            roles("The token must have at least one of these client roles, each written as `client:role`.")
+                .access(Access::Alternatives(Entries::Names)),
         ),
         (
             "consumer_match",
-            flag(false).describe(
+            flag(false).access(Access::CHECKS).describe(
                 "Whether each token must match a consumer, through the claim named by \
                  `consumer_match_claim`.",
             ),
@@ -154,37 +163,45 @@ fn fields() -> Vec<(&'static str, Field)> {
             "consumer_match_claim",
             Field::string()
                 .default("azp")
+                .access(Access::Selects)
                 .describe("Claim that identifies the consumer."),
         ),
         (
             "consumer_match_claim_custom_id",
-            flag(false).describe(
+            flag(false).access(Access::Selects).describe(
                 "Whether the claim named by `consumer_match_claim` is compared with the consumer's \
                  `custom_id` instead of its id.",
             ),
         ),
         (
             "consumer_match_ignore_not_found",
-            flag(false).describe("Whether a token is accepted even if it does not match any consumer."),
+            flag(false)
+                .access(Access::SKIPS)
+                .describe("Whether a token is accepted even if it does not match any consumer."),
         ),
         (
             "header_names",
             names(json!(["authorization"]))
+                .access(Access::Accepts)
                 .describe("Headers that may hold the token, in the form `Bearer TOKEN`."),
         ),
         (
             "uri_param_names",
-            names(json!(["jwt"])).describe("Query arguments that may hold the token."),
+            names(json!(["jwt"]))
+                .access(Access::Accepts)
+                .describe("Query arguments that may hold the token."),
         ),
         (
             "cookie_names",
-            names(json!([])).describe("Cookies that may hold the token."),
+            names(json!([]))
+                .access(Access::Accepts)
+                .describe("Cookies that may hold the token."),
         ),
         ("anonymous", anonymous()),
         ("run_on_preflight", run_on_preflight()),
         (
             "cafile",
-            Field::string().describe(
+            Field::string().access(Access::Selects).describe(
                 "Path of a PEM file on each node with the CA certificates for verifying the issuers. If \
                  null, the CAs in the node setting `trusted_certificates` are used.",
             ),

@@ -7,10 +7,11 @@ use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{anonymous, flag, hide_credentials, realm, run_on_preflight};
-use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, typedef};
+use troop_schema::{Access, Category, Descriptor, Effect, Field, PluginSchema, typedef};
 
-const DESCRIPTOR: Descriptor =
-    Descriptor::new(Category::Security, Effect::Authenticates).summary("Clients send an API key.");
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
+    .summary("Clients send an API key.")
+    .credentials("keyauth_credentials");
 
 pub struct KeyAuth;
 
@@ -42,25 +43,25 @@ fn schema() -> PluginSchema {
                 Field::array(typedef::header_name())
                     .required()
                     .default(json!(["apikey"]))
-                    .describe("Names of the header, query argument or body field that holds the key."),
+                    .access(Access::Accepts).describe("Names of the header, query argument or body field that holds the key."),
             ),
             ("hide_credentials", hide_credentials()),
             ("anonymous", anonymous()),
             (
                 "key_in_header",
-                flag(true).describe("Whether a header may hold the key."),
+                flag(true).access(Access::Accepts).describe("Whether a header may hold the key."),
             ),
             (
                 "key_in_query",
-                flag(true).describe("Whether a query argument may hold the key."),
+                flag(true).access(Access::Accepts).describe("Whether a query argument may hold the key."),
             ),
             (
                 "key_in_body",
-                flag(false).describe("Whether the key may be sent in a field of a form or JSON body."),
+                flag(false).access(Access::Accepts).describe("Whether the key may be sent in a field of a form or JSON body."),
             ),
             (
                 "key_in_bearer",
-                Field::boolean().default(false).unlisted().since(5).describe(
+                Field::boolean().default(false).unlisted().since(5).access(Access::Accepts).describe(
                     "Whether the key may be sent as `Authorization: Bearer KEY`. If the request also has a \
                      key under a name listed in `key_names`, that key is used instead.",
                 ),

@@ -11,7 +11,8 @@ use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{anonymous, flag, hide_credentials, realm};
 use troop_schema::{
-    Category, Check, Code, Descriptor, Effect, Field, InstanceLint, Match, PluginSchema, Shape, typedef,
+    Access, Category, Check, Code, Descriptor, Effect, Field, InstanceLint, Match, PluginSchema, Shape,
+    typedef,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
@@ -36,7 +37,9 @@ impl Plugin for LdapAuth {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema().described(DESCRIPTOR)
+        schema()
+            .described(DESCRIPTOR)
+            .neutral_to_access("timeout keepalive")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
@@ -51,6 +54,7 @@ fn schema() -> PluginSchema {
             "ldap_host",
             typedef::host()
                 .required()
+                .access(Access::Selects)
                 .describe("Host name or IP address of the LDAP server."),
         ),
         (
@@ -58,29 +62,37 @@ fn schema() -> PluginSchema {
             typedef::port()
                 .required()
                 .default(389)
+                .access(Access::Selects)
                 .describe("Port of the LDAP server. Most servers use port 636 for LDAPS."),
         ),
         (
             "ldaps",
-            flag(false).describe("Whether connections to the LDAP server use TLS from the start (LDAPS)."),
+            flag(false)
+                .access(Access::Selects)
+                .describe("Whether connections to the LDAP server use TLS from the start (LDAPS)."),
         ),
         (
             "start_tls",
-            flag(false).describe("Whether StartTLS is negotiated before the password is sent."),
+            flag(false)
+                .access(Access::Selects)
+                .describe("Whether StartTLS is negotiated before the password is sent."),
         ),
         (
             "verify_ldap_host",
-            flag(false).describe("Whether the certificate of the LDAP server is verified."),
+            flag(false)
+                .access(Access::CHECKS)
+                .describe("Whether the certificate of the LDAP server is verified."),
         ),
         (
             "base_dn",
             Field::string()
                 .required()
+                .access(Access::Selects)
                 .describe("Base distinguished name (DN) of the users' entries."),
         ),
         (
             "attribute",
-            Field::string().required().describe(
+            Field::string().required().access(Access::Selects).describe(
                 "LDAP attribute that holds the user name, such as `uid` or `cn`. It is the first part \
                      of the user's distinguished name.",
             ),
@@ -90,6 +102,7 @@ fn schema() -> PluginSchema {
             Field::number()
                 .required()
                 .default(60)
+                .access(Access::MAXIMUM)
                 .describe("How long the LDAP server's response is cached, in seconds."),
         ),
         ("hide_credentials", hide_credentials()),
@@ -108,7 +121,7 @@ fn schema() -> PluginSchema {
         ("anonymous", anonymous()),
         (
             "header_type",
-            Field::string().default("ldap").describe(
+            Field::string().default("ldap").access(Access::Selects).describe(
                 "Authentication scheme that is expected in the header `Authorization`, such as \
                            `basic`.",
             ),

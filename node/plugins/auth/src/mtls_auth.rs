@@ -23,8 +23,8 @@ use troop_plugins_shared::{
     secret_cache::SecretCache,
 };
 use troop_schema::{
-    Category, Check, Descriptor, Effect, Field, Masking, Meaning, PluginSchema, Property, pki::attribute_id,
-    typedef,
+    Access, Category, Check, Descriptor, Effect, Entries, Field, Masking, Meaning, PluginSchema, Property,
+    pki::attribute_id, typedef,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
@@ -79,6 +79,7 @@ impl Plugin for MtlsAuth {
                 "config.https_proxy_port",
             ]))
             .described(DESCRIPTOR)
+            .neutral_to_access("send_ca_dn error_page ssl_client_headers pass_certificate")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
@@ -108,12 +109,13 @@ fn trust_fields() -> Fields {
             Field::array(typedef::uuid())
                 .required()
                 .len_min(1)
-                .allow_list()
+                .access(Access::TrustList(Entries::Names))
                 .describe("Ids of the CA certificates against which client certificates are verified."),
         ),
         (
             "allow_partial_chain",
             flag(false)
+                .access(Access::Accepts)
                 .describe("Whether an intermediate CA in `ca_certificates` is trusted without its root."),
         ),
         (
@@ -129,6 +131,7 @@ fn trust_fields() -> Fields {
                 .required()
                 .between(0, CACHE_MAX_S)
                 .default(60)
+                .access(Access::MAXIMUM)
                 .describe(
                     "How long a verified certificate chain is cached, in seconds. Changes to the CAs take \
                      effect immediately.",
@@ -148,28 +151,28 @@ fn consumer_fields() -> Fields {
             "consumer_by",
             Field::array(Field::string().one_of(["username", "custom_id"]))
                 .default(json!(["custom_id", "username"]))
-                .describe(
+                .access(Access::Accepts).describe(
                     "Consumer fields that are compared with the client certificate's subject names. They \
                      are tried only if no `mtls-auth` credential matches the certificate.",
                 ),
         ),
         (
             "default_consumer",
-            Field::string().describe(
+            Field::string().access(Access::Exemption).describe(
                 "Id or `username` of the consumer that is used when a valid certificate does not match any \
                  consumer.",
             ),
         ),
         (
             "san_dirname_matcher",
-            Field::array(attribute).default(json!([])).describe(
+            Field::array(attribute).default(json!([])).access(Access::Selects).describe(
                 "Attributes, such as `CN`, that identify the consumer when the client certificate's subject \
                  alternative name is a directory name. If the list is empty, all attributes are used.",
             ),
         ),
         (
             "skip_consumer_lookup",
-            flag(false).describe("Whether any valid certificate is accepted without looking up a consumer."),
+            flag(false).access(Access::SKIPS).describe("Whether any valid certificate is accepted without looking up a consumer."),
         ),
         (
             "authenticated_group_by",
@@ -177,7 +180,7 @@ fn consumer_fields() -> Fields {
                 .required()
                 .default("CN")
                 .one_of(["CN", "DN"])
-                .describe(
+                .access(Access::Selects).describe(
                     "Part of the certificate that the `acl` plugin uses as the client's group, if \
                      `skip_consumer_lookup` is on.",
                 ),
@@ -195,6 +198,7 @@ fn revocation_fields() -> Fields {
                 .required()
                 .default("IGNORE_CA_ERROR")
                 .one_of(["SKIP", "IGNORE_CA_ERROR", "STRICT"])
+                .access(Access::Strictness(&["STRICT", "IGNORE_CA_ERROR", "SKIP"]))
                 .describe(
                     "How the client certificate is checked against its OCSP responder and CRL. \
                      `IGNORE_CA_ERROR` rejects revoked certificates, `STRICT` also rejects certificates \
@@ -206,6 +210,7 @@ fn revocation_fields() -> Fields {
             list.referenceable()
                 .troop_specific()
                 .masked(Masking::Never)
+                .access(Access::Requirement)
                 .describe(
                     "Certificate revocation lists in PEM. The listed certificates are rejected regardless of \
                  `revocation_check_mode`.",
@@ -217,6 +222,7 @@ fn revocation_fields() -> Fields {
                 .required()
                 .between(0, f64::from(CACHE_MAX_S) * 1000.0)
                 .default(60_000)
+                .access(Access::MAXIMUM)
                 .describe("How long a revocation status or a downloaded CRL is cached, in ms."),
         ),
         (
@@ -225,29 +231,39 @@ fn revocation_fields() -> Fields {
                 .required()
                 .between(1, 600_000)
                 .default(30_000)
+                .access(Access::Selects)
                 .describe("Timeout for an OCSP request or a CRL download, in ms."),
         ),
         (
             "ssl_verify", // Kong: dumps of version 3.13 have null in this field, so it is not required.
             Field::boolean()
                 .default(true)
+                .access(Access::CHECKS)
                 .describe("Whether the TLS certificates of OCSP responders and CRL servers are verified."),
         ),
         (
             "http_proxy_host",
-            typedef::host().describe("Proxy for OCSP and CRL requests to `http` URLs."),
+            typedef::host()
+                .access(Access::Selects)
+                .describe("Proxy for OCSP and CRL requests to `http` URLs."),
         ),
         (
             "http_proxy_port",
-            typedef::port().describe("Port of `http_proxy_host`."),
+            typedef::port()
+                .access(Access::Selects)
+                .describe("Port of `http_proxy_host`."),
         ),
         (
             "https_proxy_host",
-            typedef::host().describe("Proxy for OCSP and CRL requests to `https` URLs."),
+            typedef::host()
+                .access(Access::Selects)
+                .describe("Proxy for OCSP and CRL requests to `https` URLs."),
         ),
         (
             "https_proxy_port",
-            typedef::port().describe("Port of `https_proxy_host`."),
+            typedef::port()
+                .access(Access::Selects)
+                .describe("Port of `https_proxy_host`."),
         ),
     ]
 }
@@ -265,7 +281,7 @@ fn nginx_fields() -> Fields {
                 .required()
                 .default("on")
                 .one_of(["on", "optional", "optional_no_ca"])
-                .describe(
+                .access(Access::Verification(&["on", "optional", "optional_no_ca"])).describe(
                     "`on` requires a valid client certificate. `optional` admits clients that have no \
                      certificate, and treats them as unauthenticated. `optional_no_ca` also admits clients \
                      whose certificate is from an unknown CA.",
@@ -275,11 +291,11 @@ fn nginx_fields() -> Fields {
             "verify_depth",
             Field::integer()
                 .between(0, 6)
-                .describe("Maximum number of intermediate CAs in a chain; null means 6."),
+                .access(Access::Selects).describe("Maximum number of intermediate CAs in a chain; null means 6."),
         ),
         (
             "subject_regex",
-            pattern.describe(
+            pattern.access(Access::Requirement).describe(
                 "Regular expression that must match somewhere in the certificate's subject DN. If it does \
                  not match, the client gets a 403.",
             ),

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{anonymous, flag, hide_credentials, realm};
 use troop_schema::{
-    Auto, Category, Check, Descriptor, Effect, Field, FieldError, Match, Meaning, PluginSchema, Shape,
+    Access, Auto, Category, Check, Descriptor, Effect, Field, FieldError, Match, Meaning, PluginSchema, Shape,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
@@ -25,7 +25,8 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authe
     .essential(
         "enable_authorization_code enable_client_credentials scopes mandatory_scope \
          token_expiration",
-    );
+    )
+    .credentials("oauth2_credentials");
 
 pub struct OAuth2;
 
@@ -70,11 +71,15 @@ fn schema() -> PluginSchema {
     let shape = Shape::new(vec![
         (
             "scopes",
-            Field::array(Field::string()).describe("Scopes that applications can request."),
+            Field::array(Field::string())
+                .access(Access::Selects)
+                .describe("Scopes that applications can request."),
         ),
         (
             "mandatory_scope",
-            flag(false).describe("Whether applications must ask for a scope."),
+            flag(false)
+                .access(Access::CHECKS)
+                .describe("Whether applications must ask for a scope."),
         ),
         (
             "provision_key",
@@ -94,39 +99,44 @@ fn schema() -> PluginSchema {
             Field::number()
                 .required()
                 .default(7200)
+                .access(Access::OPTIONAL_MAXIMUM)
                 .describe("Lifetime of access tokens, in seconds. With 0, they never expire."),
         ),
         (
             "enable_authorization_code",
             flag(false)
+                .access(Access::Accepts)
                 .describe("Whether applications can exchange a code for tokens (authorization code grant)."),
         ),
         (
             "enable_implicit_grant",
-            flag(false).describe(
+            flag(false).access(Access::Accepts).describe(
                 "Whether applications can get tokens without an authorization code (implicit grant).",
             ),
         ),
         (
             "enable_client_credentials",
             flag(false)
+                .access(Access::Accepts)
                 .describe("Whether applications can get tokens for themselves (client credentials grant)."),
         ),
         (
             "enable_password_grant",
-            flag(false).describe("Whether applications can get tokens for a user whose password they know."),
+            flag(false)
+                .access(Access::Accepts)
+                .describe("Whether applications can get tokens for a user whose password they know."),
         ),
         ("hide_credentials", hide_credentials()),
         (
             "accept_http_if_already_terminated",
-            flag(false).describe(
+            flag(false).access(Access::Accepts).describe(
                 "Whether tokens are issued over HTTP if a trusted proxy says that the client uses HTTPS.",
             ),
         ),
         ("anonymous", anonymous()),
         (
             "global_credentials",
-            flag(false).describe(
+            flag(false).access(Access::Accepts).describe(
                 "Whether new tokens are valid for every service whose `oauth2` plugin enables this option. \
                  If false, a token is valid only for the service for which it was issued.",
             ),
@@ -135,6 +145,7 @@ fn schema() -> PluginSchema {
             "auth_header_name",
             Field::string()
                 .default("authorization")
+                .access(Access::Selects)
                 .describe("Header that holds the access token."),
         ),
         (
@@ -143,17 +154,21 @@ fn schema() -> PluginSchema {
                 .required()
                 .default(1_209_600)
                 .between(0, 100_000_000)
+                .access(Access::OPTIONAL_MAXIMUM)
                 .describe("Lifetime of refresh tokens, in seconds. With 0, they never expire."),
         ),
         (
             "reuse_refresh_token",
-            flag(false).describe("Whether a refresh token stays valid after it was used."),
+            flag(false)
+                .access(Access::Accepts)
+                .describe("Whether a refresh token stays valid after it was used."),
         ),
         (
             "pkce",
             Field::string()
                 .default("lax")
                 .one_of(["none", "lax", "strict"])
+                .access(Access::Strictness(&["strict", "lax", "none"]))
                 .describe(
                     "Whether PKCE is required for public clients (`lax`), for all clients (`strict`), or \
                      not at all (`none`).",

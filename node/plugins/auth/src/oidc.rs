@@ -19,7 +19,7 @@ use troop_jose::PUBLIC_KEY_ALGORITHMS;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{Milliseconds, is_header_name, secret};
 use troop_schema::{
-    Category, Code, Descriptor, Effect, Field, InstanceLint, Masking, Meaning, PluginSchema, typedef,
+    Access, Category, Code, Descriptor, Effect, Field, InstanceLint, Masking, Meaning, PluginSchema, typedef,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
@@ -66,6 +66,13 @@ impl Plugin for Oidc {
             .entity(cookie_keys::entity(COOKIE_KEYS))
             .entity(cluster_storage::entity(STORAGE))
             .described(DESCRIPTOR)
+            .neutral_to_access(
+                "timeout response_type realm unauth_action logout_path redirect_after_logout_uri \
+             redirect_after_logout_with_id_token_hint revoke_tokens_on_logout recovery_page_path \
+             userinfo_header_name id_token_header_name access_token_header_name access_token_as_bearer \
+             disable_userinfo_header disable_id_token_header disable_access_token_header header_names \
+             header_claims",
+            )
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
@@ -117,6 +124,7 @@ fn provider() -> Fields {
             "client_id",
             Field::string()
                 .required()
+                .access(Access::Selects)
                 .describe("Client id that is registered with the identity provider."),
         ),
         (
@@ -125,6 +133,7 @@ fn provider() -> Fields {
                 .required()
                 .referenceable()
                 .secret()
+                .access(Access::Selects)
                 .describe("Client secret that belongs to `client_id`."),
         ),
         (
@@ -132,11 +141,12 @@ fn provider() -> Fields {
             typedef::url()
                 .required()
                 .default("https://.well-known/openid-configuration")
+                .access(Access::Selects)
                 .describe("URL of the provider's discovery document."),
         ),
         (
             "introspection_endpoint",
-            typedef::url().describe(
+            typedef::url().access(Access::Selects).describe(
                 "URL of the provider's token introspection endpoint. If null, tokens are not introspected.",
             ),
         ),
@@ -144,6 +154,7 @@ fn provider() -> Fields {
             "introspection_endpoint_auth_method",
             Field::string()
                 .one_of(ClientAuthentication::SECRET_NAMES)
+                .access(Access::Selects)
                 .describe(
                     "How the gateway authenticates at the introspection endpoint. If null, \
                      `token_endpoint_auth_method` is used.",
@@ -154,6 +165,7 @@ fn provider() -> Fields {
             Field::string()
                 .one_of(ClientAuthentication::SECRET_NAMES)
                 .default("client_secret_post")
+                .access(Access::Selects)
                 .describe("How the gateway authenticates at the provider's token endpoint."),
         ),
         (
@@ -164,12 +176,14 @@ fn provider() -> Fields {
         ),
         (
             "ssl_verify",
-            switch("yes", "Whether the certificate of the provider is verified."),
+            switch("yes", "Whether the certificate of the provider is verified.")
+                .access(Access::Strictness(&["yes", "no"])),
         ),
         (
             "scope",
             Field::string()
                 .default("openid")
+                .access(Access::Selects)
                 .describe("Scopes that are requested from the identity provider."),
         ),
         (
@@ -196,18 +210,20 @@ fn tokens() -> Fields {
                 "no",
                 "Whether clients without a valid token are refused instead of being redirected to the login \
                  page.",
-            ),
+            )
+            .access(Access::Selects),
         ),
         (
             "bearer_jwt_auth_enable",
             switch(
                 "no",
                 "Whether the node verifies bearer JWTs itself, by their signature.",
-            ),
+            )
+            .access(Access::Selects),
         ),
         (
             "bearer_jwt_auth_allowed_auds",
-            texts().describe(
+            texts().access(Access::Selects).describe(
                 "If `bearer_jwt_auth_enable` is on, a bearer JWT must have one of these audiences. If null, \
                  the audience must be `client_id`.",
             ),
@@ -218,6 +234,7 @@ fn tokens() -> Fields {
                 .or_single()
                 .required()
                 .default(json!(["RS256"]))
+                .access(Access::Accepts)
                 .describe("Signature algorithms that are accepted for bearer JWTs."),
         ),
         (
@@ -226,35 +243,39 @@ fn tokens() -> Fields {
                 "no",
                 "Whether bearer JWTs are verified with the provider's public keys. Unless \
                  `bearer_jwt_auth_enable` is also on, tokens with any audience are accepted.",
-            ),
+            )
+            .access(Access::Selects),
         ),
         (
             "validate_scope",
-            switch("no", "Whether tokens need the scopes in `scope`."),
+            switch("no", "Whether tokens need the scopes in `scope`.")
+                .access(Access::Strictness(&["yes", "no"])),
         ),
         (
             "introspection_cache_ignore",
             switch(
                 "no",
                 "Whether a token is introspected on every request, instead of using a cached result.",
-            ),
+            )
+            .access(Access::Selects),
         ),
         (
             "skip_already_auth_requests",
             switch(
                 "no",
                 "Whether this plugin skips requests that another plugin has already authenticated.",
-            ),
+            )
+            .access(Access::Strictness(&["no", "yes"])),
         ),
         (
             "filters",
-            Field::string().describe(
+            Field::string().access(Access::Exemption).describe(
                 "Comma-separated Lua patterns. Paths that match one of them do not require a login.",
             ),
         ),
         (
             "ignore_auth_filters",
-            Field::string().describe(
+            Field::string().access(Access::Exemption).describe(
                 "Additional patterns for paths that do not require a login, in the format of `filters`.",
             ),
         ),
@@ -272,18 +293,22 @@ fn browser() -> Fields {
         ),
         (
             "redirect_uri",
-            typedef::url().describe(
+            typedef::url().access(Access::Selects).describe(
                 "URL to which the provider redirects the browser after login. If null, the URL is derived \
                  from the request.",
             ),
         ),
         (
             "redirect_uri_path",
-            Field::string().starts_with("/").masked(Masking::Url).describe(
-                "Path on the requested host to which the provider redirects the browser after login. If \
+            Field::string()
+                .starts_with("/")
+                .masked(Masking::Url)
+                .access(Access::Selects)
+                .describe(
+                    "Path on the requested host to which the provider redirects the browser after login. If \
                  null, a login that starts at `/app` returns to `/app/`, and a login that starts at `/app/` \
                  returns to `/app`.",
-            ),
+                ),
         ),
         (
             "session_secret",
@@ -393,6 +418,7 @@ fn headers() -> Fields {
             "groups_claim",
             Field::string()
                 .default("groups")
+                .access(Access::Selects)
                 .describe("Claim that contains the user's groups, for the `acl` plugin."),
         ),
     ]

@@ -27,7 +27,7 @@ use troop_plugins_shared::{
     named_file,
 };
 use troop_schema::{
-    Category, Descriptor, Effect, Field, InstanceLint, Masking, Meaning, PluginSchema, typedef,
+    Access, Category, Descriptor, Effect, Field, InstanceLint, Masking, Meaning, PluginSchema, typedef,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
@@ -73,6 +73,10 @@ impl Plugin for Oidcify {
             .without_consumer()
             .entity(cookie_keys::entity(COOKIE_KEYS))
             .described(DESCRIPTOR)
+            .neutral_to_access(
+                "redirect_unauthenticated headers_from_claims id_token_claims_header userinfo_claims_header \
+             logout_path post_logout_redirect_uri",
+            )
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
@@ -111,12 +115,14 @@ fn provider() -> Fields {
             "issuer",
             typedef::url()
                 .required()
+                .access(Access::Selects)
                 .describe("Issuer URL of the identity provider."),
         ),
         (
             "client_id",
             Field::string()
                 .required()
+                .access(Access::Selects)
                 .describe("Client id that is registered with the identity provider."),
         ),
         (
@@ -125,38 +131,47 @@ fn provider() -> Fields {
                 .required()
                 .referenceable()
                 .secret()
+                .access(Access::Selects)
                 .describe("Client secret that belongs to `client_id`."),
         ),
         (
             "redirect_uri",
             typedef::url()
                 .required()
+                .access(Access::Selects)
                 .describe("URL to which the provider redirects the browser after login."),
         ),
         (
             "scopes",
             texts()
                 .default(json!(["openid"]))
+                .access(Access::Selects)
                 .describe("Scopes that are requested from the identity provider."),
         ),
         (
             "use_pkce",
-            flag(true).describe("Whether logins are protected by PKCE."),
+            flag(true)
+                .access(Access::CHECKS)
+                .describe("Whether logins are protected by PKCE."),
         ),
         (
             "use_userinfo",
-            flag(false).describe("Whether the provider's user info endpoint is queried after login."),
+            flag(false)
+                .access(Access::Selects)
+                .describe("Whether the provider's user info endpoint is queried after login."),
         ),
         (
             "ca_cert_files",
-            texts().describe(
+            texts().access(Access::Selects).describe(
                 "Paths of PEM files on each node with the CA certificates for verifying the provider. If \
                  null, the CAs in the node setting `trusted_certificates` are used.",
             ),
         ),
         (
             "insecure_skip_verify",
-            flag(false).describe("Whether verification of the provider's certificate is skipped."),
+            flag(false)
+                .access(Access::SKIPS)
+                .describe("Whether verification of the provider's certificate is skipped."),
         ),
     ]
 }
@@ -169,12 +184,14 @@ fn clients() -> Fields {
             "consumer_name",
             Field::string()
                 .required()
+                .access(Access::Selects)
                 .describe("`username` of the consumer that is assigned to every authenticated request."),
         ),
         (
             "cookie_name",
             typedef::cookie_name()
                 .default("OIDCSESSION")
+                .access(Access::Selects)
                 .describe("Name of the session cookie."),
         ),
         (
@@ -195,9 +212,13 @@ fn clients() -> Fields {
         ),
         (
             "session_lifetime_seconds",
-            Field::integer().default(0).between(0, 100_000_000).describe(
-                "Lifetime of a session, in seconds. With 0, the session ends when its ID token expires.",
-            ),
+            Field::integer()
+                .default(0)
+                .between(0, 100_000_000)
+                .access(Access::Selects)
+                .describe(
+                    "Lifetime of a session, in seconds. With 0, the session ends when its ID token expires.",
+                ),
         ),
         (
             "redirect_unauthenticated",
@@ -206,7 +227,7 @@ fn clients() -> Fields {
         ),
         (
             "bearer_jwt_allowed_auds",
-            texts().describe(
+            texts().access(Access::Accepts).describe(
                 "A bearer JWT must have one of these audiences. If null, bearer JWTs are not accepted.",
             ),
         ),
@@ -216,6 +237,7 @@ fn clients() -> Fields {
                 .or_single()
                 .required()
                 .default(json!(["RS256"]))
+                .access(Access::Accepts)
                 .describe("Signature algorithms that are accepted for bearer JWTs."),
         ),
         (
@@ -237,11 +259,12 @@ fn clients() -> Fields {
             "groups_claim",
             Field::string()
                 .default("groups")
+                .access(Access::Selects)
                 .describe("Claim that contains the user's groups, for the `acl` plugin."),
         ),
         (
             "skip_already_auth",
-            flag(false).describe(
+            flag(false).access(Access::SKIPS).describe(
                 "Whether this plugin skips requests that another plugin has already authenticated.",
             ),
         ),

@@ -8,7 +8,7 @@ use super::{authorizer_client, authorizer_headers::names_field};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{flag, refuse_foreign};
-use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, Property, typedef};
+use troop_schema::{Access, Category, Descriptor, Effect, Field, PluginSchema, Property, typedef};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
     .summary("A policy in Open Policy Agent decides who may pass.")
@@ -52,6 +52,7 @@ fn fields() -> Vec<(&'static str, Field)> {
                 .required()
                 .default("http")
                 .one_of(["http", "https"])
+                .access(Access::Opaque)
                 .describe("Protocol of OPA's API."),
         ),
         (
@@ -59,6 +60,7 @@ fn fields() -> Vec<(&'static str, Field)> {
             typedef::host()
                 .required()
                 .default("localhost")
+                .access(Access::Opaque)
                 .describe("Host of the OPA server."),
         ),
         (
@@ -66,48 +68,62 @@ fn fields() -> Vec<(&'static str, Field)> {
             typedef::port()
                 .required()
                 .default(8181)
+                .access(Access::Opaque)
                 .describe("Port of the OPA server."),
         ),
         (
             "opa_path",
             typedef::path()
                 .required()
+                .access(Access::Opaque)
                 .describe("Path of the policy decision in OPA's API, such as `/v1/data/gateway/allow`."),
         ),
         (
             "include_service_in_opa_input",
-            flag(false).describe("Whether OPA's input includes the whole service entity."),
+            flag(false)
+                .access(Access::Opaque)
+                .describe("Whether OPA's input includes the whole service entity."),
         ),
         (
             "include_route_in_opa_input",
-            flag(false).describe("Whether OPA's input includes the whole route entity."),
+            flag(false)
+                .access(Access::Opaque)
+                .describe("Whether OPA's input includes the whole route entity."),
         ),
         (
             "include_consumer_in_opa_input",
-            flag(false).describe("Whether OPA's input includes the authenticated consumer."),
+            flag(false)
+                .access(Access::Opaque)
+                .describe("Whether OPA's input includes the authenticated consumer."),
         ),
         (
             "include_body_in_opa_input",
             flag(false)
+                .access(Access::Opaque)
                 .describe("Whether OPA's input includes the request body as a string, and the body's size."),
         ),
         (
             "include_parsed_json_body_in_opa_input",
-            flag(false).describe(
+            flag(false).access(Access::Opaque).describe(
                 "Whether OPA's input includes the parsed JSON body. A request with invalid JSON then gets a \
                  400.",
             ),
         ),
         (
             "include_uri_captures_in_opa_input",
-            flag(false).describe("Whether OPA's input includes the capture groups of the route's path."),
+            flag(false)
+                .access(Access::Opaque)
+                .describe("Whether OPA's input includes the capture groups of the route's path."),
         ),
         (
             "identity_headers",
-            names_field().troop_specific().describe(
-                "Request headers that only the OPA policy may set. Any values that the client sends in \
+            names_field()
+                .troop_specific()
+                .access(Access::Requirement)
+                .describe(
+                    "Request headers that only the OPA policy may set. Any values that the client sends in \
                  these headers are always removed.",
-            ),
+                ),
         ),
     ]
 }

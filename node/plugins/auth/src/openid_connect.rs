@@ -41,6 +41,21 @@ const CLIENT_KEYS: &str = "openid_connect_client_keys";
 /// The name of the entity type in which nodes share stored sessions and renewed tokens.
 const STORAGE: &str = "openid_connect_storage";
 
+const NEUTRAL_TO_ACCESS: &str = "\
+    timeout http_proxy https_proxy revocation_endpoint end_session_endpoint rediscovery_lifetime \
+    cache_tokens_salt keepalive http_version credential_claim upstream_headers_claims \
+    upstream_headers_names upstream_access_token_header upstream_id_token_header \
+    upstream_refresh_token_header upstream_user_info_header upstream_introspection_header \
+    downstream_headers_claims downstream_headers_names downstream_access_token_header \
+    downstream_id_token_header mtls_revocation_endpoint proof_of_possession_auth_methods_validation redis \
+    session_cookie_path session_cookie_domain session_cookie_http_only session_cookie_secure \
+    session_cookie_same_site authorization_cookie_name authorization_rolling_timeout \
+    authorization_query_args_names authorization_query_args_values response_mode response_type \
+    login_action login_redirect_uri logout_methods logout_uri_suffix logout_query_arg logout_post_arg \
+    logout_revoke logout_redirect_uri unauthorized_error_message forbidden_error_message \
+    unauthorized_redirect_uri forbidden_redirect_uri unexpected_redirect_uri display_errors \
+    expose_error_code";
+
 pub struct OpenIdConnect {
     providers: Providers,
     redis_clients: RedisClients,
@@ -117,7 +132,9 @@ impl Plugin for OpenIdConnect {
             .entity(cookie_keys::entity(COOKIE_KEYS))
             .entity(generated_keys::entity(CLIENT_KEYS))
             .entity(cluster_storage::entity(STORAGE));
-        stored_sessions::with_redis(schema).described(DESCRIPTOR)
+        stored_sessions::with_redis(schema)
+            .described(DESCRIPTOR)
+            .neutral_to_access(NEUTRAL_TO_ACCESS)
     }
 
     fn admin_endpoints(&self) -> Option<Arc<dyn AdminEndpoints>> {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_schema::{
-    Auto, Category, Descriptor, Effect, Field, InstanceLint, Masking, PluginSchema, Property, Record,
+    Access, Auto, Category, Descriptor, Effect, Field, InstanceLint, Masking, PluginSchema, Property, Record,
     Shorthand, typedef,
 };
 
@@ -30,7 +30,10 @@ impl Plugin for SessionPlugin {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema().described(DESCRIPTOR)
+        schema().described(DESCRIPTOR).neutral_to_access(
+            "cookie_path cookie_domain cookie_same_site cookie_http_only cookie_secure response_headers \
+             request_headers read_body_for_logout logout_methods logout_query_arg logout_post_arg",
+        )
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
@@ -63,9 +66,10 @@ fn option(default: bool, about: &'static str) -> Field {
 
 /// The schema has the same fields and defaults as Kong's plugin.
 fn schema() -> PluginSchema {
-    let schema = PluginSchema::new(
-        "session",
-        vec![
+    let schema =
+        PluginSchema::new(
+            "session",
+            vec![
             (
                 "secret",
                 Field::string()
@@ -83,7 +87,7 @@ fn schema() -> PluginSchema {
                 Field::string()
                     .default("cookie")
                     .one_of(["cookie", "kong"])
-                    .describe(
+                    .access(Access::Selects).describe(
                         "Whether sessions are stored in the cookie or in the cluster (`kong`). Sessions \
                          stored in cookies cannot be deleted on the server.",
                     ),
@@ -94,14 +98,14 @@ fn schema() -> PluginSchema {
                     "default",
                     "Name of the application that the sessions belong to. A session with a different \
                      audience is not accepted.",
-                ),
+                ).access(Access::Selects),
             ),
             (
                 "idling_timeout",
                 seconds(
                     900,
                     "Idle time after which a session ends, in seconds. 0 disables this timeout.",
-                ),
+                ).access(Access::OPTIONAL_MAXIMUM),
             ),
             (
                 "rolling_timeout",
@@ -109,7 +113,7 @@ fn schema() -> PluginSchema {
                     3600,
                     "A session ends this many seconds after it was last renewed. A request renews the \
                      session once three quarters of the timeout have passed. 0 disables this timeout.",
-                ),
+                ).access(Access::OPTIONAL_MAXIMUM),
             ),
             (
                 "absolute_timeout",
@@ -117,7 +121,7 @@ fn schema() -> PluginSchema {
                     86400,
                     "A session ends this many seconds after login, even if it is still in use. 0 disables \
                      this timeout.",
-                ),
+                ).access(Access::OPTIONAL_MAXIMUM),
             ),
             (
                 "stale_ttl",
@@ -125,9 +129,9 @@ fn schema() -> PluginSchema {
                     10,
                     "How long the old cookie stays valid after a session is renewed, in seconds. This \
                      applies only if `storage` is `kong`.",
-                ),
+                ).access(Access::MAXIMUM),
             ),
-            ("cookie_name", text("session", "Name of the cookie.")),
+            ("cookie_name", text("session", "Name of the cookie.").access(Access::Selects)),
             (
                 "cookie_path",
                 text("/", "Path for which browsers send the cookie.").masked(Masking::Url),
@@ -163,28 +167,28 @@ fn schema() -> PluginSchema {
                 option(
                     false,
                     "Whether clients stay logged in when their browser is closed.",
-                ),
+                ).access(Access::Accepts),
             ),
             (
                 "remember_cookie_name",
                 text(
                     "remember",
                     "Name of the persistent cookie that is set if `remember` is true.",
-                ),
+                ).access(Access::Selects),
             ),
             (
                 "remember_rolling_timeout",
                 seconds(
                     604_800,
                     "Like `rolling_timeout`, but for the persistent sessions that `remember` creates.",
-                ),
+                ).access(Access::OPTIONAL_MAXIMUM),
             ),
             (
                 "remember_absolute_timeout",
                 seconds(
                     2_592_000,
                     "Like `absolute_timeout`, but for the persistent sessions that `remember` creates.",
-                ),
+                ).access(Access::OPTIONAL_MAXIMUM),
             ),
             (
                 "response_headers",
@@ -223,9 +227,9 @@ fn schema() -> PluginSchema {
                 text("session_logout", "Body field that marks a request as a logout."),
             ),
         ],
-    )
-    .protocols(typedef::PROTOCOLS)
-    .without_consumer();
+        )
+        .protocols(typedef::PROTOCOLS)
+        .without_consumer();
     with_old_names(schema)
 }
 

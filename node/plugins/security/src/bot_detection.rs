@@ -6,7 +6,7 @@ mod known;
 use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema};
+use troop_schema::{Access, Category, Descriptor, Effect, Entries, Field, Meaning, PluginSchema};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
     .summary("Known bots are refused.")
@@ -40,14 +40,14 @@ fn schema() -> PluginSchema {
         vec![
             (
                 "allow",
-                patterns().allow_list().describe(
+                patterns().access(Access::TrustList(Entries::Patterns)).describe(
                     "A client is allowed if its `User-Agent` matches one of these regular expressions. This \
                      list takes precedence over `deny` and the built-in list of known bots.",
                 ),
             ),
             (
                 "deny",
-                patterns().deny_list().describe(
+                patterns().access(Access::DenyList(Entries::Patterns)).describe(
                     "A client is rejected if its `User-Agent` matches one of these regular expressions, or \
                      belongs to a known bot.",
                 ),

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::{config::flag, pattern};
 use troop_schema::{
-    Category, Code, Descriptor, Effect, Field, FieldError, InstanceLint, Masking, Meaning, PluginSchema,
-    values_at,
+    Access, Category, Code, Descriptor, Effect, Entries, Field, FieldError, InstanceLint, Masking, Meaning,
+    PluginSchema, Record, values_at,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Transforms)
@@ -29,7 +29,7 @@ impl Plugin for Cors {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema().described(DESCRIPTOR)
+        schema().described(DESCRIPTOR).neutral_to_access("max_age")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
@@ -42,6 +42,12 @@ const METHODS: [&str; 9] = [
     "GET", "HEAD", "PUT", "PATCH", "POST", "DELETE", "OPTIONS", "TRACE", "CONNECT",
 ];
 
+fn shares_credentials_with_all(config: &Record) -> bool {
+    let origins = config.get("origins").and_then(Value::as_array);
+    let allows_all = origins.is_none_or(|origins| origins.is_empty() || origins.iter().any(|one| one == "*"));
+    allows_all && config.get("credentials").is_some_and(|is_on| is_on == true)
+}
+
 /// The schema has the same fields and defaults as Kong's plugin.
 fn schema() -> PluginSchema {
     PluginSchema::new(
@@ -49,21 +55,21 @@ fn schema() -> PluginSchema {
         vec![
             (
                 "origins",
-                Field::array(Field::string().custom(is_origin)).describe(
+                Field::array(Field::string().custom(is_origin)).access(Access::Alternatives(Entries::Origins)).describe(
                     "Allowed origins, each a literal origin or a regular expression. If null, all origins \
                      are allowed.",
                 ),
             ),
             (
                 "headers",
-                Field::array(Field::string()).masked(Masking::AfterName).describe(
+                Field::array(Field::string()).masked(Masking::AfterName).access(Access::Selects).describe(
                     "Headers that cross-origin requests may have. If null, every header that a preflight \
                      asks for is allowed.",
                 ),
             ),
             (
                 "exposed_headers",
-                Field::array(Field::string()).masked(Masking::AfterName).describe(
+                Field::array(Field::string()).masked(Masking::AfterName).access(Access::Accepts).describe(
                     "Response headers that cross-origin scripts may read, in addition to the CORS-safelisted \
                      headers.",
                 ),
@@ -72,7 +78,7 @@ fn schema() -> PluginSchema {
                 "methods",
                 Field::array(Field::string().one_of(METHODS))
                     .default(json!(METHODS))
-                    .describe("Methods that cross-origin requests may use."),
+                    .access(Access::Accepts).describe("Methods that cross-origin requests may use."),
             ),
             (
                 "max_age",
@@ -81,18 +87,18 @@ fn schema() -> PluginSchema {
             ),
             (
                 "credentials",
-                flag(false).describe("Whether browsers may send credentials such as cookies."),
+                flag(false).access(Access::Exposes(shares_credentials_with_all, "let the pages of every origin send requests with cookies")).describe("Whether browsers may send credentials such as cookies."),
             ),
             (
                 "private_network",
-                flag(false).describe(
+                flag(false).access(Access::Accepts).describe(
                     "Whether web pages on a public network may send requests to a private network (Private \
                      Network Access).",
                 ),
             ),
             (
                 "preflight_continue",
-                flag(false).describe("Whether preflights are forwarded to the service."),
+                flag(false).access(Access::Accepts).describe("Whether preflights are forwarded to the service."),
             ),
         ],
     )

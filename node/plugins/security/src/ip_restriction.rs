@@ -5,7 +5,9 @@ mod handler;
 use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Category, Check, Descriptor, Effect, Field, FieldError, PluginSchema, typedef};
+use troop_schema::{
+    Access, Category, Check, Descriptor, Effect, Entries, Field, FieldError, PluginSchema, typedef,
+};
 
 const DESCRIPTOR: Descriptor =
     Descriptor::new(Category::Security, Effect::Authorizes).summary("Only some addresses may pass.");
@@ -22,7 +24,7 @@ impl Plugin for IpRestriction {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema().described(DESCRIPTOR)
+        schema().described(DESCRIPTOR).neutral_to_access("status message")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
@@ -37,15 +39,17 @@ fn schema() -> PluginSchema {
         vec![
             (
                 "allow",
-                Field::array(typedef::ip_or_cidr()).allow_list().describe(
-                    "IP addresses and ranges of allowed clients. If null, all clients that are not in \
+                Field::array(typedef::ip_or_cidr())
+                    .access(Access::AllowList(Entries::Addresses))
+                    .describe(
+                        "IP addresses and ranges of allowed clients. If null, all clients that are not in \
                      `deny` are allowed.",
-                ),
+                    ),
             ),
             (
                 "deny",
                 Field::array(typedef::ip_or_cidr())
-                    .deny_list()
+                    .access(Access::DenyList(Entries::Addresses))
                     .describe("IP addresses and ranges of clients to refuse, even if `allow` contains them."),
             ),
             (

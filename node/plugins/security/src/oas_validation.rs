@@ -11,7 +11,8 @@ use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{flag, refuse_foreign, wrong};
 use troop_schema::{
-    Category, Descriptor, Effect, Field, FieldError, FieldErrors, Masking, PluginSchema, Property, Shape,
+    Access, Category, Descriptor, Effect, Field, FieldError, FieldErrors, Masking, PluginSchema, Property,
+    Shape,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
@@ -39,6 +40,7 @@ impl Plugin for OasValidation {
         PluginSchema::with_config(self.name(), config)
             .config_rule(check_document)
             .described(DESCRIPTOR)
+            .neutral_to_access("verbose_response")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
@@ -56,55 +58,68 @@ fn fields() -> Vec<(&'static str, Field)> {
             Field::string()
                 .required()
                 .masked(Masking::Never)
+                .access(Access::Opaque)
                 .describe("The text of an OpenAPI 3.0 or 3.1 document, in JSON or YAML."),
         ),
         (
             "api_spec_encoded",
-            flag(true).describe(
+            flag(true).access(Access::Opaque).describe(
                 "Whether `api_spec` is URL-decoded. A document that contains a literal `{` or several lines \
                  is recognized as plain text and is never decoded.",
             ),
         ),
         (
             "include_base_path",
-            flag(false).describe(
+            flag(false).access(Access::Selects).describe(
                 "Whether request paths must start with the path of a URL that is listed under `servers` in \
                  the OpenAPI document.",
             ),
         ),
         (
             "custom_base_path",
-            Field::string().starts_with("/").masked(Masking::Url).describe(
-                "Base path that replaces the paths in the OpenAPI document's `servers`, if \
+            Field::string()
+                .starts_with("/")
+                .masked(Masking::Url)
+                .access(Access::Selects)
+                .describe(
+                    "Base path that replaces the paths in the OpenAPI document's `servers`, if \
                  `include_base_path` is on.",
-            ),
+                ),
         ),
         (
             "validate_request_body",
-            flag(true).describe("Whether request bodies and their content types are validated."),
+            flag(true)
+                .access(Access::CHECKS)
+                .describe("Whether request bodies and their content types are validated."),
         ),
         (
             "validate_request_header_params",
-            flag(true).describe("Whether headers and cookies are validated."),
+            flag(true)
+                .access(Access::CHECKS)
+                .describe("Whether headers and cookies are validated."),
         ),
         (
             "validate_request_query_params",
-            flag(true).describe("Whether query arguments are validated."),
+            flag(true)
+                .access(Access::CHECKS)
+                .describe("Whether query arguments are validated."),
         ),
         (
             "validate_request_uri_params",
-            flag(true).describe("Whether parameters in the path are validated."),
+            flag(true)
+                .access(Access::CHECKS)
+                .describe("Whether parameters in the path are validated."),
         ),
         (
             "query_parameter_check",
-            flag(false).describe(
+            flag(false).access(Access::CHECKS).describe(
                 "Whether requests are rejected if they have a query argument that the OpenAPI operation \
                  does not declare.",
             ),
         ),
         (
             "header_parameter_check",
-            flag(false).describe(
+            flag(false).access(Access::CHECKS).describe(
                 "Whether requests are rejected if they have a header that the OpenAPI operation does not \
                  declare.",
             ),
@@ -114,11 +129,13 @@ fn fields() -> Vec<(&'static str, Field)> {
             Field::string()
                 .default("Host,Content-Type,User-Agent,Accept,Content-Length")
                 .masked(Masking::Never)
+                .access(Access::Selects)
                 .describe("Comma-separated list of headers that are exempt from `header_parameter_check`."),
         ),
         (
             "notify_only_request_validation_failure",
             flag(false)
+                .access(Access::SKIPS)
                 .describe("Whether an invalid request is logged and forwarded, instead of being rejected."),
         ),
         (

@@ -14,7 +14,8 @@ use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{flag, refuse_foreign};
 use troop_schema::{
-    Category, Check, Descriptor, Effect, Field, FieldError, FieldErrors, Masking, PluginSchema, Property,
+    Access, Category, Check, Descriptor, Effect, Field, FieldError, FieldErrors, Masking, PluginSchema,
+    Property,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
@@ -41,6 +42,7 @@ impl Plugin for RequestValidator {
             ]))
             .config_rule(check_schemas)
             .described(DESCRIPTOR)
+            .neutral_to_access("verbose_response")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
@@ -62,6 +64,7 @@ fn fields() -> Vec<(&'static str, Field)> {
             "body_schema",
             Field::string()
                 .masked(Masking::Never)
+                .access(Access::Requirement)
                 .describe("Schema of JSON bodies, as a string in the format specified by `version`."),
         ),
         (
@@ -70,12 +73,14 @@ fn fields() -> Vec<(&'static str, Field)> {
                 .required()
                 .default("kong")
                 .one_of(json_schema::VERSIONS)
+                .access(Access::Opaque)
                 .describe("Format of `body_schema`: Kong's list of fields, or a draft of JSON Schema."),
         ),
         (
             "allowed_content_types",
             Field::set(content_type)
                 .default(json!(["application/json"]))
+                .access(Access::Selects)
                 .describe(
                     "Content types that are accepted if `body_schema` is set. Only JSON bodies are validated \
                      against the schema.",
@@ -83,7 +88,7 @@ fn fields() -> Vec<(&'static str, Field)> {
         ),
         (
             "content_type_parameter_validation",
-            flag(true).describe(
+            flag(true).access(Access::CHECKS).describe(
                 "Whether parameters of the content type, such as `charset`, must match those in \
                  `allowed_content_types`.",
             ),
@@ -91,12 +96,14 @@ fn fields() -> Vec<(&'static str, Field)> {
         (
             "parameter_schema",
             Field::array(parameter_field())
+                .access(Access::Requirement)
                 .describe("Query arguments, headers and parts of the path to validate."),
         ),
         (
             "array_length_compat",
             flag(true)
                 .troop_specific()
+                .access(Access::CHECKS)
                 .describe("Whether `minLength` and `maxLength` also limit the length of arrays."),
         ),
         (

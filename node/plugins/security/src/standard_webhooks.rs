@@ -5,7 +5,7 @@ mod handler;
 use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Category, Code, Descriptor, Effect, Field, InstanceLint, PluginSchema, Property};
+use troop_schema::{Access, Category, Code, Descriptor, Effect, Field, InstanceLint, PluginSchema, Property};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
     .summary("Webhooks must have a valid signature.")
@@ -37,7 +37,7 @@ impl Plugin for StandardWebhooks {
                 ),
                 (
                     "tolerance_second",
-                    Field::integer().required().default(300).gt(-1).describe(
+                    Field::integer().required().default(300).gt(-1).access(Access::MAXIMUM).describe(
                         "Maximum age of the timestamp in a request's `webhook-timestamp` header, in \
                              seconds.",
                     ),

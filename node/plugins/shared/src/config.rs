@@ -4,7 +4,7 @@ use http::HeaderName;
 use serde::Deserialize;
 use std::time::{Duration, TryFromFloatSecsError};
 use troop_plugin_api::Misconfigured;
-use troop_schema::{Field, FieldError, Message};
+use troop_schema::{Access, Field, FieldError, Message};
 
 pub use troop_plugin_api::plugin::{read_part, refuse_foreign};
 
@@ -67,7 +67,7 @@ pub fn ssl_verify() -> Field {
 
 /// The field `anonymous` of authentication plugins.
 pub fn anonymous() -> Field {
-    Field::string().describe(
+    Field::string().access(Access::Anonymous).describe(
         "Id or `username` of the consumer that is used when authentication fails. If null, such requests are \
          rejected.",
     )
@@ -75,17 +75,23 @@ pub fn anonymous() -> Field {
 
 /// The field `hide_credentials` of authentication plugins.
 pub fn hide_credentials() -> Field {
-    flag(false).describe("Whether the credential is removed from the request to the service.")
+    flag(false)
+        .access(Access::Neutral)
+        .describe("Whether the credential is removed from the request to the service.")
 }
 
 /// The field `realm` of authentication plugins.
 pub fn realm() -> Field {
-    Field::string().describe("Realm in the header `WWW-Authenticate` of 401 responses.")
+    Field::string()
+        .access(Access::Neutral)
+        .describe("Realm in the header `WWW-Authenticate` of 401 responses.")
 }
 
 /// The field `run_on_preflight`. Browsers never send credentials with a preflight request.
 pub fn run_on_preflight() -> Field {
-    flag(true).describe("Whether `OPTIONS` requests, such as CORS preflights, must be authenticated.")
+    flag(true)
+        .access(Access::CHECKS)
+        .describe("Whether `OPTIONS` requests, such as CORS preflights, must be authenticated.")
 }
 
 /// Validates a header name. Kong: the error message is the same as Kong's.

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use troop_plugin_api::{AdminEndpoints, Handler, Misconfigured, Node, Plugin, Setup};
 use troop_plugins_shared::config::flag;
 use troop_schema::{
-    Category, Check, Descriptor, Effect, Field, Masking, PluginSchema, Property, Record, typedef,
+    Access, Category, Check, Descriptor, Effect, Field, Masking, PluginSchema, Property, Record, typedef,
 };
 use troop_telemetry::{Exposition, metric};
 
@@ -50,7 +50,10 @@ impl Plugin for ProxyCache {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema().described(DESCRIPTOR)
+        schema().described(DESCRIPTOR).neutral_to_access(
+            "response_code request_method content_type cache_ttl strategy storage_ttl memory \
+             response_headers",
+        )
     }
 
     fn report(&self, _node: &Node, out: &mut Exposition) {
@@ -111,6 +114,10 @@ fn has_dictionary(record: &Record) -> Result<(), String> {
     }
 }
 
+fn ignores_cache_control(config: &Record) -> bool {
+    config.get("cache_control").is_none_or(|is_on| is_on != true)
+}
+
 fn response_header(text: &'static str) -> Field {
     Field::boolean().default(true).describe(text)
 }
@@ -164,7 +171,7 @@ fn schema() -> PluginSchema {
             ),
             (
                 "cache_control",
-                flag(false).describe(
+                flag(false).access(Access::Exposes(ignores_cache_control, "store responses that their service marks as private, and send them to other clients, because config.cache_control is off")).describe(
                     "Whether the `Cache-Control` and `Expires` headers determine what is cached and for how \
                      long. If false, `cache_ttl` applies.",
                 ),
@@ -173,7 +180,7 @@ fn schema() -> PluginSchema {
                 "ignore_uri_case",
                 Field::boolean()
                     .default(false)
-                    .describe("Whether the request path is case-insensitive in the cache key."),
+                    .access(Access::Accepts).describe("Whether the request path is case-insensitive in the cache key."),
             ),
             (
                 "storage_ttl",
@@ -196,14 +203,14 @@ fn schema() -> PluginSchema {
             ),
             (
                 "vary_query_params",
-                Field::array(Field::string()).describe(
+                Field::array(Field::string()).access(Access::Selects).describe(
                     "Query arguments that are part of the cache key. If null or empty, all \
                                arguments are included.",
                 ),
             ),
             (
                 "vary_headers",
-                Field::array(Field::string()).masked(Masking::AfterName).describe(
+                Field::array(Field::string()).masked(Masking::AfterName).access(Access::Requirement).describe(
                     "Request headers that are part of the cache key, in addition to the headers in the \
                      response's `Vary`.",
                 ),

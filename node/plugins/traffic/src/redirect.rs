@@ -4,10 +4,11 @@ mod handler;
 
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, typedef};
 
-const DESCRIPTOR: Descriptor =
-    Descriptor::new(Category::Changes, Effect::Terminates).summary("Clients are sent to another address.");
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Terminates)
+    .summary("Clients are sent to another address.")
+    .fields(&[("status_code", Meaning::Status)]);
 
 pub struct Redirect;
 

@@ -5,7 +5,7 @@ mod handler;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::flag;
-use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, Property};
+use troop_schema::{Access, Category, Descriptor, Effect, Field, PluginSchema, Property};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Limits)
     .summary("Large requests are refused.")
@@ -40,6 +40,7 @@ fn schema() -> PluginSchema {
                 "allowed_payload_size",
                 Field::integer()
                     .default(128)
+                    .access(Access::MAXIMUM)
                     .describe("Maximum size of a request body, in `size_unit`."),
             ),
             (
@@ -48,11 +49,13 @@ fn schema() -> PluginSchema {
                     .required()
                     .default("megabytes")
                     .one_of(["megabytes", "kilobytes", "bytes"])
+                    .access(Access::Selects)
                     .describe("Unit of `allowed_payload_size`; a kilobyte has 1024 bytes."),
             ),
             (
                 "require_content_length",
                 flag(false)
+                    .access(Access::CHECKS)
                     .describe("Whether a `Content-Length` header is required. Chunked requests are exempt."),
             ),
         ],

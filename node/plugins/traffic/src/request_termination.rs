@@ -5,10 +5,11 @@ mod handler;
 use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Category, Descriptor, Effect, Field, FieldError, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, FieldError, Meaning, PluginSchema, typedef};
 
-const DESCRIPTOR: Descriptor =
-    Descriptor::new(Category::Changes, Effect::Terminates).summary("The gateway responds by itself.");
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Terminates)
+    .summary("The gateway responds by itself.")
+    .fields(&[("status_code", Meaning::Status)]);
 
 pub struct RequestTermination;
 

@@ -4,6 +4,7 @@
 //! `rsa_public_key` for all others.
 
 use crate::{
+    access::Access,
     check::{Check, Match},
     entity::Entity,
     field::{Auto, Field},
@@ -44,7 +45,7 @@ pub(crate) fn table() -> Entity {
             ),
             (
                 "rsa_public_key",
-                Field::string().describe(
+                Field::string().access(Access::Credential(|_| true)).describe(
                     "PEM-encoded public key for any asymmetric algorithm, not only RSA.",
                 ),
             ),

@@ -3,7 +3,14 @@
 //! Routes refer to listeners by name, as services refer to upstreams. Each node decides whether it can use a port and
 //! whether the listeners on one port are compatible, and reports the listeners that it does not serve.
 
-use crate::{check::Check, entity::Entity, field::Field, record::Record, typedef};
+use crate::{
+    access::{Access, Entries},
+    check::Check,
+    entity::Entity,
+    field::Field,
+    record::Record,
+    typedef,
+};
 use serde_json::Value;
 
 const PROTOCOLS: [&str; 6] = ["http", "https", "tls", "tls_passthrough", "tcp", "udp"];
@@ -55,11 +62,11 @@ fn address_fields() -> Vec<(&'static str, Field)> {
             "name",
             typedef::unique_name()
                 .required()
-                .describe("Name that routes use to refer to the listener."),
+                .access(Access::Selects).describe("Name that routes use to refer to the listener."),
         ),
         (
             "protocol",
-            Field::string().one_of(PROTOCOLS).required().describe(
+            Field::string().one_of(PROTOCOLS).required().access(Access::Selects).describe(
                 "Protocol that clients use. With `tls`, the gateway terminates TLS and forwards the \
                  decrypted stream. With `tls_passthrough`, the service terminates TLS.",
             ),
@@ -68,11 +75,11 @@ fn address_fields() -> Vec<(&'static str, Field)> {
             "port",
             port()
                 .required()
-                .describe("Port that every node opens. The `listener_ports` setting must allow it."),
+                .access(Access::Selects).describe("Port that every node opens. The `listener_ports` setting must allow it."),
         ),
         (
             "hostname",
-            hostname().describe(
+            hostname().access(Access::Selects).describe(
                 "Host name that selects this listener if several listeners share a port. A leading `*.` \
                  matches subdomains at any depth. If null, the listener serves all host names that no \
                  other listener matches.",
@@ -98,17 +105,17 @@ fn address_fields() -> Vec<(&'static str, Field)> {
             Field::boolean()
                 .required()
                 .default(false)
-                .describe("Whether each connection starts with a PROXY protocol header."),
+                .access(Access::Accepts).describe("Whether each connection starts with a PROXY protocol header."),
         ),
         (
             "quic",
-            Field::boolean().default(false).unlisted().since(6).describe(
+            Field::boolean().default(false).unlisted().since(6).access(Access::Accepts).describe(
                 "Whether an `https` listener also serves HTTP/3, on the UDP port with the same number.",
             ),
         ),
         (
             "enabled",
-            Field::boolean().required().default(true).describe(
+            Field::boolean().required().default(true).access(Access::Accepts).describe(
                 "Whether the listener serves traffic. If it is disabled, other listeners on the same port do \
                  not take over its `hostname`. Plain HTTP requests for that name get a 404 instead.",
             ),
@@ -134,6 +141,7 @@ fn tls_fields() -> Vec<(&'static str, Field)> {
                 .one_of(["off", "on", "optional", "optional_no_ca"])
                 .required()
                 .default("off")
+                .access(Access::Verification(&["on", "optional", "optional_no_ca", "off"]))
                 .describe(
                     "`on` requires a client certificate issued by one of `ca_certificates`. `optional` \
                      also accepts clients without a certificate. `optional_no_ca` requests a certificate \
@@ -143,6 +151,7 @@ fn tls_fields() -> Vec<(&'static str, Field)> {
         (
             "ca_certificates",
             ids("ca_certificates")
+                .access(Access::TrustList(Entries::Names))
                 .describe("Ids of the CA certificates against which client certificates are verified."),
         ),
     ]

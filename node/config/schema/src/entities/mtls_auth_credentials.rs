@@ -1,6 +1,6 @@
 //! Maps subject names in client certificates to consumers, for the `mtls-auth` plugin. A name is unique per CA.
 
-use crate::{entity::Entity, field::Field, typedef};
+use crate::{access::Access, entity::Entity, field::Field, typedef};
 
 pub(crate) fn table() -> Entity {
     Entity::table(
@@ -11,10 +11,13 @@ pub(crate) fn table() -> Entity {
             ("consumer", typedef::owner()),
             (
                 "subject_name",
-                Field::string().required().describe(
-                    "A subject alternative name (SAN) of the client certificate, or the common name of a \
+                Field::string()
+                    .required()
+                    .access(Access::Credential(|_| true))
+                    .describe(
+                        "A subject alternative name (SAN) of the client certificate, or the common name of a \
                      certificate without SANs.",
-                ),
+                    ),
             ),
             (
                 "ca_certificate",

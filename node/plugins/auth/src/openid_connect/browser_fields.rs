@@ -7,7 +7,7 @@ use super::{
 use crate::openid::config::texts;
 use serde_json::json;
 use troop_plugins_shared::config::flag;
-use troop_schema::{Field, Masking, typedef};
+use troop_schema::{Access, Field, Masking, typedef};
 
 pub(super) fn of_browsers() -> Fields {
     [browser(), refusals()].concat()
@@ -30,6 +30,7 @@ fn browser() -> Fields {
             Field::string()
                 .one_of(["cookie", "kong", "memcache", "memcached", "redis"])
                 .default("cookie")
+                .access(Access::Selects)
                 .describe(
                     "Where sessions are stored: in the encrypted cookie, in the cluster's replicated store \
                      (`kong`) or in Redis. With `kong` or `redis`, a logout ends the session on all nodes. \
@@ -42,6 +43,7 @@ fn browser() -> Fields {
             "session_cookie_name",
             typedef::cookie_name()
                 .default("session")
+                .access(Access::Selects)
                 .describe("Name of the session cookie."),
         ),
         (
@@ -78,7 +80,8 @@ fn browser() -> Fields {
             seconds(
                 900,
                 "Idle time after which a session ends, in seconds. 0 disables this timeout.",
-            ),
+            )
+            .access(Access::OPTIONAL_MAXIMUM),
         ),
         (
             "session_rolling_timeout",
@@ -86,7 +89,8 @@ fn browser() -> Fields {
                 3_600,
                 "A session ends this many seconds after its cookie was last renewed. 0 disables this \
                  timeout.",
-            ),
+            )
+            .access(Access::OPTIONAL_MAXIMUM),
         ),
         (
             "session_absolute_timeout",
@@ -94,11 +98,12 @@ fn browser() -> Fields {
                 86_400,
                 "A session ends this many seconds after login, even if it is still in use. 0 disables this \
                  timeout.",
-            ),
+            )
+            .access(Access::OPTIONAL_MAXIMUM),
         ),
         (
             "refresh_tokens",
-            flag(true).describe(
+            flag(true).access(Access::Selects).describe(
                 "Whether the gateway uses a session's refresh token to replace an expired access token.",
             ),
         ),
@@ -127,10 +132,13 @@ fn browser() -> Fields {
         ),
         (
             "max_age",
-            Field::number().between(0, 100_000_000).describe(
-                "At login, users must authenticate again if they last authenticated at the provider \
+            Field::number()
+                .between(0, 100_000_000)
+                .access(Access::Selects)
+                .describe(
+                    "At login, users must authenticate again if they last authenticated at the provider \
                      more than this many seconds ago.",
-            ),
+                ),
         ),
         (
             "response_mode",
@@ -148,7 +156,9 @@ fn browser() -> Fields {
         ),
         (
             "require_proof_key_for_code_exchange",
-            Field::boolean().describe("Whether logins are protected by PKCE. If null, PKCE is used."),
+            Field::boolean()
+                .access(Access::Selects)
+                .describe("Whether logins are protected by PKCE. If null, PKCE is used."),
         ),
         (
             "login_action",

@@ -4,7 +4,7 @@ use super::fields::{Fields, seconds};
 use crate::openid::{client_authentication::ClientAuthentication, config::texts};
 use troop_jose::{PUBLIC_KEY_ALGORITHMS, SECRET_ALGORITHMS};
 use troop_plugins_shared::config::flag;
-use troop_schema::{Field, Masking, typedef};
+use troop_schema::{Access, Field, Masking, typedef};
 
 pub(super) fn of_clients() -> Fields {
     [clients(), certificates(), possession()].concat()
@@ -17,6 +17,7 @@ fn clients() -> Fields {
             "client_id",
             Field::array(Field::string().referenceable().masked(Masking::Never))
                 .or_single()
+                .access(Access::Selects)
                 .describe("Ids of the clients that are registered at the provider."),
         ),
         (
@@ -35,6 +36,7 @@ fn clients() -> Fields {
             "client_auth",
             Field::array(Field::string().one_of(ClientAuthentication::NAMES))
                 .or_single()
+                .access(Access::Selects)
                 .describe(
                     "How the gateway authenticates itself to the provider. List one method for each entry \
                      of `client_id`. If null, a method that the provider supports is chosen.",
@@ -44,6 +46,7 @@ fn clients() -> Fields {
             "client_alg",
             Field::array(Field::string().one_of(algorithms))
                 .or_single()
+                .access(Access::Selects)
                 .describe(
                     "Algorithms that sign client assertions, one for each entry of `client_id`, in the same \
                      order. The default is `HS256` when signing with a client secret, and the key's own \
@@ -52,7 +55,7 @@ fn clients() -> Fields {
         ),
         (
             "client_jwk",
-            Field::array(jwk()).describe(
+            Field::array(jwk()).access(Access::Selects).describe(
                 "Private keys for the authentication method `private_key_jwt`, one for each entry of \
                  `client_id`. If null, the cluster generates keys and publishes their public parts at \
                  `/openid-connect/jwks`.",
@@ -60,22 +63,28 @@ fn clients() -> Fields {
         ),
         (
             "client_arg",
-            Field::string().default("client_id").describe(
-                "If `config.client_id` lists several clients, a request can select one with the query \
+            Field::string()
+                .default("client_id")
+                .access(Access::Selects)
+                .describe(
+                    "If `config.client_id` lists several clients, a request can select one with the query \
                  argument of this name. The argument holds either a client id or a position in that list, \
                  starting at 1.",
-            ),
+                ),
         ),
         (
             "redirect_uri",
-            Field::array(typedef::url()).or_single().describe(
-                "URL to which the provider redirects the browser after login. If null, the URL of the \
+            Field::array(typedef::url())
+                .or_single()
+                .access(Access::Selects)
+                .describe(
+                    "URL to which the provider redirects the browser after login. If null, the URL of the \
                  request is used.",
-            ),
+                ),
         ),
         (
             "token_post_args_names",
-            texts().describe(
+            texts().access(Access::Selects).describe(
                 "Names of additional arguments for the token endpoint, such as `audience` for Auth0.",
             ),
         ),
@@ -83,6 +92,7 @@ fn clients() -> Fields {
             "token_post_args_values",
             texts()
                 .masked(Masking::Whole)
+                .access(Access::Selects)
                 .describe("Values of the arguments named in `token_post_args_names`, in the same order."),
         ),
     ]
@@ -128,14 +138,14 @@ fn certificates() -> Fields {
     vec![
         (
             "tls_client_auth_cert_id",
-            typedef::uuid().describe(
+            typedef::uuid().access(Access::Selects).describe(
                 "Id of the certificate that the gateway presents to the provider, for `tls_client_auth` and \
                  `self_signed_tls_client_auth`.",
             ),
         ),
         (
             "tls_client_auth_ssl_verify",
-            flag(true).describe(
+            flag(true).access(Access::CHECKS).describe(
                 "Whether the provider's certificate is verified in requests that use a client certificate. \
                  If `ssl_verify` is false, the provider's certificate is never verified.",
             ),
@@ -143,7 +153,8 @@ fn certificates() -> Fields {
         (
             "mtls_token_endpoint",
             url("URL of the token endpoint for mutual TLS. If null, it is read from the discovery document.")
-                .masked(Masking::Url),
+                .masked(Masking::Url)
+                .access(Access::Selects),
         ),
         (
             "mtls_introspection_endpoint",
@@ -151,7 +162,8 @@ fn certificates() -> Fields {
                 "URL of the introspection endpoint for mutual TLS. If null, it is read from the discovery \
                  document.",
             )
-            .masked(Masking::Url),
+            .masked(Masking::Url)
+            .access(Access::Selects),
         ),
         (
             "mtls_revocation_endpoint",
@@ -178,14 +190,16 @@ fn possession() -> Fields {
                 "With `optional`, a token that is bound to a client certificate is accepted only if the \
                  client presents that certificate. `strict` also rejects tokens that are not bound to a \
                  certificate.",
-            ),
+            )
+            .access(Access::Strictness(&["strict", "optional", "off"])),
         ),
         (
             "proof_of_possession_dpop",
             need(
                 "With `optional`, a token that is bound to a key is accepted only with a DPoP proof signed \
                  by that key. `strict` also rejects tokens that are not bound to a key.",
-            ),
+            )
+            .access(Access::Strictness(&["strict", "optional", "off"])),
         ),
         (
             "proof_of_possession_auth_methods_validation",
@@ -196,11 +210,13 @@ fn possession() -> Fields {
         ),
         (
             "dpop_proof_lifetime",
-            seconds(300, "Maximum age of a DPoP proof, in seconds."),
+            seconds(300, "Maximum age of a DPoP proof, in seconds.").access(Access::MAXIMUM),
         ),
         (
             "dpop_use_nonce",
-            flag(false).describe("Whether a DPoP proof must contain a nonce that the gateway issued."),
+            flag(false)
+                .access(Access::CHECKS)
+                .describe("Whether a DPoP proof must contain a nonce that the gateway issued."),
         ),
     ]
 }

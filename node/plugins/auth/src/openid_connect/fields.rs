@@ -5,7 +5,7 @@
 use crate::openid::config::{texts, trusted_certificate};
 use serde_json::{Value, json};
 use troop_plugins_shared::config::{anonymous, flag, hide_credentials, is_header_name, run_on_preflight};
-use troop_schema::{Field, Masking, typedef};
+use troop_schema::{Access, Entries, Field, Masking, typedef};
 
 pub(super) type Fields = Vec<(&'static str, Field)>;
 
@@ -43,6 +43,7 @@ fn provider() -> Fields {
             "issuer",
             typedef::url()
                 .required()
+                .access(Access::Selects)
                 .describe("Issuer URL of the identity provider, or the URL of its discovery document."),
         ),
         (
@@ -50,17 +51,25 @@ fn provider() -> Fields {
             Field::array(Field::string().referenceable().masked(Masking::Never))
                 .or_single()
                 .default(json!(["openid"]))
+                .access(Access::Selects)
                 .describe("Scopes that are requested from the identity provider."),
         ),
         (
             "audience",
-            texts().describe("Audiences that are requested from the identity provider at login."),
+            texts()
+                .access(Access::Selects)
+                .describe("Audiences that are requested from the identity provider at login."),
         ),
         (
             "ssl_verify",
-            flag(true).describe("Whether the certificate of the provider is verified."),
+            flag(true)
+                .access(Access::CHECKS)
+                .describe("Whether the certificate of the provider is verified."),
         ),
-        ("ssl_trusted_certificate", trusted_certificate().troop_specific()),
+        (
+            "ssl_trusted_certificate",
+            trusted_certificate().troop_specific().access(Access::Selects),
+        ),
         (
             "timeout",
             Field::number()
@@ -79,22 +88,26 @@ fn provider() -> Fields {
         (
             "authorization_endpoint",
             url("URL of the authorization endpoint. If null, it is read from the discovery document.")
-                .masked(Masking::Url),
+                .masked(Masking::Url)
+                .access(Access::Selects),
         ),
         (
             "token_endpoint",
             url("URL of the token endpoint. If null, it is read from the discovery document.")
-                .masked(Masking::Url),
+                .masked(Masking::Url)
+                .access(Access::Selects),
         ),
         (
             "introspection_endpoint",
             url("URL of the token introspection endpoint. If null, it is read from the discovery document.")
-                .masked(Masking::Url),
+                .masked(Masking::Url)
+                .access(Access::Selects),
         ),
         (
             "userinfo_endpoint",
             url("URL of the user info endpoint. If null, it is read from the discovery document.")
-                .masked(Masking::Url),
+                .masked(Masking::Url)
+                .access(Access::Selects),
         ),
         (
             "revocation_endpoint",
@@ -110,17 +123,18 @@ fn provider() -> Fields {
             "extra_jwks_uris",
             Field::array(typedef::url())
                 .or_single()
+                .access(Access::Accepts)
                 .describe("URLs of additional key sets (JWKS) for verifying tokens."),
         ),
         (
             "issuers_allowed",
             texts()
-                .allow_list()
+                .access(Access::TrustList(Entries::Names))
                 .describe("Issuers other than `issuer` whose tokens are also accepted."),
         ),
         (
             "using_pseudo_issuer",
-            flag(false).describe(
+            flag(false).access(Access::Selects).describe(
                 "Whether discovery is skipped, for a provider without a discovery document. You must then \
                  configure the provider's endpoints and keys.",
             ),
@@ -138,7 +152,8 @@ fn provider() -> Fields {
             seconds(
                 3_600,
                 "Maximum time for which tokens and the provider's responses are cached, in seconds.",
-            ),
+            )
+            .access(Access::MAXIMUM),
         ),
         (
             "cache_tokens_salt",
@@ -174,6 +189,7 @@ fn credentials() -> Fields {
             Field::array(Field::string().one_of(METHODS.into_iter().chain(["kong_oauth2"])))
                 .or_single()
                 .default(json!(METHODS))
+                .access(Access::Accepts)
                 .describe(
                     "Authentication methods that clients may use. Their order does not matter. \
                      `kong_oauth2` accepts tokens issued by the `oauth2` plugin.",
@@ -185,62 +201,76 @@ fn credentials() -> Fields {
                 vec!["header", "cookie", "query", "body"],
                 "Parts of the request that may carry the access token. Tokens in the query string end up in \
                  logs.",
-            ),
+            )
+            .access(Access::Accepts),
         ),
         (
             "bearer_token_cookie_name",
-            typedef::cookie_name().describe("Cookie that may hold the access token."),
+            typedef::cookie_name()
+                .access(Access::Selects)
+                .describe("Cookie that may hold the access token."),
         ),
         (
             "refresh_token_param_type",
-            places(usual(), "Parts of the request that may carry a refresh token."),
+            places(usual(), "Parts of the request that may carry a refresh token.").access(Access::Accepts),
         ),
         (
             "password_param_type",
             places(
                 usual(),
                 "Parts of the request that may carry a user name and password.",
-            ),
+            )
+            .access(Access::Accepts),
         ),
         (
             "client_credentials_param_type",
             places(
                 usual(),
                 "Parts of the request that may carry a client id and secret.",
-            ),
+            )
+            .access(Access::Accepts),
         ),
         (
             "verify_signature",
-            flag(true).describe("Whether signatures of tokens are verified."),
+            flag(true)
+                .access(Access::Verification(&["true", "false"]))
+                .describe("Whether signatures of tokens are verified."),
         ),
         (
             "verify_claims",
-            flag(true).describe("Whether the time claims of tokens, such as `exp`, are verified."),
+            flag(true)
+                .access(Access::CHECKS)
+                .describe("Whether the time claims of tokens, such as `exp`, are verified."),
         ),
         (
             "enable_hs_signatures",
-            flag(false).describe("Whether tokens may be signed with `client_secret` (HMAC)."),
+            flag(false)
+                .access(Access::Accepts)
+                .describe("Whether tokens may be signed with `client_secret` (HMAC)."),
         ),
         (
             "leeway",
             seconds(
                 0,
                 "Allowed clock skew between the node and the provider, in seconds.",
-            ),
+            )
+            .access(Access::MAXIMUM),
         ),
         (
             "introspect_jwt_tokens",
-            flag(false).describe(
+            flag(false).access(Access::CHECKS).describe(
                 "Whether JWTs are also introspected at the provider, so that revoked tokens are detected.",
             ),
         ),
         (
             "introspection_check_active",
-            flag(true).describe("Whether the introspection response must report the token as `active`."),
+            flag(true)
+                .access(Access::Verification(&["true", "false"]))
+                .describe("Whether the introspection response must report the token as `active`."),
         ),
         (
             "search_user_info",
-            flag(false).describe(
+            flag(false).access(Access::Selects).describe(
                 "Whether claims are read from the provider's user info endpoint as well as from tokens.",
             ),
         ),
@@ -255,37 +285,37 @@ fn authorization() -> Fields {
     vec![
         (
             "scopes_required",
-            texts().describe(
+            texts().access(Access::Alternatives(Entries::Names)).describe(
                 "The token must satisfy at least one entry of this list. An entry with several scopes, \
                  separated by spaces, requires all of them.",
             ),
         ),
         (
             "scopes_claim",
-            claim("scope", "Path to the claim that contains the scopes."),
+            claim("scope", "Path to the claim that contains the scopes.").access(Access::Selects),
         ),
         (
             "audience_required",
-            texts().describe(
+            texts().access(Access::Alternatives(Entries::Names)).describe(
                 "The token must have at least one of these audiences. If null, tokens that the provider \
                  issued for any audience are accepted.",
             ),
         ),
         (
             "audience_claim",
-            claim("aud", "Path to the claim that contains the audiences."),
+            claim("aud", "Path to the claim that contains the audiences.").access(Access::Selects),
         ),
         (
             "groups_required",
-            texts().describe("The token must have at least one of these groups."),
+            texts().access(Access::Alternatives(Entries::Names)).describe("The token must have at least one of these groups."),
         ),
         (
             "groups_claim",
-            claim("groups", "Path to the claim that contains the groups."),
+            claim("groups", "Path to the claim that contains the groups.").access(Access::Selects),
         ),
         (
             "roles_required",
-            texts().describe("The token must have at least one of these roles."),
+            texts().access(Access::Alternatives(Entries::Names)).describe("The token must have at least one of these roles."),
         ),
         (
             "roles_claim",
@@ -293,19 +323,19 @@ fn authorization() -> Fields {
                 "roles",
                 "Path to the claim that contains the roles. For example, list `realm_access` and `roles` to \
                  select `realm_access.roles`.",
-            ),
+            ).access(Access::Selects),
         ),
         (
             "claims_forbidden",
-            texts().describe("Claims that tokens must not have."),
+            texts().access(Access::Requirement).describe("Claims that tokens must not have."),
         ),
         (
             "domains",
-            texts().describe("Allowed values of the claim `hd`, the domain of a Google account."),
+            texts().access(Access::Alternatives(Entries::Names)).describe("Allowed values of the claim `hd`, the domain of a Google account."),
         ),
         (
             "consumer_claim",
-            texts().troop_specific().describe(
+            texts().troop_specific().access(Access::Requirement).describe(
                 "Path to the claim that identifies the consumer. If null, tokens are not mapped to \
                  consumers.",
             ),
@@ -315,14 +345,14 @@ fn authorization() -> Fields {
             Field::array(Field::string().one_of(["id", "username", "custom_id"]))
                 .or_single()
                 .default(json!(["custom_id", "username"]))
-                .describe(
+                .access(Access::Selects).describe(
                     "Consumer fields that are compared with the claim named by `consumer_claim`. The fields \
                      are tried in the order listed.",
                 ),
         ),
         (
             "consumer_optional",
-            flag(false).describe(
+            flag(false).access(Access::SKIPS).describe(
                 "Whether a request is allowed even if no consumer matches the claim named by \
                  `consumer_claim`.",
             ),
@@ -332,11 +362,11 @@ fn authorization() -> Fields {
             texts()
                 .unlisted()
                 .since(5)
-                .describe("Path to the claim that lists the client's consumer groups."),
+                .access(Access::Requirement).describe("Path to the claim that lists the client's consumer groups."),
         ),
         (
             "consumer_groups_optional",
-            Field::boolean().default(false).unlisted().describe(
+            Field::boolean().default(false).unlisted().access(Access::SKIPS).describe(
                 "Applies only if `consumer_groups_claim` is set. If false, a request is refused unless that \
                  claim names at least one existing consumer group.",
             ),
@@ -351,7 +381,7 @@ fn authorization() -> Fields {
         ),
         (
             "authenticated_groups_claim",
-            texts().describe(
+            texts().access(Access::Selects).describe(
                 "Path to the claim that contains the client's groups. The `acl` plugin checks these groups \
                  if the token is not mapped to a consumer.",
             ),
