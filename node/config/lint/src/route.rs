@@ -2,8 +2,8 @@
 
 use serde_json::json;
 use std::{cmp::Ordering, collections::BTreeMap, sync::Arc};
-use troop_entities::{EndpointRecord, RouteRecord};
-use troop_router::{Endpoint, RouteFields, RoutePart};
+use troop_entities::RouteRecord;
+use troop_router::RoutePart;
 use troop_schema::{Flavor, handshake_protocol};
 
 pub(crate) struct Parsed {
@@ -26,33 +26,10 @@ impl Parsed {
         if !has_tls && !has(["http", "grpc"]) {
             return None;
         }
-        // The priority of a route depends only on whether it has sources and destinations, and not on their values.
-        let endpoints = |ends: &Option<Vec<EndpointRecord>>| {
-            vec![
-                Endpoint {
-                    net: None,
-                    port: None
-                };
-                list(ends).len()
-            ]
-        };
-        let headers = route.matched_headers();
-        let fields = RouteFields {
-            methods: list(&route.methods),
-            hosts: list(&route.hosts),
-            paths: route.paths(),
-            headers: &Vec::from_iter(headers.clone()),
-            snis: list(&route.snis),
-            regex_priority: route.regex_priority.unwrap_or(0),
-            sources: &endpoints(&route.sources),
-            destinations: &endpoints(&route.destinations),
-            flavor,
-            ..RouteFields::default()
-        };
         Some(Parsed {
-            parts: RoutePart::all(fields, route.matching().as_deref()).ok()?,
+            parts: RoutePart::of_route(route, flavor).ok()?,
             route: Arc::clone(route),
-            headers,
+            headers: route.matched_headers(),
             // Kong: only with the `expressions` router flavor does a route's protocol affect matching.
             is_plain: flavor == Flavor::Expressions && route.r#match.is_none() && !has_tls,
         })

@@ -5,14 +5,16 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use troop_entities::MatchFields;
+use troop_entities::{EndpointRecord, MatchFields, RouteRecord};
 use troop_expression::Flavor;
 use uuid::Uuid;
 
+use crate::endpoint::Endpoint;
 use crate::fields::{RouteError, RouteFields};
 use crate::host::{HostPattern, HostRule, OneLabel, PortRule};
 use crate::literal::literal_prefix;
 use crate::rank::{PathRank, Rank};
+use crate::reach::{Area, NamePattern, PathPattern};
 use crate::rule::{Rule, RulePath, ValueRule, WantedValue};
 use crate::spec::RouteSpec;
 
@@ -43,6 +45,34 @@ enum Rest {
 }
 
 impl RoutePart {
+    /// Returns the parts of a stored HTTP route, like [`RoutePart::all`].
+    ///
+    /// # Errors
+    /// A regex in a field other than `paths` does not compile.
+    pub fn of_route(route: &RouteRecord, flavor: Flavor) -> Result<Vec<Vec<Self>>, RouteError> {
+        // The priority of a route depends only on whether it has sources and destinations, and not on their values.
+        let endpoints = |ends: &Option<Vec<EndpointRecord>>| {
+            let any = Endpoint {
+                net: None,
+                port: None,
+            };
+            vec![any; ends.as_ref().map_or(0, Vec::len)]
+        };
+        let fields = RouteFields {
+            methods: route.methods.as_deref().unwrap_or_default(),
+            hosts: route.hosts.as_deref().unwrap_or_default(),
+            paths: route.paths(),
+            headers: &Vec::from_iter(route.matched_headers()),
+            snis: route.snis.as_deref().unwrap_or_default(),
+            regex_priority: route.regex_priority.unwrap_or(0),
+            sources: &endpoints(&route.sources),
+            destinations: &endpoints(&route.destinations),
+            flavor,
+            ..RouteFields::default()
+        };
+        RoutePart::all(fields, route.matching().as_deref())
+    }
+
     /// Returns the parts of a route, grouped by path or rule, with one part per host. The regexes in `paths` are not
     /// compiled.
     ///
@@ -131,6 +161,50 @@ impl RoutePart {
     /// Returns whether this part matches all paths that `other` matches, and more.
     pub fn has_wider_path(&self, other: &Self) -> bool {
         self.path.covers(&other.path) && !other.path.covers(&self.path)
+    }
+
+    /// Returns whether this part matches all paths that `other` matches.
+    pub fn covers_path(&self, other: &Self) -> bool {
+        self.path.covers(&other.path)
+    }
+
+    pub fn has_any_host(&self) -> bool {
+        self.host.is_none()
+    }
+
+    pub fn has_any_path(&self) -> bool {
+        self.path.rest == Rest::Anything && self.path.prefix == b"/"
+    }
+
+    /// Returns whether some host and path may match both parts. If it returns false, certainly none does.
+    pub fn may_meet(&self, other: &Self) -> bool {
+        let has_regex = [self, other]
+            .iter()
+            .any(|part| matches!(part.path.rest, Rest::Regex(_)));
+        let is_nested = self.covers_path(other) || other.covers_path(self);
+        if !is_nested && !has_regex {
+            return false;
+        }
+        let (ours, theirs) = (self.area(), other.area());
+        ours.host.overlaps(&theirs.host) && (is_nested || ours.path.overlaps(&theirs.path))
+    }
+
+    /// Returns the hosts and paths that this part can match, without regard to ports.
+    pub fn area(&self) -> Area {
+        let prefix = String::from_utf8_lossy(&self.path.prefix);
+        let host = self
+            .host
+            .as_ref()
+            .map(|host| NamePattern::new(host.pattern.clone()));
+        Area {
+            host: host.unwrap_or_default(),
+            path: match &self.path.rest {
+                Rest::Nothing => PathPattern::exact(&prefix),
+                Rest::Segments => PathPattern::regex(&format!("^{}(?:/|$)", regex_syntax::escape(&prefix))),
+                Rest::Anything => PathPattern::prefix(&prefix),
+                Rest::Regex(anchored) => PathPattern::regex(anchored),
+            },
+        }
     }
 
     fn for_hosts(self, hosts: &[HostRule], is_ingress: bool) -> Vec<Self> {

@@ -25,7 +25,7 @@ impl NamePattern {
         })
     }
 
-    pub(super) fn new(pattern: HostPattern) -> Self {
+    pub(crate) fn new(pattern: HostPattern) -> Self {
         let end = |text: &str| text.trim_end_matches('.').to_ascii_lowercase().into();
         match pattern {
             HostPattern::Exact(name) => NamePattern(HostPattern::Exact(end(&name))),

@@ -41,14 +41,14 @@ impl PathPattern {
         }
     }
 
-    pub(super) fn exact(text: &str) -> Self {
+    pub(crate) fn exact(text: &str) -> Self {
         PathPattern {
             prefix: text.as_bytes().into(),
             rest: Rest::Nothing,
         }
     }
 
-    pub(super) fn regex(pattern: &str) -> Self {
+    pub(crate) fn regex(pattern: &str) -> Self {
         PathPattern {
             prefix: literal_prefix(pattern).into(),
             rest: Rest::Regex(pattern.into()),
