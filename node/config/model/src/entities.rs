@@ -1,11 +1,12 @@
 //! What the model keeps of an entity: its shared typed form, and the facts that are derived from it once.
 
+use serde_json::Value;
 use std::{ops::Deref, sync::Arc};
 use troop_entities::{
     PluginRecord, Protocols, Reference, RouteRecord, ServiceRecord, TargetRecord, Traffic, Typed,
     UpstreamRecord,
 };
-use troop_schema::{Descriptor, Effect, Scope};
+use troop_schema::{Descriptor, Effect, Meaning, Scope};
 
 /// The maximum number of path and host pairs that are indexed for one route. A route with more pairs has no `prefixes`.
 pub const PREFIXES_MAX: usize = 1_024;
@@ -34,6 +35,8 @@ pub struct Plugin {
 
 pub struct Listener {
     pub protocol: String,
+    /// Whether every client must have a valid certificate.
+    pub verifies_clients: bool,
 }
 
 pub(crate) enum Kept {
@@ -57,6 +60,7 @@ impl Kept {
             Typed::Target(record) => Kept::Target(Arc::clone(record)),
             Typed::Other(tree) if entity == "listeners" => Kept::Listener(Listener {
                 protocol: tree["protocol"].as_str().unwrap_or_default().to_owned(),
+                verifies_clients: tree["verify_client"] == "on",
             }),
             Typed::Certificate(_) | Typed::Other(_) => Kept::Other,
         }
@@ -122,6 +126,30 @@ impl Plugin {
             },
             has_anonymous: is_set("anonymous"),
         }
+    }
+
+    /// Returns the effect, or for a plugin with an unknown effect the one that its name suggests. Use it only where a wrong
+    /// guess makes a change look harmful, and never harmless.
+    pub fn likely_effect(&self) -> Effect {
+        let is_called = |word: &str| self.name.contains(word);
+        match self.effect {
+            Effect::Unknown if ["auth", "jwt", "oidc", "openid"].into_iter().any(is_called) => {
+                Effect::Authenticates
+            }
+            Effect::Unknown if is_called("rate-limiting") => Effect::Limits,
+            effect => effect,
+        }
+    }
+
+    /// Returns the values of the fields in `config` that the descriptor marks with `meaning`.
+    pub fn values(&self, meaning: Meaning) -> Vec<Value> {
+        if self.descriptor.paths(meaning).next().is_none() {
+            return Vec::new();
+        }
+        self.descriptor
+            .values(meaning, &self.config.get())
+            .cloned()
+            .collect()
     }
 
     pub fn runs_for(&self, traffic: Traffic) -> bool {

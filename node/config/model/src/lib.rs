@@ -7,13 +7,16 @@
 mod affected;
 mod entities;
 mod model;
+mod places;
 mod references;
+mod shares;
 mod snapshot;
 
 pub use affected::Affected;
 pub use entities::{Listener, PREFIXES_MAX, Plugin, Route};
 pub use model::{ENTITIES, Model};
 pub use references::{Reference, Subject};
+pub use shares::Share;
 pub use snapshot::Snapshot;
 pub use troop_entities::{Protocols, Traffic};
 pub use troop_schema::Scope;

@@ -5,10 +5,14 @@
 
 use crate::{
     entities::{Kept, Listener, Plugin, Route},
+    places::Places,
     references::{Link, Reference, Subject, references},
 };
 use imbl::{OrdMap, OrdSet};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 use troop_entities::{ServiceRecord, TargetRecord, Traffic, Typed, Unreadable, UpstreamRecord};
 use troop_schema::{Descriptors, Scope, mentions_vault};
 use uuid::Uuid;
@@ -46,6 +50,9 @@ struct Tables {
     targets: OrdSet<(Uuid, Uuid)>,
     /// An index of routes by path prefix and host, with one entry for each of a route's [`Route::prefixes`].
     paths: OrdSet<(Arc<str>, Arc<str>, Uuid)>,
+    places: Places,
+    /// The number of routes that are attached to listener entities.
+    attached_routes: usize,
 }
 
 struct Entry {
@@ -142,6 +149,10 @@ impl Model {
             changed.apply(entity, id, written, u64::MAX);
         }
         changed
+    }
+
+    pub fn descriptors(&self) -> &Descriptors {
+        &self.0.descriptors
     }
 
     /// Whether one of the two models is an unchanged copy of the other.
@@ -297,6 +308,16 @@ impl Model {
         from.map(|(path, host, id)| (&**path, &**host, *id))
     }
 
+    /// Returns the routes that may match some of the requests of `route`, which need not be in this model.
+    pub fn routes_near(&self, route: &Route) -> BTreeSet<Uuid> {
+        self.0.places.near(route)
+    }
+
+    /// Returns whether any route is attached to a listener entity.
+    pub fn has_attached_routes(&self) -> bool {
+        self.0.attached_routes > 0
+    }
+
     pub fn targets_of(&self, upstream: Uuid) -> impl Iterator<Item = (Uuid, &TargetRecord)> {
         let ids = self
             .0
@@ -384,6 +405,12 @@ impl Tables {
             Kept::Plugin(plugin) => set(&mut self.plugins, (plugin.scope, id), is_in),
             Kept::Target(target) => set(&mut self.targets, (target.upstream.id, id), is_in),
             Kept::Route(route) => {
+                self.places.set(id, route, is_in);
+                match (route.listeners.is_some(), is_in) {
+                    (true, true) => self.attached_routes += 1,
+                    (true, false) => self.attached_routes -= 1,
+                    (false, _) => {}
+                }
                 for (path, host) in route.prefixes.iter().cloned() {
                     set(&mut self.paths, (path, host, id), is_in);
                 }

@@ -180,7 +180,7 @@ impl Evaluation<'_> {
     }
 
     fn is_shown_after(&self, route: Uuid) -> bool {
-        let shares = self.comparison.after.shares(route);
+        let shares = self.comparison.after.model.shares(route);
         let mut services = shares.iter().filter_map(|share| share.service);
         !self.hidden.contains(&route) && services.all(|service| !self.hidden.contains(&service))
     }

@@ -78,11 +78,9 @@ fn providers<'r>(side: &Side<'r>) -> Vec<Provider<'r>> {
     let instances = instances
         .filter(|plugin| plugin.enabled && plugin.descriptor.paths(Meaning::ServerName).next().is_some());
     let providers = instances.map(|plugin| {
-        let listed = side.values(plugin, Meaning::ServerName);
+        let listed = plugin.values(Meaning::ServerName);
         let names = listed.iter().filter_map(|name| name.as_str()?.split(':').next());
-        let any = side
-            .values(plugin, Meaning::AnyServerName)
-            .contains(&Value::Bool(true));
+        let any = plugin.values(Meaning::AnyServerName).contains(&Value::Bool(true));
         Provider {
             plugin: &plugin.name,
             names: names

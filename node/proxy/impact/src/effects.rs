@@ -2,11 +2,11 @@
 //! change. A difference is harmful if it ends the request early, sends it to another application or path, or removes a
 //! protection.
 
-use crate::side::{Plugins, Share, Side};
+use crate::side::{Plugins, Side};
 use serde_json::Value;
 use troop_api_types::impact::FindingKind;
 use troop_entities::ServiceRecord;
-use troop_model::Plugin;
+use troop_model::{Plugin, Share};
 use troop_schema::{Effect as PluginKind, Meaning};
 use uuid::Uuid;
 
@@ -84,7 +84,10 @@ impl Comparison<'_> {
         let mut effects = self.of_shares(from, to, |from, to| self.of_share(from, to));
         let parts =
             |shares: Vec<Share>| Vec::from_iter(shares.iter().map(|share| (share.service, share.part)));
-        let (old, new) = (parts(self.before.shares(from)), parts(self.after.shares(to)));
+        let (old, new) = (
+            parts(self.before.model.shares(from)),
+            parts(self.after.model.shares(to)),
+        );
         if old != new && old.len().max(new.len()) > 1 {
             effects.push(Effect::notice(
                 FindingKind::OtherService,
@@ -94,43 +97,33 @@ impl Comparison<'_> {
         effects
     }
 
-    /// Compares each weighted backend of the new route with the old backends that its requests may come from. These are
-    /// the backend with the same service and, if its weight grows, all backends whose weight shrinks.
+    /// Compares each weighted backend of the new route with the old backends that its requests may come from.
     fn of_shares(
         &self,
         from: Uuid,
         to: Uuid,
         compare: impl Fn(&Share, &Share) -> Vec<Effect>,
     ) -> Vec<Effect> {
-        let (old, new) = (self.before.shares(from), self.after.shares(to));
+        let (old, new) = (self.before.model.shares(from), self.after.model.shares(to));
         if let ([one], [other]) = (&old[..], &new[..]) {
             return compare(one, other);
         }
-        let part = |shares: &[Share], of: &Share| -> f64 {
-            let same = shares.iter().filter(|share| share.service == of.service);
-            same.map(|share| share.part).sum()
-        };
-        let mut effects = Vec::new();
-        for (at, other) in new.iter().enumerate() {
-            // Prefer the backend at the same position, because a service may appear several times with different
-            // filters.
-            let is_same = |one: &&Share| one.service == other.service;
-            let same = old.get(at).filter(is_same).or_else(|| old.iter().find(is_same));
-            let grows = part(&new, other) > part(&old, other);
-            let shrinking = old
-                .iter()
-                .filter(|&one| grows && part(&new, one) < part(&old, one));
-            for one in same.into_iter().chain(shrinking) {
-                effects.extend(compare(one, other).into_iter().map(Effect::in_part));
-            }
-        }
+        let pairs = Share::pairs(&old, &new).into_iter();
+        let mut effects = Vec::from_iter(
+            pairs
+                .flat_map(|(one, other)| compare(one, other))
+                .map(Effect::in_part),
+        );
         effects.sort();
         effects.dedup();
         effects
     }
 
     fn of_route_share(&self, from: &Share, to: &Share) -> Vec<Effect> {
-        let (old, new) = (self.before.plugins(from), self.after.plugins(to));
+        let (old, new) = (
+            self.before.model.plugins_of_share(from),
+            self.after.model.plugins_of_share(to),
+        );
         match (terminating(&old), terminating(&new)) {
             (None, Some(plugin)) => vec![terminated(plugin, true)],
             (_, Some(_)) => Vec::new(),
@@ -154,7 +147,10 @@ impl Comparison<'_> {
             (Some(_), Some(_)) => return Vec::new(),
             (_, None) => {}
         }
-        let (old, new) = (self.before.plugins(from), self.after.plugins(to));
+        let (old, new) = (
+            self.before.model.plugins_of_share(from),
+            self.after.model.plugins_of_share(to),
+        );
         match (terminating(&old), terminating(&new)) {
             (None, Some(plugin)) => return vec![terminated(plugin, from.route == to.route)],
             (Some(one), Some(other)) if self.is_same(one, other) => return Vec::new(),
@@ -164,17 +160,22 @@ impl Comparison<'_> {
         let mut effects = Vec::from_iter(self.other_filters(from, to));
         if terminating(&new).is_none() {
             effects.extend(lost_protections((from, &old), (to, &new), moved_to.as_deref()));
-            if !new.values().any(|plugin| kind(plugin) == PluginKind::Forwards) {
+            if !new
+                .values()
+                .any(|plugin| plugin.likely_effect() == PluginKind::Forwards)
+            {
                 let was_diverted = old.values().any(|plugin| {
-                    matches!(kind(plugin), PluginKind::Forwards | PluginKind::Reroutes)
-                        && !new.contains_key(plugin.name.as_str())
+                    matches!(
+                        plugin.likely_effect(),
+                        PluginKind::Forwards | PluginKind::Reroutes
+                    ) && !new.contains_key(plugin.name.as_str())
                 });
                 effects.extend(self.other_backend(from, to, was_diverted));
                 effects.extend(
                     new.values()
                         .filter_map(|plugin| self.other_upstream(&old, plugin)),
                 );
-                if paths(&self.before, &old) != paths(&self.after, &new) {
+                if paths(&old) != paths(&new) {
                     effects.push(undecided_path());
                 }
             }
@@ -189,7 +190,8 @@ impl Comparison<'_> {
         let gone = old
             .values()
             .filter(|plugin| !new.contains_key(plugin.name.as_str()));
-        let gone = gone.filter(|plugin| !kind(plugin).protects() && (!is_cors(plugin) || has_cors(to, &new)));
+        let gone = gone
+            .filter(|plugin| !plugin.likely_effect().protects() && (!is_cors(plugin) || has_cors(to, &new)));
         effects.extend(gone.map(|plugin| passes("would no longer pass", plugin)));
         effects
     }
@@ -202,7 +204,7 @@ impl Comparison<'_> {
                 || self.before.service(from.service).map(address)
                     == self.after.service(to.service).map(address)
         };
-        let (old, new) = (self.before.shares(from), self.after.shares(to));
+        let (old, new) = (self.before.model.shares(from), self.after.model.shares(to));
         old.iter().any(|from| new.iter().any(|to| is_same(from, to)))
     }
 
@@ -289,7 +291,7 @@ impl Comparison<'_> {
     /// Reports if `plugin` would send requests to an upstream without targets. The message does not name the upstream,
     /// because the role may not be allowed to see the plugin.
     fn other_upstream(&self, old: &Plugins<'_>, plugin: &Plugin) -> Option<Effect> {
-        let (name, hosts) = (plugin.name.as_str(), self.after.values(plugin, Meaning::Upstream));
+        let (name, hosts) = (plugin.name.as_str(), plugin.values(Meaning::Upstream));
         let is_changed = || old.get(name).is_none_or(|before| !self.is_same(before, plugin));
         let fails = |host: &str| {
             let had_targets = self.before.targets(host).map(|targets| !targets.is_empty());
@@ -304,11 +306,8 @@ impl Comparison<'_> {
             let is_zero = |share: &Value| share.as_f64() == Some(0.0);
             // With a zero share or a fallback, the failure is not certain. But a header or a consumer group may still
             // send clients to that upstream.
-            let is_avoided = self.after.values(plugin, Meaning::Share).iter().any(is_zero)
-                || self
-                    .after
-                    .values(plugin, Meaning::Fallback)
-                    .contains(&Value::Bool(true));
+            let is_avoided = plugin.values(Meaning::Share).iter().any(is_zero)
+                || plugin.values(Meaning::Fallback).contains(&Value::Bool(true));
             let failure = format!("get 503 where {name} sends them to an upstream without targets");
             match is_avoided {
                 true => Effect::notice(FindingKind::Undecided, format!("may {failure}")),
@@ -326,7 +325,7 @@ impl Comparison<'_> {
     /// Reports the effect of a plugin that runs after the change, or returns `None` if the plugin is unchanged.
     fn other_plugin(&self, old: &Plugins<'_>, plugin: &Plugin) -> Option<Effect> {
         let name = plugin.name.as_str();
-        let refuses = kind(plugin).controls_access() && !admits_anonymous(plugin);
+        let refuses = plugin.likely_effect().controls_access() && !admits_anonymous(plugin);
         let effect = match old.get(name) {
             Some(before) if self.is_same(before, plugin) => return None,
             Some(before) if refuses && !admits_anonymous(before) => Effect::notice(
@@ -335,7 +334,7 @@ impl Comparison<'_> {
             ),
             _ if refuses => Effect::harm(FindingKind::GainsProtection, format!("would have to pass {name}")),
             Some(_) => passes("would meet a changed", plugin),
-            None if kind(plugin).protects() && !is_unknown(plugin) => {
+            None if plugin.likely_effect().protects() && !is_unknown(plugin) => {
                 Effect::notice(FindingKind::GainsProtection, format!("would also pass {name}"))
             }
             None => passes("would also pass", plugin),
@@ -359,10 +358,9 @@ fn passes(verb: &str, plugin: &Plugin) -> Effect {
 }
 
 /// Returns the upstream paths that these plugins set.
-fn paths(side: &Side<'_>, plugins: &Plugins<'_>) -> Vec<Value> {
+fn paths(plugins: &Plugins<'_>) -> Vec<Value> {
     let all = plugins.values().copied();
-    all.flat_map(|plugin| side.values(plugin, Meaning::Path))
-        .collect()
+    all.flat_map(|plugin| plugin.values(Meaning::Path)).collect()
 }
 
 fn undecided_path() -> Effect {
@@ -378,7 +376,7 @@ fn address(service: &ServiceRecord) -> String {
 
 fn terminating<'r>(plugins: &Plugins<'r>) -> Option<&'r Plugin> {
     let mut all = plugins.values().copied();
-    all.find(|plugin| kind(plugin) == PluginKind::Terminates)
+    all.find(|plugin| plugin.likely_effect() == PluginKind::Terminates)
 }
 
 fn terminated(plugin: &Plugin, is_about_route: bool) -> Effect {
@@ -394,7 +392,7 @@ fn lost_protections(
     (to, new): (&Share, &Plugins<'_>),
     moved_to: Option<&str>,
 ) -> Vec<Effect> {
-    let protecting = old.values().filter(|plugin| kind(plugin).protects());
+    let protecting = old.values().filter(|plugin| plugin.likely_effect().protects());
     let lost = protecting.filter_map(|plugin| {
         let name = plugin.name.as_str();
         let mut predicate = match new.get(name) {
@@ -433,24 +431,11 @@ fn is_cors(plugin: &Plugin) -> bool {
     plugin.descriptor.paths(Meaning::Origins).next().is_some()
 }
 
-fn kind(plugin: &Plugin) -> PluginKind {
-    let is_called = |word: &str| plugin.name.contains(word);
-    match plugin.effect {
-        // Guess the kind of a third-party plugin from its name. The guess can only make a change look harmful, never
-        // harmless.
-        PluginKind::Unknown if ["auth", "jwt", "oidc", "openid"].into_iter().any(is_called) => {
-            PluginKind::Authenticates
-        }
-        PluginKind::Unknown if is_called("rate-limiting") => PluginKind::Limits,
-        effect => effect,
-    }
-}
-
 fn is_unknown(plugin: &Plugin) -> bool {
     plugin.effect == PluginKind::Unknown
 }
 
 /// Returns whether this access control plugin lets requests without valid credentials through as an anonymous consumer.
 fn admits_anonymous(plugin: &Plugin) -> bool {
-    kind(plugin).controls_access() && plugin.has_anonymous
+    plugin.likely_effect().controls_access() && plugin.has_anonymous
 }

@@ -2,44 +2,15 @@
 //! handles a routed request. Nothing is compiled, because configuring a plugin has side effects, and a dry run must
 //! have none.
 
-use serde_json::Value;
 use std::{
     cell::RefCell,
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{BTreeMap, HashMap},
     hash::{DefaultHasher, Hash, Hasher},
-    sync::Arc,
 };
 use troop_api_types::routing::NamedRecord;
-use troop_entities::{FiltersRecord, ServiceRecord};
-use troop_model::{Model, Plugin, Scope, Traffic};
-use troop_schema::Meaning;
+use troop_entities::ServiceRecord;
+use troop_model::{Model, Plugin, Traffic};
 use uuid::Uuid;
-
-/// The portion of a route's requests that goes to one service. This is either all of its requests, or those of one
-/// weighted backend.
-pub(crate) struct Share {
-    pub(crate) route: Uuid,
-    pub(crate) service: Option<Uuid>,
-    /// The fraction of the route's requests in this portion, between 0 and 1.
-    pub(crate) part: f64,
-    /// The status that these requests get if there is no service to send them to.
-    pub(crate) status: u16,
-    /// The filters of the route, followed by the filters of the backend.
-    pub(crate) filters: [Option<Arc<FiltersRecord>>; 2],
-}
-
-impl Share {
-    /// Returns the filter that `part` selects. A backend's filter overrides the route's filter.
-    pub(crate) fn filter<T>(&self, part: fn(&FiltersRecord) -> &Option<Box<T>>) -> Option<&T> {
-        let mut filters = self.filters.iter().rev().flatten();
-        filters.find_map(|filters| part(filters).as_deref())
-    }
-
-    pub(crate) fn path_template(&self) -> Option<&str> {
-        let mut filters = self.filters.iter().rev().flatten();
-        filters.find_map(|filters| filters.rewrite.as_ref()?.path.as_ref()?.template.as_deref())
-    }
-}
 
 /// The weights of an upstream's targets, keyed by address. Targets with weight 0 are left out.
 pub(crate) type Targets<'r> = BTreeMap<&'r str, u64>;
@@ -50,19 +21,13 @@ pub(crate) struct Side<'r> {
     pub(crate) model: &'r Model,
     /// The cached results of [`Side::conditions`].
     conditions: RefCell<HashMap<Uuid, u64>>,
-    /// The services of all routes that are attached to specific listeners. The nil id stands for such a route without a
-    /// service.
-    attached: HashSet<Uuid>,
 }
 
 impl<'r> Side<'r> {
     pub(crate) fn of(model: &'r Model) -> Self {
-        let attached = model.routes().filter(|(_, route)| route.listeners.is_some());
-        let services = attached.flat_map(|(_, route)| model.services_of(route));
         Side {
             model,
             conditions: RefCell::default(),
-            attached: services.map(Option::unwrap_or_default).collect(),
         }
     }
 
@@ -89,30 +54,6 @@ impl<'r> Side<'r> {
         self.model
             .modified((entity, id))
             .is_some_and(|modified| modified <= since)
-    }
-
-    /// Returns how a route's requests are divided among services. The list always has at least one item.
-    pub(crate) fn shares(&self, id: Uuid) -> Vec<Share> {
-        let route = self.model.route(id);
-        let own = route.and_then(|route| route.filters.as_ref());
-        let backends = route.map_or(&[][..], |route| route.backends());
-        let total: u64 = backends.iter().map(|entry| u64::from(entry.weight)).sum();
-        let weighted = backends.iter().filter(|entry| entry.weight > 0);
-        let shares = weighted.map(|backend| Share {
-            route: id,
-            service: route.and_then(|route| self.model.backend_service(route, backend.service.as_deref())),
-            part: f64::from(backend.weight) / total as f64,
-            status: backend.status,
-            filters: [own.cloned(), backend.filters.clone()],
-        });
-        let whole = (total == 0).then(|| Share {
-            route: id,
-            service: route.and_then(|route| route.service),
-            part: 1.0,
-            status: if backends.is_empty() { 503 } else { 500 },
-            filters: [own.cloned(), None],
-        });
-        shares.chain(whole).collect()
     }
 
     pub(crate) fn service(&self, id: Option<Uuid>) -> Option<&'r ServiceRecord> {
@@ -151,27 +92,6 @@ impl<'r> Side<'r> {
             .filter_map(|id| model.name(("upstreams", id)))
     }
 
-    pub(crate) fn plugins(&self, share: &Share) -> Plugins<'r> {
-        let traffic = self
-            .model
-            .route(share.route)
-            .map_or(Traffic::Http, |route| route.traffic());
-        self.model
-            .plugins_of(Scope::of(Some(share.route), share.service), &[], traffic)
-    }
-
-    /// Returns the values of the fields in a plugin instance's configuration that its descriptor marks with `meaning`.
-    pub(crate) fn values(&self, plugin: &Plugin, meaning: Meaning) -> Vec<Value> {
-        if plugin.descriptor.paths(meaning).next().is_none() {
-            return Vec::new();
-        }
-        plugin
-            .descriptor
-            .values(meaning, &plugin.config.get())
-            .cloned()
-            .collect()
-    }
-
     /// If the request sample does not cover an entity's traffic, returns a plural description of such entities for the
     /// report, such as "routes of listeners".
     pub(crate) fn unsampled_traffic_kind(&self, entity: &str, id: Uuid) -> Option<&'static str> {
@@ -190,7 +110,10 @@ impl<'r> Side<'r> {
         };
         let is_attached = |route: Option<Uuid>, service: Option<Uuid>| match route {
             Some(id) => model.route(id).is_some_and(|found| found.listeners.is_some()),
-            None => service.map_or(!self.attached.is_empty(), |id| self.attached.contains(&id)),
+            None => {
+                let is_attached = |id| model.route(id).is_some_and(|found| found.listeners.is_some());
+                model.has_attached_routes() && service.is_none_or(|id| model.routes_of(id).any(is_attached))
+            }
         };
         match entity {
             "routes" if is_attached(Some(id), None) => Some(LISTENERS),
