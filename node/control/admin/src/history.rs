@@ -14,7 +14,7 @@ mod rollback;
 mod undo;
 
 pub(crate) use change_list::ChangeList;
-pub(crate) use changed_records::{ChangedRecords, RecordFilter, changed_at, each_event};
+pub(crate) use changed_records::{ChangedRecords, RecordFilter, changed_at};
 pub(crate) use document::RecordVersions;
 pub(crate) use entries::{EntryQuery, entry};
 pub(crate) use later_writes::later_writes;

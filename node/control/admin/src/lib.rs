@@ -18,6 +18,7 @@ mod error;
 mod guards;
 mod hint;
 mod history;
+mod history_events;
 mod impact;
 mod inventory;
 mod kong_tools;

@@ -11,7 +11,7 @@ use super::{
     watch::{Decision, STORED_EVERY_COMPARING_MS, conclude, observe},
     watched_change::WatchedChange,
 };
-use crate::{context::ApiContext, error::ApiError, history::each_event};
+use crate::{context::ApiContext, error::ApiError, history_events::each_event};
 use futures_util::future::{join, join_all};
 use std::{
     collections::{BTreeSet, HashMap},

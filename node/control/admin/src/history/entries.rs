@@ -2,10 +2,11 @@
 //! Revisions that only created or removed tokens and sessions are omitted unless the client asks for them.
 
 use super::{
-    changed_records::{EVENTS_PER_READ, RecordFilter, each_event_of, skip_ranges},
+    changed_records::RecordFilter,
     document::{revision_head, shown_name},
 };
 use crate::error::ApiError;
+use crate::history_events::{EVENTS_PER_READ, each_event_of, skip_ranges};
 use serde_json::Value;
 use std::collections::VecDeque;
 use troop_api_types::history::{Entry, EntryRecord, Operation, ParentRecord};

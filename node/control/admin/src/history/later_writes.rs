@@ -2,10 +2,11 @@
 //! because a later write may have changed a field and then set it back to that revision's value.
 
 use super::{
-    changed_records::{ChangedRecord, changed_at, each_event},
+    changed_records::{ChangedRecord, changed_at},
     rollback::named,
 };
 use crate::error::ApiError;
+use crate::history_events::each_event;
 use serde_json::Value;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use troop_catalog::Catalog;

@@ -1,8 +1,9 @@
 //! Resolves the entity selectors of history queries: `routes` selects all routes, and `routes/orders` selects one route
 //! by name or id. A deleted entity is found by its last name.
 
-use super::changed_records::{RecordFilter, each_event_of};
+use super::changed_records::RecordFilter;
 use crate::error::ApiError;
+use crate::history_events::each_event_of;
 use http::StatusCode;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};

@@ -5,11 +5,12 @@
 
 use super::{
     change_list::ChangeList,
-    changed_records::{ChangedRecord, ChangedRecords, RecordFilter, each_event},
+    changed_records::{ChangedRecord, ChangedRecords, RecordFilter},
     document::RecordVersions,
     moment::Moment,
     undo::{UndoConflict, undone},
 };
+use crate::history_events::each_event;
 use crate::{context::ApiContext, error::ApiError};
 use http::StatusCode;
 use serde_json::{Value, json};
