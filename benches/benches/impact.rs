@@ -5,6 +5,7 @@ use crate::{config::TestGateway, cpu_clock::CpuClock};
 use criterion::Criterion;
 use serde_json::{Value, json};
 use std::sync::Arc;
+use troop_access::{Reader, Revoked, StoredEntities};
 use troop_impact::{Change, ClusterSample, ProposedChange, SampledRequest, assess};
 use troop_store::{Key, read, scan_all};
 use uuid::Uuid;
@@ -28,21 +29,23 @@ pub fn benches(criterion: &mut Criterion<CpuClock>) {
         ..ClusterSample::default()
     };
     let status = test_gateway.gateway.status();
+    let catalog = status.plugins().catalog().load();
     for (name, count) in [("one route moves", 1), ("all routes move", routes.len())] {
         let changes: Vec<Change> = routes[..count].iter().map(moved).collect();
         let evaluate = || {
             let [before, after] = status.routers(&changes).expect("the routes compile");
             let impact = read(&*test_gateway.store, |view| {
                 let proposed = ProposedChange {
-                    view,
+                    registry: catalog.registry(),
+                    entities: &StoredEntities::new(&catalog, view, 0),
+                    revoked: &Revoked::default(),
+                    reader: Reader::OF_EVERYTHING,
+                    is_limited_to_role: false,
                     model: &status.snapshot().expect("the configuration is loaded").model,
-                    visible: None,
-                    sees_secrets: true,
                     changes: &changes,
-                    before: &*before,
-                    after: &*after,
+                    routers: Some([&*before, &*after]),
                 };
-                assess(&proposed, sample.clone()).expect("the records can be read")
+                assess(&proposed, sample.clone())
             });
             assert_eq!(impact.findings[0].requests, 10 * count as u64);
         };

@@ -192,7 +192,7 @@ fn cases(bank: &Value) -> Vec<Case> {
             carts,
             json!({"service": {"id": bank}}),
             "harmful",
-            Some("other_path"),
+            Some("loses_protection"),
         ),
         ("PATCH", carts, json!({"tags": ["a"]}), "harmless", None),
         (
@@ -231,7 +231,7 @@ fn cases(bank: &Value) -> Vec<Case> {
             Some("newly_routed"),
         ),
         ("POST", "/routes", by_tier, "unknown", Some("undecided")),
-        ("POST", "/routes", by_other, "harmless", None),
+        ("POST", "/routes", by_other, "harmless", Some("wider_access")),
         ("POST", "/troop/batch", batch, "harmless", Some("other_route")),
         ("POST", "/config", moved, "harmful", Some("no_route")),
     ]

@@ -62,7 +62,7 @@ const CHANGES: &[Row] = &[
     ("typo", "PATCH /routes/@", r#"{"paths": ["/b"]}"#, Refused("route")),
     ("taken", "POST /services/missing/routes", r#"{"hosts": ["@"], "paths": ["/a/1"]}"#, Refused("404")),
     ("rare", "POST /services/@/plugins", r#"{"name": "request-termination", "config": {"trigger": "rare"}}"#, Undone("route seldom")),
-    ("certificate", "PATCH /certificates/@", r#"{"cert": $cert, "key": $key}"#, Undone("TLS handshakes")),
+    ("certificate", "PATCH /certificates/@", r#"{"cert": $cert, "key": $key}"#, Refused("TLS handshakes")),
     ("grpc-head", "PATCH /services/@", r#"{"url": "grpc://$head"}"#, Undone("gRPC error")),
     ("grpc-trailers", "PATCH /services/@", r#"{"url": "grpc://$trailers"}"#, Undone("gRPC error")),
     ("tcp", "PATCH /services/@", r#"{"url": "tcp://$dead"}"#, Undone("TCP sessions")),

@@ -176,7 +176,8 @@ fn only_the_client_the_gateway_and_the_peer_network_open_connections() {
 }
 
 /// What reasons about a configuration asks the descriptors of plugins.
-const WITHOUT_PLUGIN_NAMES: [&str; 8] = [
+const WITHOUT_PLUGIN_NAMES: [&str; 9] = [
+    "node/config/access/src/",
     "node/config/lint/src/",
     "node/config/model/src/",
     "node/control/admin/src/guards/",

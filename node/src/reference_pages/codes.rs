@@ -2,7 +2,7 @@
 
 use super::page::{check, table};
 use crate::plugins::bundled;
-use troop_api_types::cluster::ReasonCode;
+use troop_api_types::{cluster::ReasonCode, impact::FindingKind};
 use troop_reason::Reason;
 use troop_schema::{Code, Descriptors, feature_level::listing::features_of};
 use troop_store::feature_level::FEATURES;
@@ -45,6 +45,25 @@ fn the_reference_page_of_health_codes_is_current() {
 
 Each problem that `troop status` reports in its [verdict](verdict.md) has one of these codes. A problem makes a health
 probe fail only where the table says so.
+
+{table}"
+        ),
+    );
+}
+
+#[test]
+fn the_reference_page_of_findings_is_current() {
+    let rows = FindingKind::MEANINGS
+        .iter()
+        .map(|(kind, meaning)| [format!("`{kind}`"), (*meaning).to_owned()]);
+    let table = table(["kind", "meaning"], rows);
+    check(
+        "findings.md",
+        &format!(
+            "# Kinds of findings
+
+Each finding of a [preview](preview.md) has one of these values in its field `kind`. Its field `harmful` says whether it
+stops `--fail-on-impact`. Later versions may add kinds.
 
 {table}"
         ),

@@ -11,6 +11,9 @@ pub const EVALUATED_ENTITIES: [&str; 5] = ["services", "routes", "plugins", "ups
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Impact {
     pub verdict: Verdict,
+    /// How the change affects who is admitted, or `None` if the node has not computed that.
+    #[serde(default)]
+    pub access: Option<AccessChange>,
     /// The verdict in one sentence.
     pub summary: String,
     /// The effects of the change. Harmful ones come first, and each group is sorted by its share of the requests.
@@ -54,38 +57,79 @@ pub struct Finding {
     pub examples: Vec<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+/// How a change affects who is admitted. A greater value is graver.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum FindingKind {
-    /// The requests would match no route, and get 404.
-    NoRoute,
-    /// The route would not accept the requests' protocol, so they would get 426 or a redirect.
-    WrongProtocol,
-    /// The requests would get 503, because the route has no service or its upstream has no targets.
-    NoBackend,
-    /// `request-termination` or `redirect` would respond in place of the service.
-    Terminated,
-    LosesProtection,
-    /// A plugin that can refuse requests would newly apply to them.
-    GainsProtection,
-    OtherService,
-    /// The requests would be forwarded to the service with a different path.
-    OtherPath,
-    /// The effect depends on request values that the sample does not record.
-    Undecided,
-    /// The requests would go to the same service, but at a different address.
-    OtherAddress,
-    /// The requests would match a different route of the same service.
-    OtherRoute,
-    /// Different plugins would run, or the same plugins with a different configuration.
-    OtherPlugins,
-    /// Requests that currently get 404 would match a route.
-    NewlyRouted,
-    /// A plugin would no longer serve or renew the certificate of a host.
-    LosesCertificate,
-    /// A kind of finding that only a newer version knows.
-    #[serde(other)]
-    Other,
+pub enum AccessChange {
+    /// The same clients are admitted, or fewer.
+    NotWider,
+    /// More clients are admitted, but only those that the change names.
+    Wider,
+    Unknown,
+    /// A restriction vanishes, or a revoked credential returns.
+    Open,
+}
+
+macro_rules! finding_kinds {
+    ($($(#[doc = $text:literal])+ $variant:ident = $word:literal,)+) => {
+        /// The kind of a finding. The manual lists the variants with their doc comments.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+        pub enum FindingKind {
+            $(#[serde(rename = $word)] $variant,)+
+            /// A kind of finding that only a newer version knows.
+            #[serde(rename = "other", other)]
+            Other,
+        }
+
+        impl FindingKind {
+            /// The name of each kind in JSON, with its explanation in Markdown.
+            pub const MEANINGS: &[(&str, &str)] = &[$(($word, concat!($($text),+)),)+];
+        }
+    };
+}
+
+finding_kinds! {
+    /// Requests would match no route, and get 404. This is harmful.
+    NoRoute = "no_route",
+    /// The route would refuse or redirect requests because of their protocol. This is harmful.
+    WrongProtocol = "wrong_protocol",
+    /// Requests would fail, because the route has no service or its upstream has no targets. This is harmful.
+    NoBackend = "no_backend",
+    /// `request-termination` or a redirect would respond in place of the service. This is harmful.
+    Terminated = "terminated",
+    /// Requests would no longer be checked by `cors` or by a plugin that can refuse them, or that plugin would admit
+    /// clients as an anonymous consumer. They may also go to another route that lacks the plugin. This is harmful.
+    LosesProtection = "loses_protection",
+    /// A restriction would vanish or admit everybody, as when the last host or origin is removed from a list. A check may
+    /// also be turned off, or a cache may share private responses. This is harmful.
+    OpensAccess = "opens_access",
+    /// A key, password or secret that was deleted, replaced or set to expire would be valid again. This is harmful.
+    RevivesCredential = "revives_credential",
+    /// More clients would be admitted, but only those that the change names, such as a new consumer, key, address, origin
+    /// or route. This is harmless.
+    WiderAccess = "wider_access",
+    /// It cannot be computed whether more clients would be admitted, because a script, a custom plugin, a pattern or a
+    /// schema changes. The verdict is then not `harmless`.
+    UnknownAccess = "unknown_access",
+    /// A plugin that can refuse requests would newly apply to them. This is harmful if the plugin authenticates or
+    /// authorizes, because it may lock out existing clients.
+    GainsProtection = "gains_protection",
+    /// Requests would go to another service. This is harmful if all of them would, and that service has another address.
+    OtherService = "other_service",
+    /// Requests would reach their service with another path, which is harmful, or would be redirected differently.
+    OtherPath = "other_path",
+    /// The effect depends on values of requests that the sample does not record. The verdict is then not `harmless`.
+    Undecided = "undecided",
+    /// Requests would go to the same service, but at another address. This is harmless.
+    OtherAddress = "other_address",
+    /// Requests would match another route of the same service. This is harmless.
+    OtherRoute = "other_route",
+    /// Other plugins, filters or timeouts would apply, or the same plugins with another configuration. This is harmless.
+    OtherPlugins = "other_plugins",
+    /// Requests that get 404 now would match a route. This is harmless.
+    NewlyRouted = "newly_routed",
+    /// A host would lose its certificate, or get a certificate that does not cover it. This is harmful.
+    LosesCertificate = "loses_certificate",
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

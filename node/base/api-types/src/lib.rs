@@ -18,6 +18,7 @@ pub mod import;
 pub mod lists;
 pub mod members;
 pub mod plugins;
+pub mod route_access;
 pub mod routing;
 pub mod search;
 pub mod signals;

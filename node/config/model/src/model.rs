@@ -14,7 +14,7 @@ use std::{
     sync::Arc,
 };
 use troop_entities::{ServiceRecord, TargetRecord, Traffic, Typed, Unreadable, UpstreamRecord};
-use troop_schema::{Descriptors, Scope, mentions_vault};
+use troop_schema::{Descriptors, Effect, Scope, mentions_vault};
 use uuid::Uuid;
 
 /// The entity types that a model contains.
@@ -53,6 +53,8 @@ struct Tables {
     places: Places,
     /// The number of routes that are attached to listener entities.
     attached_routes: usize,
+    /// The number of plugin instances that are limited to a consumer or a group, other than limits on traffic.
+    client_plugins: usize,
 }
 
 struct Entry {
@@ -313,6 +315,11 @@ impl Model {
         self.0.places.near(route)
     }
 
+    /// Returns whether any plugin instance is limited to a consumer or a group. Limits on traffic do not count.
+    pub fn has_client_plugins(&self) -> bool {
+        self.0.client_plugins > 0
+    }
+
     /// Returns whether any route is attached to a listener entity.
     pub fn has_attached_routes(&self) -> bool {
         self.0.attached_routes > 0
@@ -394,6 +401,10 @@ impl Tables {
                 index.remove(&key)
             };
         }
+        let count = |number: &mut usize, counts: bool| match is_in {
+            true => *number += usize::from(counts),
+            false => *number -= usize::from(counts),
+        };
         let (entity, id) = subject;
         if let Some(name) = &entry.name {
             set(&mut self.names, (Link::Name(Arc::clone(name), entity), id), is_in);
@@ -402,15 +413,17 @@ impl Tables {
             set(&mut self.referrers, (link.clone(), subject), is_in);
         }
         match &entry.kept {
-            Kept::Plugin(plugin) => set(&mut self.plugins, (plugin.scope, id), is_in),
+            Kept::Plugin(plugin) => {
+                set(&mut self.plugins, (plugin.scope, id), is_in);
+                count(
+                    &mut self.client_plugins,
+                    !plugin.scope.is_for_all() && plugin.effect != Effect::Limits,
+                );
+            }
             Kept::Target(target) => set(&mut self.targets, (target.upstream.id, id), is_in),
             Kept::Route(route) => {
                 self.places.set(id, route, is_in);
-                match (route.listeners.is_some(), is_in) {
-                    (true, true) => self.attached_routes += 1,
-                    (true, false) => self.attached_routes -= 1,
-                    (false, _) => {}
-                }
+                count(&mut self.attached_routes, route.listeners.is_some());
                 for (path, host) in route.prefixes.iter().cloned() {
                     set(&mut self.paths, (path, host, id), is_in);
                 }

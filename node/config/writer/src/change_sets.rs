@@ -23,7 +23,7 @@ use troop_schema::{
     ttl::{EXPIRES_AT, TTL},
 };
 use troop_stdx::clock::now_ms;
-use troop_store::{ReadView, Revision, read};
+use troop_store::{Op, ReadView, Revision, read};
 use uuid::Uuid;
 
 /// The maximum number of open change sets per node, each of which may hold the keys of several hundred thousand
@@ -72,6 +72,8 @@ struct CollectedChanges {
     bulk_write: BulkWrite,
     plan: Plan,
     count: usize,
+    /// The writes of entities so far, if the change set keeps them for a preview.
+    kept: Option<Vec<Op>>,
 }
 
 /// A change set that has been closed and validated, and is ready to be committed.
@@ -79,6 +81,8 @@ pub struct CompleteChangeSet<'a> {
     pub plan: Plan,
     /// The number of changes in the change set.
     pub count: usize,
+    /// The writes of entities, if the change set was opened to keep them.
+    pub kept: Option<Vec<Op>>,
     /// The error to return if the commit fails because of a concurrent write.
     pub conflict: ChangeError,
     pub committing: Committing<'a>,
@@ -94,15 +98,22 @@ struct RecordChange<'a> {
 
 impl ChangeSets {
     /// Opens a change set based on the state at revision `since`, and returns its id. Abandoned change sets are removed
-    /// first. Fails if too many are still open.
+    /// first. Fails if too many are still open. With `keeps_writes`, its writes stay in memory for a preview.
     pub fn open(
         &self,
         writer: &Writer,
         author: Author,
         since: Revision,
         selection: Selection,
+        keeps_writes: bool,
     ) -> Result<String, ChangeError> {
-        let open = OpenChangeSet::new(writer, author, since, Reads::of_file(&writer.role, selection));
+        let open = OpenChangeSet::new(
+            writer,
+            author,
+            since,
+            Reads::of_file(&writer.role, selection),
+            keeps_writes,
+        );
         let mut all = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|_, open| open.idle() < IDLE_MAX);
         if all
@@ -179,6 +190,7 @@ impl ChangeSets {
         Ok(CompleteChangeSet {
             plan: work.plan,
             count: work.count,
+            kept: work.kept,
             conflict: open.changed_meanwhile(),
             committing,
         })
@@ -238,7 +250,7 @@ impl ChangeSets {
 }
 
 impl OpenChangeSet {
-    fn new(writer: &Writer, author: Author, since: Revision, reads: Reads) -> Self {
+    fn new(writer: &Writer, author: Author, since: Revision, reads: Reads, keeps_writes: bool) -> Self {
         let bulk_write = match reads.has_guards() {
             true => BulkWrite::new(now_ms()).guarded(),
             false => BulkWrite::new(now_ms()),
@@ -255,6 +267,7 @@ impl OpenChangeSet {
                 bulk_write,
                 plan,
                 count: 0,
+                kept: keeps_writes.then(Vec::new),
             })),
         }
     }
@@ -319,7 +332,12 @@ impl CollectedChanges {
     /// Moves the operations and preconditions collected so far into the plan.
     fn move_into_plan(&mut self, view: &dyn ReadView) -> Result<(), ChangeError> {
         self.plan.rely_on(self.bulk_write.take_conditions());
-        self.plan.add_valid(view, self.bulk_write.take_ops())
+        let ops = self.bulk_write.take_ops();
+        if let Some(kept) = &mut self.kept {
+            let is_of_entity = |op: &&Op| matches!(op, Op::Put { key, .. } | Op::Delete { key } if key.as_record().is_some());
+            kept.extend(ops.iter().filter(is_of_entity).cloned());
+        }
+        self.plan.add_valid(view, ops)
     }
 }
 

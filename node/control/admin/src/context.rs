@@ -8,20 +8,24 @@ use crate::{
         traits::{NodeInfo, Serving},
     },
     options::Options,
+    revoked::RevokedSecrets,
     search::SearchIndex,
 };
 use bytes::Bytes;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use tokio::sync::{Semaphore, watch};
+use troop_access::Reader;
 use troop_catalog::{Catalog, CurrentCatalog};
 use troop_model::{Model, Snapshot};
 use troop_schema::Registry;
+use troop_store::Key;
 use troop_store::{ReadView, Revision, Store, ViewError, read};
 use troop_writer::{
     ChangeSets, ConfigStore, WriteQueues, Writer,
     guards::GuardTimers,
     roles::{Role, VisibleStore, VisibleView},
 };
+use uuid::Uuid;
 
 pub struct AdminParts {
     pub store: Arc<ConfigStore>,
@@ -52,6 +56,7 @@ pub(crate) struct ApiContext {
     pub(crate) change_sets: Arc<ChangeSets>,
     pub(crate) guard_timers: Arc<GuardTimers>,
     pub(crate) search: Arc<SearchIndex>,
+    pub(crate) revoked: Arc<RevokedSecrets>,
     /// The cached result of the last lint pass over the whole configuration. Only one pass runs at a time, because a
     /// pass uses a whole CPU core.
     pub(crate) full_pass: Arc<tokio::sync::Mutex<troop_lint::FullPass>>,
@@ -86,6 +91,7 @@ impl ApiContext {
             change_sets: Arc::default(),
             guard_timers: Arc::default(),
             search: Arc::default(),
+            revoked: Arc::default(),
             full_pass: Arc::default(),
             fallback_snapshot: Arc::default(),
             inventory: Arc::default(),
@@ -118,6 +124,26 @@ impl ApiContext {
     pub(crate) fn visible<'a>(&'a self, view: &'a dyn ReadView) -> Option<VisibleView<'a>> {
         let rights = self.role.limits().filter(|rights| !rights.all)?;
         Some(VisibleView::with_secrets(view, self.registry(), rights))
+    }
+
+    /// Runs `work` with a description of what the caller's role may see in `view`.
+    pub(crate) fn as_reader<R>(&self, view: &dyn ReadView, work: impl FnOnce(Reader<'_>) -> R) -> R {
+        let visible = self.visible(view);
+        // An entity that cannot be read counts as hidden.
+        let is_hidden = |entity: &str, id: Uuid| {
+            let key = Key::record(entity, id.as_bytes());
+            visible.as_ref().is_some_and(|visible| {
+                !matches!(visible.get(&key), Ok(Some(_))) && !matches!(view.get(&key), Ok(None))
+            })
+        };
+        let sees_secrets = self
+            .role
+            .limits()
+            .is_none_or(|rights| rights.secrets && rights.all);
+        work(Reader {
+            is_hidden: &is_hidden,
+            sees_secrets,
+        })
     }
 
     /// Returns the configuration model that the proxy is serving, if that model is at `revision` or later.

@@ -1,5 +1,5 @@
-//! `?dry_run=1&impact=1`: predicts how a change would affect the recent requests of all nodes. The evaluation runs on a
-//! blocking thread, and its result contains only what the caller's role may see.
+//! `?dry_run=1&impact=1`: predicts whom a change would let in, and how it would affect the recent requests of all
+//! nodes. The evaluation runs on a blocking thread, and its result contains only what the caller's role may see.
 
 use crate::{
     context::ApiContext,
@@ -14,15 +14,22 @@ use http::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::{sync::Semaphore, time::timeout};
+use troop_access::{Revoked, StoredEntities};
 use troop_api_types::impact::{Impact, WritePreview};
-use troop_impact::{Change, ClusterSample, ProposedChange, assess};
+use troop_impact::{Change, ClusterSample, ProposedChange, Routing, assess};
 use troop_runtime::blocking;
-use troop_store::{Op, ReadView, read};
+use troop_stdx::clock::now_ms;
+use troop_store::{Op, read};
 use troop_writer::{Growth, joined};
 
 const OPTION: &str = "impact";
 /// The endpoints that support the `impact` option, in addition to the entity endpoints.
-pub(crate) const ENDPOINTS_WITH_IMPACT: [&str; 3] = ["/config", "/troop/batch", "/troop/history/rollback"];
+pub(crate) const ENDPOINTS_WITH_IMPACT: [&str; 4] = [
+    "/config",
+    "/troop/batch",
+    "/troop/changes",
+    "/troop/history/rollback",
+];
 
 /// The maximum number of concurrent impact evaluations. Each uses a CPU core and may hold the details of all routes in
 /// memory.
@@ -86,15 +93,14 @@ impl ApiContext {
         };
         // Wait until the proxy has caught up with the store, because the evaluation uses the proxy's routers.
         let revision = read(&*self.whole_store, |view| view.revision());
-        if !self.served_here(revision, self.options.serve_timeout).await {
-            return Err(unavailable(
-                "the proxy of this node does not have the latest configuration yet",
-            ));
-        }
+        let is_served = self.served_here(revision, self.options.serve_timeout).await;
         let api = self.clone();
         let evaluating = blocking::spawn(Growth::with_same_limit(move || {
             let _permit = permit;
-            api.evaluate(&changes, sample)
+            match is_served {
+                true => api.evaluate(&changes, sample),
+                false => api.assessed(&changes, sample, None),
+            }
         }));
         joined(evaluating.await)
     }
@@ -106,28 +112,56 @@ impl ApiContext {
         };
         let growth = Growth::of(&*self.whole_store, &changes.iter().map(op).collect::<Vec<_>>())?;
         growth.check(&*self.whole_store)?;
+        // Without room for a second router, access and lost routes are still checked.
         if !growth.fits_beside(&*self.whole_store, EVALUATIONS_MAX as u64)? {
-            let text = "memory_limit leaves no room to evaluate a change of this size";
-            return Err(ApiError::other(StatusCode::SERVICE_UNAVAILABLE, text));
+            return self.assessed(changes, sample, None);
         }
         let [before, after] = self.node_info.routers(changes).map_err(ApiError::bad)?;
-        let model = self.current_model()?;
-        let assessed = read(&*self.whole_store, |view| {
-            let visible = self.visible(view);
-            let proposed = ProposedChange {
-                view,
-                visible: visible.as_ref().map(|visible| visible as &dyn ReadView),
-                sees_secrets: self
-                    .role
-                    .limits()
-                    .is_none_or(|rights| rights.secrets && rights.all),
-                model: &model,
-                changes,
-                before: &*before,
-                after: &*after,
-            };
-            assess(&proposed, sample)
-        });
-        Ok(assessed?)
+        self.assessed(changes, sample, Some([&*before, &*after]))
+    }
+
+    /// Computes only whom `changes` would let in. This needs neither the other nodes nor the proxy.
+    pub(crate) async fn impact_without_traffic(&self, changes: Vec<Change>) -> Result<Impact, ApiError> {
+        let api = self.clone();
+        joined(blocking::spawn(move || api.assessed(&changes, ClusterSample::default(), None)).await)
+    }
+
+    fn assessed(
+        &self,
+        changes: &[Change],
+        sample: ClusterSample,
+        routers: Option<[&dyn Routing; 2]>,
+    ) -> Result<Impact, ApiError> {
+        let may_revive = |change: &Change| {
+            change.after.is_some()
+                && self
+                    .registry()
+                    .entity(&change.entity)
+                    .is_some_and(Revoked::concerns)
+        };
+        // A role that cannot write must not learn by guessing which secrets were once valid.
+        let may_know = self
+            .role
+            .limits()
+            .is_none_or(|rights| rights.write || (rights.secrets && rights.all));
+        let (model, none) = (self.current_model()?, Revoked::default());
+        let history = (may_know && changes.iter().any(may_revive))
+            .then(|| self.revoked.current(&self.catalog, &*self.whole_store));
+        let history = history.transpose()?;
+        Ok(read(&*self.whole_store, |view| {
+            self.as_reader(view, |reader| {
+                let proposed = ProposedChange {
+                    registry: self.registry(),
+                    entities: &StoredEntities::new(&self.catalog, view, now_ms()),
+                    revoked: history.as_ref().map_or(&none, |known| &known.revoked),
+                    reader,
+                    is_limited_to_role: self.role.limits().is_some_and(|rights| !rights.all),
+                    model: &model,
+                    changes,
+                    routers,
+                };
+                assess(&proposed, sample)
+            })
+        }))
     }
 }

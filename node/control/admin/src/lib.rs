@@ -34,6 +34,7 @@ mod read;
 pub mod reference;
 mod response;
 mod response_headers;
+mod revoked;
 mod search;
 mod server;
 mod status_api;

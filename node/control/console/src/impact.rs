@@ -25,7 +25,7 @@ pub(crate) fn shown(impact: Option<&Impact>) -> Markup {
     };
     html! {
         section #impact class={ "impact " (class) } role="status" {
-            h2 { (icon) "What this would do to recent requests" }
+            h2 { (icon) "What this would do to access and to recent requests" }
             p { (capitalized(&impact.summary)) "." }
             @if !impact.findings.is_empty() { ul { @for finding in &impact.findings { li {
                 @if finding.harmful { span.badge.bad { "harmful" } " " }

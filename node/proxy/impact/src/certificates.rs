@@ -1,10 +1,14 @@
-//! Finds the hosts that get their TLS certificate from a plugin before a change, but not after it.
+//! Finds the hosts that get their TLS certificate from a plugin before a change but not after it, and the server
+//! names whose new certificate does not cover them.
 
 use crate::{effects::Effect, side::Side};
 use serde_json::Value;
+use std::collections::{BTreeSet, HashMap};
+use troop_access::{Change, Entities};
 use troop_api_types::impact::FindingKind;
-use troop_model::Model;
-use troop_schema::Meaning;
+use troop_model::{Model, Plugin};
+use troop_schema::{Meaning, Record, pki::Certificate};
+use uuid::Uuid;
 
 /// A plugin instance that obtains TLS certificates for a list of host names.
 #[derive(PartialEq)]
@@ -23,7 +27,15 @@ pub(crate) struct Certificates<'r> {
 impl<'r> Certificates<'r> {
     /// Collects the plugin instances that provide certificates before and after a change. Returns `None` if they are
     /// the same.
-    pub(crate) fn of(before: &Side<'r>, after: &Side<'r>) -> Option<Self> {
+    pub(crate) fn of(changes: &[Change], before: &Side<'r>, after: &Side<'r>) -> Option<Self> {
+        let is_provider = |id: Uuid| {
+            [before, after]
+                .iter()
+                .any(|side| side.model.plugin(id).is_some_and(provides))
+        };
+        changes
+            .iter()
+            .find(|one| one.entity == "plugins" && is_provider(one.id))?;
         let (changed, before, after) = (after.model, providers(before), providers(after));
         (before != after).then_some(Certificates {
             before,
@@ -75,8 +87,7 @@ impl Provider<'_> {
 
 fn providers<'r>(side: &Side<'r>) -> Vec<Provider<'r>> {
     let instances = side.model.plugins().map(|(_, plugin)| plugin);
-    let instances = instances
-        .filter(|plugin| plugin.enabled && plugin.descriptor.paths(Meaning::ServerName).next().is_some());
+    let instances = instances.filter(|plugin| provides(plugin));
     let providers = instances.map(|plugin| {
         let listed = plugin.values(Meaning::ServerName);
         let names = listed.iter().filter_map(|name| name.as_str()?.split(':').next());
@@ -90,4 +101,99 @@ fn providers<'r>(side: &Side<'r>) -> Vec<Provider<'r>> {
         }
     });
     providers.collect()
+}
+
+fn provides(plugin: &Plugin) -> bool {
+    plugin.enabled && plugin.descriptor.paths(Meaning::ServerName).next().is_some()
+}
+
+/// Reports the server names and the listeners that would get a certificate which clients reject for its names. The names of
+/// a certificate in a vault are not known.
+pub(crate) fn uncovered_names(
+    changes: &[Change],
+    entities: &dyn Entities,
+    [before, after]: [&Model; 2],
+) -> Vec<Effect> {
+    let written = changes
+        .iter()
+        .filter(|one| ["certificates", "snis"].contains(&one.entity.as_str()));
+    let written: HashMap<(&str, Uuid), &Change> =
+        written.map(|one| ((one.entity.as_str(), one.id), one)).collect();
+    let new = |entity: &str, id: Uuid| {
+        written
+            .get(&(entity, id))
+            .map_or_else(|| entities.get(entity, id), |one| one.record())
+    };
+    let certificate_of = |sni: Record| sni.get("certificate")?["id"].as_str()?.parse::<Uuid>().ok();
+    let (mut found, mut snis) = (Vec::new(), BTreeSet::new());
+    for &(entity, id) in written.keys() {
+        if entity == "snis" {
+            snis.insert(id);
+            continue;
+        }
+        for (kind, referrer) in after.referrers_of(("certificates", id)) {
+            let name = after.name((kind, referrer)).unwrap_or_default();
+            match kind {
+                "snis" => _ = snis.insert(referrer),
+                "listeners"
+                    if is_unrelated(
+                        &host_names(entities.get(entity, id)),
+                        &host_names(new(entity, id)),
+                    ) =>
+                {
+                    found.push(format!(
+                        "listener {name} would get a certificate that covers none of its present names"
+                    ));
+                }
+                _ => {}
+            }
+        }
+    }
+    for (id, name) in snis
+        .into_iter()
+        .filter_map(|id| Some((id, after.name(("snis", id))?)))
+    {
+        let old = before
+            .find("snis", name)
+            .and_then(|id| certificate_of(entities.get("snis", id)?));
+        let (Some(old), Some(next)) = (old, new("snis", id).and_then(certificate_of)) else {
+            continue;
+        };
+        let (old, next) = (
+            host_names(entities.get("certificates", old)),
+            host_names(new("certificates", next)),
+        );
+        let is_lost = match covers(&old, name) {
+            true => !next.is_empty() && !covers(&next, name),
+            false => is_unrelated(&old, &next) && !covers(&next, name),
+        };
+        found.extend(
+            is_lost.then(|| format!("server name {name} would get a certificate that does not cover it")),
+        );
+    }
+    found
+        .into_iter()
+        .map(|text| Effect::harm(FindingKind::LosesCertificate, text))
+        .collect()
+}
+
+fn host_names(certificate: Option<Record>) -> Vec<String> {
+    let pem = certificate
+        .as_ref()
+        .and_then(|record| record.get("cert")?.as_str());
+    Certificate::host_names(pem.unwrap_or_default())
+}
+
+/// Returns whether both certificates have names, and the new one covers no name of the old one.
+fn is_unrelated(old: &[String], new: &[String]) -> bool {
+    !old.is_empty() && !new.is_empty() && !old.iter().any(|name| covers(new, name))
+}
+
+/// Returns whether a certificate with these names is valid for `host`. A wildcard stands for exactly one label.
+fn covers(names: &[String], host: &str) -> bool {
+    let host = host.to_ascii_lowercase();
+    let parent = host.split_once('.').map(|(_, parent)| parent);
+    names
+        .iter()
+        .any(|name| *name == host || name.strip_prefix("*.").is_some_and(|rest| Some(rest) == parent))
 }

@@ -1,10 +1,11 @@
 //! Compares how a request is handled by its route before a change and by its route, possibly a different one, after the
-//! change. A difference is harmful if it ends the request early, sends it to another application or path, or removes a
-//! protection.
+//! change. A difference is harmful if it ends the request early, or sends it to another application or path. Whom
+//! a change lets in is computed by `troop_access`.
 
 use crate::side::{Plugins, Side};
 use serde_json::Value;
-use troop_api_types::impact::FindingKind;
+use troop_access::{Widening, keeps_admitting};
+use troop_api_types::impact::{AccessChange, FindingKind};
 use troop_entities::ServiceRecord;
 use troop_model::{Plugin, Share};
 use troop_schema::{Effect as PluginKind, Meaning};
@@ -38,6 +39,28 @@ impl Effect {
             plugin: None,
             is_about_route: false,
         }
+    }
+
+    /// Converts a finding about access. `is_about_route` is false if the requests go from one route to another.
+    pub(crate) fn of_access(widening: &Widening, is_about_route: bool) -> Self {
+        Effect {
+            kind: widening.kind,
+            harmful: widening.access() == AccessChange::Open,
+            predicate: widening.predicate.clone(),
+            plugin: widening.plugin.clone(),
+            is_about_route,
+        }
+    }
+
+    /// Like [`Effect::of_access`], for requests that are known to be affected.
+    pub(crate) fn of_used_access(widening: &Widening, is_about_route: bool) -> Self {
+        Effect::of_access(
+            &Widening {
+                kind: widening.kind_if_used,
+                ..widening.clone()
+            },
+            is_about_route,
+        )
     }
 
     fn by(self, plugin: &Plugin) -> Self {
@@ -127,7 +150,7 @@ impl Comparison<'_> {
         match (terminating(&old), terminating(&new)) {
             (None, Some(plugin)) => vec![terminated(plugin, true)],
             (_, Some(_)) => Vec::new(),
-            (_, None) => lost_protections((from, &old), (to, &new), None),
+            (_, None) => Vec::from_iter(lost_cors((from, &old), (to, &new), None)),
         }
     }
 
@@ -159,7 +182,7 @@ impl Comparison<'_> {
         let moved_to = (from.route != to.route).then(|| self.after.named(to.route).name_or_id());
         let mut effects = Vec::from_iter(self.other_filters(from, to));
         if terminating(&new).is_none() {
-            effects.extend(lost_protections((from, &old), (to, &new), moved_to.as_deref()));
+            effects.extend(lost_cors((from, &old), (to, &new), moved_to.as_deref()));
             if !new
                 .values()
                 .any(|plugin| plugin.likely_effect() == PluginKind::Forwards)
@@ -328,6 +351,9 @@ impl Comparison<'_> {
         let refuses = plugin.likely_effect().controls_access() && !admits_anonymous(plugin);
         let effect = match old.get(name) {
             Some(before) if self.is_same(before, plugin) => return None,
+            Some(before) if refuses && self.keeps_admitting(before, plugin).is_some() => {
+                passes("would meet a changed", plugin)
+            }
             Some(before) if refuses && !admits_anonymous(before) => Effect::notice(
                 FindingKind::Undecided,
                 format!("would meet a changed {name}, and the sample cannot tell whether they pass"),
@@ -340,6 +366,20 @@ impl Comparison<'_> {
             None => passes("would also pass", plugin),
         };
         Some(effect.by(plugin))
+    }
+
+    /// Returns whether the change only makes the plugin instance `id` admit more clients, and so can make no request fail.
+    pub(crate) fn only_admits_more(&self, id: Uuid) -> bool {
+        let (Some(old), Some(new)) = (self.before.model.plugin(id), self.after.model.plugin(id)) else {
+            return false;
+        };
+        (old.scope, old.enabled, old.traffic) == (new.scope, new.enabled, new.traffic)
+            && (new.effect.controls_access() || is_cors(new))
+            && self.keeps_admitting(old, new) == Some(true)
+    }
+
+    fn keeps_admitting(&self, old: &Plugin, new: &Plugin) -> Option<bool> {
+        keeps_admitting(self.after.model, old, new, self.compares_secrets)
     }
 
     fn is_same(&self, one: &Plugin, other: &Plugin) -> bool {
@@ -385,29 +425,14 @@ fn terminated(plugin: &Plugin, is_about_route: bool) -> Effect {
     effect.by(plugin).about_route(is_about_route)
 }
 
-/// Reports the protective plugins, and CORS, that requests would lose. `moved_to` is the name of the new route if the
-/// requests move to a different route.
-fn lost_protections(
+/// Reports if requests would lose CORS. `moved_to` is the name of the new route if the requests move to a different route.
+fn lost_cors(
     (from, old): (&Share, &Plugins<'_>),
     (to, new): (&Share, &Plugins<'_>),
     moved_to: Option<&str>,
-) -> Vec<Effect> {
-    let protecting = old.values().filter(|plugin| plugin.likely_effect().protects());
-    let lost = protecting.filter_map(|plugin| {
-        let name = plugin.name.as_str();
-        let mut predicate = match new.get(name) {
-            None => format!("would lose {name}"),
-            Some(next) if admits_anonymous(next) && !admits_anonymous(plugin) => {
-                format!("would get an anonymous consumer in {name}, so that no credentials are needed")
-            }
-            Some(_) => return None,
-        };
-        predicate.extend(moved_to.map(|route| format!(" by going to route {route}")));
-        let effect = Effect::harm(FindingKind::LosesProtection, predicate);
-        Some(effect.by(plugin).about_route(moved_to.is_none()))
-    });
+) -> Option<Effect> {
     // Losing CORS does not show in any response status, so a guard that watches error rates would miss it.
-    let cors = (has_cors(from, old) && !has_cors(to, new)).then(|| {
+    (has_cors(from, old) && !has_cors(to, new)).then(|| {
         let way = moved_to
             .map(|route| format!(" by going to route {route}"))
             .unwrap_or_default();
@@ -419,8 +444,7 @@ fn lost_protections(
                 .map(|plugin| plugin.name.clone()),
             ..Effect::harm(FindingKind::LosesProtection, predicate).about_route(moved_to.is_none())
         }
-    });
-    lost.chain(cors).collect()
+    })
 }
 
 fn has_cors(share: &Share, plugins: &Plugins<'_>) -> bool {

@@ -1,8 +1,12 @@
 //! Aggregates the effects on individual requests into findings, and writes the message of each finding.
 
 use crate::{effects::Effect, sample::SampledRequest, side::Side};
-use std::{cmp::Reverse, collections::HashMap};
-use troop_api_types::impact::Finding;
+use std::{
+    cmp::Reverse,
+    collections::{BTreeSet, HashMap},
+};
+use troop_access::{Report, Subjects};
+use troop_api_types::impact::{Finding, FindingKind};
 use uuid::Uuid;
 
 /// The maximum number of findings that are listed. Further findings are only counted. A change to every service
@@ -13,7 +17,11 @@ const NAMED_MAX: usize = 3;
 const EXAMPLE_PATH_MAX_BYTES: usize = 120;
 
 #[derive(Default)]
-pub(crate) struct Findings<'s>(HashMap<Effect, Affected<'s>>);
+pub(crate) struct Findings<'s> {
+    of_requests: HashMap<Effect, Affected<'s>>,
+    /// The findings about entities other than routes. The predicate of each is a whole sentence.
+    of_entities: BTreeSet<Effect>,
+}
 
 /// The weighted counts of the sampled requests that have one particular effect.
 #[derive(Default)]
@@ -27,12 +35,37 @@ struct Affected<'s> {
 impl<'s> Findings<'s> {
     /// Records an effect on a route, even if no sampled request matches that route.
     pub(crate) fn add_route(&mut self, effect: Effect, route: Uuid) {
-        self.0
+        self.of_requests
             .entry(effect)
             .or_default()
             .by_route
             .entry(route)
             .or_default();
+    }
+
+    pub(crate) fn add_sentence(&mut self, effect: Effect) {
+        self.of_entities.insert(effect);
+    }
+
+    /// Adds what the change lets in. Call it after the sampled requests were added, because they make some findings harmful.
+    pub(crate) fn add_access(&mut self, report: &Report) {
+        for ((from, to), found) in &report.of_requests {
+            for widening in found {
+                let used = self
+                    .of_requests
+                    .get(&Effect::of_used_access(widening, from == to));
+                if !used.is_some_and(|affected| affected.by_route.contains_key(from)) {
+                    self.add_route(Effect::of_access(widening, from == to), *from);
+                }
+            }
+        }
+        for ((widening, noun), subjects) in &report.of_entities {
+            let predicate = format!("{} {}", subject(noun, subjects), widening.predicate);
+            self.add_sentence(Effect {
+                predicate,
+                ..Effect::of_access(widening, false)
+            });
+        }
     }
 
     pub(crate) fn add(
@@ -42,7 +75,7 @@ impl<'s> Findings<'s> {
         request: &'s SampledRequest,
         weight: u64,
     ) {
-        let affected = self.0.entry(effect).or_default();
+        let affected = self.of_requests.entry(effect).or_default();
         affected.total += weight;
         if let Some(route) = route {
             *affected.by_route.entry(route).or_default() += weight;
@@ -52,25 +85,63 @@ impl<'s> Findings<'s> {
     }
 
     pub(crate) fn any(&self, test: impl Fn(&Effect) -> bool) -> bool {
-        self.0.keys().any(test)
+        self.of_requests.keys().any(test)
     }
 
     /// Returns the most important findings, and the number of findings omitted. `total` is the summed weight of all
     /// sampled requests.
-    pub(crate) fn into_list(self, before: &Side<'_>, total: u64) -> (Vec<Finding>, u64) {
-        let mut all: Vec<_> = self.0.into_iter().collect();
+    pub(crate) fn into_list(self, sides: [&Side<'_>; 2], total: u64) -> (Vec<Finding>, u64) {
+        let of_requests = self
+            .of_requests
+            .into_iter()
+            .map(|(effect, affected)| (effect, Some(affected)));
+        let mut all =
+            Vec::from_iter(of_requests.chain(self.of_entities.into_iter().map(|effect| (effect, None))));
         all.sort_by_cached_key(|(effect, affected)| {
-            (!effect.harmful, Reverse(affected.total), effect.clone())
+            let (total, is_unknown) = (
+                affected.as_ref().map_or(0, |one| one.total),
+                effect.kind == FindingKind::UnknownAccess,
+            );
+            (!effect.harmful, !is_unknown, Reverse(total), effect.clone())
         });
         let omitted = all.len().saturating_sub(FINDINGS_MAX) as u64;
         all.truncate(FINDINGS_MAX);
-        let finding = |(effect, affected)| finding(effect, affected, before, total);
+        let finding = |(effect, affected): (Effect, _)| match affected {
+            Some(affected) => finding(effect, affected, sides, total),
+            None => Finding {
+                kind: effect.kind,
+                harmful: effect.harmful,
+                message: effect.predicate,
+                share: 0.0,
+                requests: 0,
+                route: None,
+                plugin: effect.plugin,
+                examples: Vec::new(),
+            },
+        };
         (all.into_iter().map(finding).collect(), omitted)
     }
 }
 
-fn finding(effect: Effect, affected: Affected<'_>, before: &Side<'_>, total: u64) -> Finding {
-    let named = |(route, weight): (&Uuid, &u64)| (before.named(*route).name_or_id(), *weight);
+/// Returns the subject of a sentence about entities, such as "consumers a and b".
+fn subject(noun: &str, subjects: &Subjects) -> String {
+    let (names, more) = (&subjects.names, subjects.count() - subjects.names.len());
+    match subjects.count() {
+        1 => format!("{noun} {}", listed(names)).trim_end().to_owned(),
+        _ if more > 0 => format!("{noun}s {} and {more} more", names.join(", ")),
+        _ => format!("{noun}s {}", listed(names)),
+    }
+}
+
+fn finding(effect: Effect, affected: Affected<'_>, [before, after]: [&Side<'_>; 2], total: u64) -> Finding {
+    let side = |route: Uuid| {
+        if before.model.route(route).is_some() {
+            before
+        } else {
+            after
+        }
+    };
+    let named = |(route, weight): (&Uuid, &u64)| (side(*route).named(*route).name_or_id(), *weight);
     let names = sorted_by_weight(affected.by_route.iter().map(named));
     let routes = format!(
         "{} {}",
@@ -78,8 +149,13 @@ fn finding(effect: Effect, affected: Affected<'_>, before: &Side<'_>, total: u64
         listed(&names)
     );
     let (share, predicate) = (share_of_requests(affected.total, total), &effect.predicate);
-    let message = if effect.is_about_route {
+    let is_computed = matches!(effect.kind, FindingKind::WiderAccess | FindingKind::UnknownAccess);
+    let message = if effect.is_about_route && is_computed {
+        format!("{routes} {predicate}")
+    } else if effect.is_about_route {
         format!("{routes} {predicate} ({share})")
+    } else if affected.total == 0 {
+        format!("some requests of {routes} {predicate}")
     } else if names.is_empty() {
         format!("{share} {predicate}")
     } else {
@@ -97,7 +173,7 @@ fn finding(effect: Effect, affected: Affected<'_>, before: &Side<'_>, total: u64
         message,
         share: affected.total as f64 / total.max(1) as f64,
         requests: affected.total,
-        route: only_route.map(|route| before.named(*route)),
+        route: only_route.map(|route| side(*route).named(*route)),
         plugin: effect.plugin,
         examples: examples.take(NAMED_MAX).map(example).collect(),
     }

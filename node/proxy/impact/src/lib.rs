@@ -6,7 +6,7 @@
 //! | `sample.rs` | the data kept for a request, and downsampling |
 //! | `sampler.rs`, `recent.rs` | which requests a worker samples, and a node's sample of the last ten minutes |
 //! | `cluster_sample.rs` | exchanging samples between nodes, and merging them for the cluster |
-//! | `change.rs`, `side.rs` | a change, and the configuration model before and after it |
+//! | `side.rs` | the configuration model before or after a change |
 //! | `certificates.rs` | hosts that would lose a certificate provided by a plugin |
 //! | `routing.rs` | which routes a request can match when some of its values were not sampled |
 //! | `effects.rs`, `findings.rs`, `verdict.rs` | the effects on one request, their aggregation, and the overall result |
@@ -14,7 +14,6 @@
 
 mod assess;
 mod certificates;
-mod change;
 mod cluster_sample;
 mod effects;
 mod findings;
@@ -25,9 +24,10 @@ mod sampler;
 mod side;
 mod verdict;
 
+pub use troop_access::Change;
+
 pub use crate::{
     assess::{ProposedChange, assess},
-    change::Change,
     cluster_sample::{ClusterSample, EdgeSamples, NodeSample, SAMPLE_MAX_BYTES},
     recent::RecentRequests,
     routing::{Forwarding, Routing},

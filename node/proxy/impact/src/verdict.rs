@@ -9,7 +9,7 @@ use crate::{
     sample::Weighted,
     sampler::SAMPLED_COMPLETELY,
 };
-use troop_api_types::impact::{Finding, Impact, SampleSize, Verdict};
+use troop_api_types::impact::{AccessChange, Finding, Impact, SampleSize, Verdict};
 use troop_stdx::counted;
 
 /// The evaluation results from which the verdict is derived.
@@ -17,7 +17,10 @@ use troop_stdx::counted;
 pub(crate) struct Evidence {
     pub(crate) findings: Vec<Finding>,
     pub(crate) findings_omitted: u64,
+    pub(crate) access: Option<AccessChange>,
     pub(crate) is_undecided: bool,
+    /// Whether the sampled requests were only checked for losing their route.
+    pub(crate) lacks_routers: bool,
     pub(crate) changes_address: bool,
     /// Plural descriptions of the kinds of entity that the change modifies but that could not be evaluated.
     pub(crate) unevaluated: Vec<String>,
@@ -49,6 +52,11 @@ impl Evidence {
                 Verdict::Unknown,
                 format!("the impact is unknown: {}", gaps.join("; ")),
             )
+        } else if self.sample.is_none() && !self.findings.is_empty() {
+            (
+                Verdict::Harmless,
+                "no harm found: the change only admits clients that it names".to_owned(),
+            )
         } else if self.sample.is_none() {
             let summary = "the change does not concern routes, services, plugins or targets";
             (Verdict::Harmless, summary.to_owned())
@@ -57,6 +65,7 @@ impl Evidence {
         };
         Impact {
             verdict,
+            access: self.access,
             summary,
             findings: self.findings,
             findings_omitted: self.findings_omitted,
@@ -96,6 +105,12 @@ impl Evidence {
                     listed(&sample.switched_off)
                 ));
             }
+        }
+        if self.access == Some(AccessChange::Unknown) {
+            gaps.push("it cannot be computed whether the change lets more clients in".to_owned());
+        }
+        if self.lacks_routers {
+            gaps.push("only access and lost routes were checked".to_owned());
         }
         if self.is_undecided {
             gaps.push(

@@ -2,11 +2,15 @@
 
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc};
-use troop_api_types::impact::{Impact, Verdict};
+use troop_access::{Reader, Revoked, StoredEntities};
+use troop_api_types::impact::{Finding, FindingKind, Impact, Verdict};
+use troop_catalog::Catalog;
 use troop_impact::{Change, ClusterSample, Forwarding, ProposedChange, Routing, SampledRequest, assess};
 use troop_model::Snapshot;
 use troop_router::{PartialRequest, PossibleRoute, RouteFields, RouteSpec, Router};
-use troop_schema::{Category, Descriptor, Descriptors, Effect, Meaning};
+use troop_schema::{
+    Access, Category, Descriptor, Descriptors, Effect, Field, Meaning, PluginSchema, Registry,
+};
 use troop_store::{Key, MemoryStore, Op, RequestId, Txn, read};
 use uuid::Uuid;
 
@@ -60,20 +64,41 @@ fn descriptors() -> Descriptors {
         ("path", Meaning::Path),
         ("percentage", Meaning::Share),
     ]);
-    Descriptors::from_iter([
-        ("acl", of(Effect::Authorizes)),
-        ("canary", canary),
-        (
-            "acme",
-            of(Effect::Transforms).fields(&[("domains", Meaning::ServerName)]),
-        ),
-        (
-            "cors",
-            of(Effect::Transforms).fields(&[("origins", Meaning::Origins)]),
-        ),
-        ("key-auth", of(Effect::Authenticates)),
-        ("request-termination", of(Effect::Terminates)),
-    ])
+    let fields = || {
+        let names = Field::array(Field::string())
+            .access(Access::Accepts)
+            .default(json!(["apikey"]));
+        vec![
+            ("anonymous", Field::string().access(Access::Anonymous)),
+            ("key_names", names),
+            ("secret", Field::string().secret()),
+        ]
+    };
+    let schema = |(name, descriptor): (&'static str, Descriptor)| {
+        let fields = if descriptor.effect == Effect::Authenticates {
+            fields()
+        } else {
+            Vec::new()
+        };
+        PluginSchema::new(name, fields).described(descriptor)
+    };
+    Descriptors::of(
+        [
+            ("acl", of(Effect::Authorizes)),
+            ("canary", canary),
+            (
+                "acme",
+                of(Effect::Transforms).fields(&[("domains", Meaning::ServerName)]),
+            ),
+            (
+                "cors",
+                of(Effect::Transforms).fields(&[("origins", Meaning::Origins)]),
+            ),
+            ("key-auth", of(Effect::Authenticates)),
+            ("request-termination", of(Effect::Terminates)),
+        ]
+        .map(schema),
+    )
 }
 
 fn shop() -> Vec<Write> {
@@ -193,31 +218,47 @@ fn impact_on(stored: &[Write], role: Option<&[u128]>, writes: &[Write], sample: 
         id: Uuid::from_u128(*number),
         after: (!record.is_null()).then(|| record.to_string().into()),
     };
-    let mut seen = stored.to_vec();
-    seen.retain(|(_, number, _)| role.is_none_or(|numbers| numbers.contains(number)));
-    let assessed = read(&store(stored), |view| {
-        read(&store(&seen), |visible| {
-            let proposed = ProposedChange {
-                view,
-                visible: role.map(|_| visible),
-                model: &Snapshot::of(view, 0, None, &descriptors())?.model,
+    let is_hidden = |_: &str, id: Uuid| {
+        let exists = stored.iter().any(|(_, number, _)| *number == id.as_u128());
+        exists && role.is_some_and(|numbers| !numbers.contains(&id.as_u128()))
+    };
+    let catalog = Catalog::new(Arc::new(Registry::new(Vec::new()).expect("a registry")));
+    read(&store(stored), |view| {
+        let proposed = ProposedChange {
+            registry: catalog.registry(),
+            entities: &StoredEntities::new(&catalog, view, 0),
+            revoked: &Revoked::default(),
+            reader: Reader {
+                is_hidden: &is_hidden,
                 sees_secrets: role.is_none(),
-                changes: &writes.iter().map(change).collect::<Vec<_>>(),
-                before: &TestRouting::of(stored),
-                after: &TestRouting::of(&[stored, writes].concat()),
-            };
-            assess(&proposed, sample)
-        })
-    });
-    assessed.expect("the records can be read")
+            },
+            is_limited_to_role: role.is_some(),
+            model: &Snapshot::of(view, 0, None, &descriptors())
+                .expect("the records can be read")
+                .model,
+            changes: &writes.iter().map(change).collect::<Vec<_>>(),
+            routers: Some([
+                &TestRouting::of(stored),
+                &TestRouting::of(&[stored, writes].concat()),
+            ]),
+        };
+        assess(&proposed, sample)
+    })
 }
 
+/// Returns the messages of the findings, except those that only list who gets in by name.
 fn messages(impact: &Impact) -> Vec<&str> {
-    impact
-        .findings
-        .iter()
-        .map(|finding| finding.message.as_str())
-        .collect()
+    let findings = impact.findings.iter().filter(|finding| !is_listing(finding));
+    findings.map(|finding| finding.message.as_str()).collect()
+}
+
+fn listed(impact: &Impact) -> Vec<&str> {
+    let findings = impact.findings.iter().filter(|finding| is_listing(finding));
+    findings.map(|finding| finding.message.as_str()).collect()
+}
+
+fn is_listing(finding: &Finding) -> bool {
+    finding.kind == FindingKind::WiderAccess
 }
 
 #[track_caller]
@@ -238,7 +279,8 @@ fn requests_that_lose_their_route_are_counted_by_weight() {
     assert_eq!((impact.findings[0].share, impact.sample.requests), (0.7, 100));
     check(&[deleted("routes", 13)], Verdict::Harmless, &[]);
     let found = "3 % of the requests would go to route new instead of getting 404";
-    check(&[route(15, "new", "/new", 1)], Verdict::Harmless, &[found]);
+    let impact = check(&[route(15, "new", "/new", 1)], Verdict::Harmless, &[found]);
+    assert_eq!(listed(&impact), ["route new would be new, and admit everybody"]);
 }
 
 #[test]
@@ -341,7 +383,11 @@ fn the_route_that_a_request_had_decides_conditions_that_stay() {
         tier(route(15, "gold-2", "/orders", 2), "gold"),
     ];
     let moved = "15 % of the requests would go to route gold-2 (now route gold)";
-    check(&renewed, Verdict::Harmless, &[moved]);
+    let impact = check(&renewed, Verdict::Harmless, &[moved]);
+    assert_eq!(
+        listed(&impact),
+        ["route gold-2 would be new, and admit clients with a credential"]
+    );
     assert_eq!(
         impact_for(None, &[deleted("routes", 14)], traffic()).findings[0].share,
         0.15
@@ -355,7 +401,7 @@ fn a_new_condition_on_a_header_is_undecided_for_the_requests_that_have_it() {
         &[tier(route(10, "silver", "/orders", 2), "silver")],
         traffic(),
     );
-    assert_eq!((impact.verdict, impact.findings.len()), (Verdict::Unknown, 1));
+    assert_eq!((impact.verdict, messages(&impact).len()), (Verdict::Unknown, 1));
     assert!(
         messages(&impact)[0].starts_with("20 % of the requests may be harmed"),
         "{impact:?}"
@@ -462,17 +508,26 @@ fn a_role_learns_nothing_of_other_routes() {
         assert_eq!(impact.sample.requests, 27);
     }
     let unseen = "56 % of the requests would go to a service that this role does not see (now route gold)";
-    assert_eq!(messages(&gone), [unseen]);
+    let lost =
+        "some requests of route gold would lose key-auth by going to a route that this role does not see";
+    assert_eq!((messages(&gone), listed(&gone)), (vec![unseen], vec![lost]));
 }
 
 #[test]
 fn a_role_without_secrets_cannot_test_a_guess() {
-    let same = [plugin(21, "key-auth", json!({"service": id(2)}))];
-    check(&same, Verdict::Harmless, &[]);
-    assert_eq!(
-        impact_for(Some(&[2, 12, 21]), &same, traffic()).verdict,
-        Verdict::Unknown
-    );
+    let guess = |secret| {
+        [plugin(
+            21,
+            "key-auth",
+            json!({"service": id(2), "config": {"secret": secret}}),
+        )]
+    };
+    let stored = [shop(), guess("right").into()].concat();
+    let impact = |role, secret| impact_on(&stored, role, &guess(secret), traffic());
+    assert_eq!(impact(None, "right").verdict, Verdict::Harmless);
+    let role = Some(&[2, 12, 21][..]);
+    assert_eq!(impact(role, "right").verdict, Verdict::Unknown);
+    assert_eq!(json!(impact(role, "right")), json!(impact(role, "wrong")));
 }
 
 #[test]

@@ -27,6 +27,7 @@ use troop_api_types::changes::{
     AddedChanges, ChangeSetState, CommittedChangeSet, OpenedChangeSet, RecordsHead, Selection,
 };
 use troop_catalog::{Catalog, PluginCode};
+use troop_impact::Change;
 use troop_runtime::blocking;
 use troop_schema::Record;
 use troop_stdx::clock::now_ms;
@@ -42,7 +43,8 @@ use troop_writer::{
 // * `GET /troop/records` returns JSON lines: first `{"revision": R, "router_flavor": …, "plugins": …}`, then a line
 //   such as `["services", {…}]` for each entity.
 // * `POST /troop/changes` with `{"revision": R, "comment": …, "selection": …}` opens a change set and returns `{"id":
-//   …}`. With `?dry_run=1`, the change set is validated as usual, but its commit writes nothing.
+//   …}`. With `?dry_run=1`, the change set is validated as usual, but its commit writes nothing. With
+//   `&impact=1`, that commit also returns the `impact`.
 // * `POST /troop/changes/{id}` with `{"changes": [{"entity", "id", "after"}]}` adds changes. `after` is the whole
 //   entity, or null to delete the entity.
 // * `POST /troop/changes/{id}/commit` returns `{"revision": N}`, or 409 if another client changed the configuration.
@@ -103,9 +105,13 @@ async fn open(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             ApiError::bad("invalid option (selection: expected an object with select_tags, ignore_tags, skip_consumers or keep_others)")
         })?,
     };
-    let id = api
-        .change_sets
-        .open(&api.writer(), author, Revision::new(since), selection)?;
+    let id = api.change_sets.open(
+        &api.writer(),
+        author,
+        Revision::new(since),
+        selection,
+        request.wants_impact(),
+    )?;
     Ok(response::json(
         StatusCode::CREATED,
         &json!(OpenedChangeSet { id }),
@@ -180,6 +186,7 @@ async fn commit(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let CompleteChangeSet {
         plan,
         count,
+        kept,
         conflict,
         committing,
     } = api.change_sets.complete(&api.writer(), &open).await?;
@@ -190,7 +197,7 @@ async fn commit(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     drop(committing);
     let committed = committed.ok_or(conflict)?.served(api, request).await?;
     let revision = committed.info.revision;
-    let document = json!(CommittedChangeSet {
+    let mut document = json!(CommittedChangeSet {
         revision: revision.get(),
         changes: count,
         warnings: match open.is_dry_run {
@@ -198,6 +205,11 @@ async fn commit(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             false => warnings_of(api, revision),
         },
     });
+    if let Some(ops) = kept {
+        let changes = Change::of_ops(&ops).collect();
+        drop(ops);
+        document["impact"] = json!(api.impact(changes).await?);
+    }
     let mut response = committed.on(response::ok(&document));
     if let Some(guard) = guard {
         mark(&mut response, revision, guard.rollout.is_some());

@@ -1,5 +1,5 @@
 //! The first step of a rollout: a preview of how the change would affect the recent requests of all nodes. A finding that the
-//! preview rates as harmful requires a confirmation, unless it affects no recent request and removes no protection.
+//! preview rates as harmful requires a confirmation, unless it affects no recent request and opens no access.
 
 use super::{ending::one_line, watched_change::WatchedChange};
 use crate::{context::ApiContext, error::ApiError};
@@ -37,12 +37,16 @@ pub(super) async fn preview(
     let holds_exposures = guard.row.confirm_ms.is_none();
     let of_author = api.of_role(&watched.role);
     let evaluating = of_author.impact(Change::of_ops(change.ops()).collect());
-    let Ok(Ok(impact)) = timeout(TIMEOUT, evaluating).await else {
-        let removed = watched.removed_protection.as_ref();
-        progress.objection = removed.map(|name| format!("it removes {name}, and no preview could be made"));
-        return Ok(removed.is_some() && holds_exposures);
+    let (impact, has_traffic) = match timeout(TIMEOUT, evaluating).await {
+        Ok(Ok(impact)) => (impact, true),
+        _ => (
+            of_author
+                .impact_without_traffic(Change::of_ops(change.ops()).collect())
+                .await?,
+            false,
+        ),
     };
-    let is_complete = impact.sample.nodes_missing.is_empty();
+    let is_complete = has_traffic && impact.sample.nodes_missing.is_empty();
     let moves = impact.findings.iter().filter(|finding| match finding.kind {
         NewlyRouted | NoRoute | OtherRoute | OtherService => true,
         kind => kind == Undecided && finding.plugin.is_none(),
@@ -51,15 +55,26 @@ pub(super) async fn preview(
         Some(moves.map(|finding| finding.requests).sum()).filter(|sum| is_complete || *sum > 0);
     let harmful = || impact.findings.iter().filter(|finding| finding.harmful);
     let message = |finding: &Finding| one_line(&finding.message);
-    progress.findings = harmful().take(NAMED_MAX).map(message).collect();
+    let unknown = impact
+        .findings
+        .iter()
+        .filter(|finding| finding.kind == UnknownAccess);
+    progress.findings = harmful().chain(unknown).take(NAMED_MAX).map(message).collect();
     let is_limit = |name: &str| api.registry().descriptors().get(name).effect == Effect::Limits;
     let certain = harmful().find(|finding| match finding.kind {
+        OpensAccess | RevivesCredential => holds_exposures,
+        LosesCertificate => finding.route.is_none(),
         LosesProtection => holds_exposures && !finding.plugin.as_deref().is_some_and(is_limit),
         NoRoute | NoBackend | WrongProtocol | Terminated => finding.requests > 0,
         _ => false,
     });
     let matters = |finding: &&Finding| {
-        finding.requests > 0 || !is_complete || matches!(finding.kind, LosesProtection | LosesCertificate)
+        finding.requests > 0
+            || !is_complete
+            || matches!(
+                finding.kind,
+                LosesProtection | OpensAccess | RevivesCredential | LosesCertificate
+            )
     };
     progress.objection = certain.or(harmful().find(matters)).map(message);
     Ok(certain.is_some())

@@ -3,12 +3,11 @@
 
 use super::revocations::Revocations;
 use crate::{context::ApiContext, error::ApiError, history::changed_at};
-use serde_json::Value;
 use std::sync::Arc;
 use troop_catalog::PLUGIN_CODE;
 use troop_judge::{Change, ChangedRecord};
 use troop_model::ENTITIES;
-use troop_schema::{Descriptors, Entity, Meaning, Record};
+use troop_schema::Entity;
 use troop_stdx::clock::now_ms;
 use troop_store::{Key, ReadView};
 use troop_writer::{
@@ -30,9 +29,6 @@ pub(super) struct WatchedChange {
     /// Whether entities other than consumers and their credentials are changed: first for the whole change, then for
     /// the change without its revocations.
     pub(super) goes_beyond_callers: [bool; 2],
-    /// The name of a protective plugin that the change removes or disables, if any. Response statuses do not reveal
-    /// such a removal.
-    pub(super) removed_protection: Option<String>,
 }
 
 impl WatchedChange {
@@ -80,7 +76,7 @@ impl WatchedChange {
         guard: &StoredGuard,
         records: &[ChangedRecord<'_>],
     ) -> Result<Self, ApiError> {
-        let (model, plugins) = (api.model(view.revision())?, api.registry().descriptors());
+        let model = api.model(view.revision())?;
         let role = Role::find(view, &guard.row.role)?.unwrap_or_else(Role::none);
         let visible = api.of_role(&role).visible(view).map(|visible| {
             let is_seen =
@@ -115,9 +111,6 @@ impl WatchedChange {
                 part.iter()
                     .any(|changed_record| !is_about_callers(changed_record.0))
             }),
-            removed_protection: records
-                .iter()
-                .find_map(|changed_record| removed_protection(plugins, changed_record)),
             role,
         })
     }
@@ -125,16 +118,4 @@ impl WatchedChange {
     pub(super) fn revokes(&self) -> bool {
         self.without_revocations.is_some()
     }
-}
-
-fn removed_protection(
-    plugins: &Descriptors,
-    (entity, _, [before, after]): &ChangedRecord<'_>,
-) -> Option<String> {
-    let is_on = |plugin: &Record| *entity == "plugins" && plugin.get("enabled") != Some(&Value::Bool(false));
-    let is_gone = |plugin: &&Record| is_on(plugin) && !after.as_ref().is_some_and(is_on);
-    let name = before.as_ref().filter(is_gone)?.get("name")?.as_str()?;
-    let plugin = plugins.get(name);
-    (plugin.effect.controls_access() || plugin.paths(Meaning::Origins).next().is_some())
-        .then(|| name.to_owned())
 }

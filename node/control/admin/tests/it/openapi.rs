@@ -57,7 +57,15 @@ async fn impact_is_listed_only_where_the_response_keeps_its_type() {
     let paths = document["paths"].as_object().unwrap().iter();
     let paths = paths.filter(|(_, item)| has_impact(item));
     let paths: Vec<&str> = paths.map(|(path, _)| path.as_str()).collect();
-    assert_eq!(paths, ["/config", "/troop/batch", "/troop/history/rollback"]);
+    assert_eq!(
+        paths,
+        [
+            "/config",
+            "/troop/batch",
+            "/troop/changes",
+            "/troop/history/rollback"
+        ]
+    );
 }
 
 /// Every `$ref` below `value`.

@@ -691,13 +691,8 @@ async fn no_node_serves_the_removal_of_a_protection_before_it_is_confirmed() {
     let path = format!("/plugins/{}", plugin.body["id"].as_str().unwrap());
     cluster.begin("DELETE", &path, json!({})).await;
     for seconds in [0, 60] {
-        let guard = cluster
-            .after(
-                seconds,
-                "pending",
-                "waits for a confirmation; it removes key-auth",
-            )
-            .await;
+        let guard = cluster.after(seconds, "pending", "would lose key-auth").await;
+        assert_eq!(guard["rollout"]["needs_confirmation"], true);
         assert_eq!(
             (cluster.served(), &guard["rollout"]["stages"]),
             (None, &json!([]))

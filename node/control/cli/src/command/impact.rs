@@ -2,12 +2,10 @@
 //! prompts the user or stops the command if the change is harmful. If the node cannot compute the impact, it is
 //! reported as unknown and the diff is still shown.
 
-use std::collections::BTreeSet;
 use std::io::Write;
 
 use serde_json::{Value, json};
-use troop_api_types::impact::{EVALUATED_ENTITIES, Impact, SampleSize, Verdict, WithImpact};
-use troop_declarative::{ChangeSet, ChangeStep};
+use troop_api_types::impact::{Impact, SampleSize, Verdict, WithImpact};
 use troop_stdx::escaped;
 
 use crate::args::{ChangeArgs, ImpactArgs, Output, Target};
@@ -16,30 +14,27 @@ use crate::error::CommandError;
 
 const TOO_OLD: &str = "the node is of a version without a sample of requests";
 
-pub(super) fn of_changes(target: &Target, changes: &ChangeSet) -> Impact {
-    let mut others = BTreeSet::new();
-    let lines = changes.changes().iter().filter_map(|change| {
-        let after = match &change.step {
-            // For other entity types, the node only needs to know that some entity of the type is changed or deleted.
-            // Their contents, which include credentials, are not sent.
-            step if !EVALUATED_ENTITIES.contains(&change.entity) => {
-                let is_first = !matches!(step, ChangeStep::Create { .. }) && others.insert(change.entity);
-                is_first.then_some(Value::Null)?
-            }
-            ChangeStep::Create { after } | ChangeStep::Update { after, .. } => {
-                let mut record = after.clone();
-                record.retain(|_, value| !value.is_null());
-                Value::Object(record)
-            }
-            ChangeStep::Delete { .. } => Value::Null,
-        };
-        Some(json!({"entity": change.entity, "id": change.id.to_string(), "after": after}))
-    });
-    match target.post("/troop/impact", &json!({"changes": lines.collect::<Vec<_>>()})) {
-        Ok(response) => in_response(target, &response),
-        Err(CommandError::Refused { status: 404, .. }) => unknown(TOO_OLD),
-        Err(CommandError::Refused { status: 413, .. }) => unknown("the change is too large for one request"),
-        Err(error) => unknown(&error.to_string()),
+/// The maximum size of a list of changes that is sent in one request. It is below the node's default limit on bodies.
+const REQUEST_MAX_BYTES: usize = 8 << 20;
+
+/// Returns the impact of changes of the form `{"entity", "id", "after"}`, or `None` if they do not fit into one request.
+pub(super) fn of_lines(target: &Target, lines: impl Iterator<Item = Value>) -> Option<Impact> {
+    let (mut changes, mut bytes) = (Vec::new(), 0);
+    for mut line in lines {
+        if let Some(record) = line["after"].as_object_mut() {
+            record.retain(|_, value| !value.is_null());
+        }
+        bytes += line.to_string().len();
+        if bytes > REQUEST_MAX_BYTES {
+            return None;
+        }
+        changes.push(line);
+    }
+    match target.post("/troop/impact", &json!({ "changes": changes })) {
+        Ok(response) => Some(in_response(target, &response)),
+        Err(CommandError::Refused { status: 404, .. }) => Some(unknown(TOO_OLD)),
+        Err(CommandError::Refused { status: 413, .. }) => None,
+        Err(error) => Some(unknown(&error.to_string())),
     }
 }
 
@@ -53,6 +48,7 @@ pub(super) fn in_response(target: &Target, response: &Value) -> Impact {
 pub(super) fn unknown(reason: &str) -> Impact {
     Impact {
         verdict: Verdict::Unknown,
+        access: None,
         summary: format!("the impact is unknown: {reason}"),
         findings: Vec::new(),
         findings_omitted: 0,
@@ -70,7 +66,7 @@ pub(super) fn before_counts(changes: &str, impact: &Impact) -> String {
 
 /// Formats the impact report: an empty line, the summary, the findings (harmful ones are marked with `!`) and the
 /// caveats.
-fn text(impact: &Impact) -> String {
+pub(super) fn text(impact: &Impact) -> String {
     let mut lines = vec![String::new(), impact.summary.clone()];
     for finding in &impact.findings {
         lines.push(format!(

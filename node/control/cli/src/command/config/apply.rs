@@ -10,7 +10,7 @@ use troop_api_types::impact::Impact;
 use troop_declarative::ChangeSet;
 use troop_schema::Registry;
 
-use super::send::{Envelope, dry_run, send};
+use super::send::{Envelope, dry_run, impact_of, line, send};
 use crate::args::{ChangeArgs, ImpactArgs, Output, Target};
 use crate::columns::print;
 use crate::command::guard;
@@ -22,10 +22,8 @@ use crate::error::CommandError;
 /// The maximum number of attempts to compare and apply, when other clients change the configuration concurrently.
 const ATTEMPTS_MAX: u32 = 5;
 
-/// Above this number of changes, `config apply` previews the impact only on request, and does not list the applied
-/// changes. The preview and the list both need memory in proportion to the changes, and such a list is too long to
-/// read.
-const REVIEWED_MAX_CHANGES: usize = 10_000;
+/// Above this number of changes, `config apply` does not list the applied changes, because such a list is too long to read.
+const LISTED_MAX_CHANGES: usize = 10_000;
 
 /// The changes that turn the cluster's configuration at `revision` into the desired configuration.
 pub(crate) struct Difference {
@@ -43,6 +41,15 @@ pub(crate) struct Difference {
 }
 
 impl Difference {
+    fn impact(&self, target: &Target) -> Impact {
+        impact_of(
+            target,
+            self.revision,
+            &self.selection,
+            self.changes.changes().iter().map(line),
+        )
+    }
+
     fn envelope<'a>(&'a self, comment: Option<&'a str>, query: &'a str) -> Envelope<'a> {
         Envelope {
             since: self.revision,
@@ -148,11 +155,13 @@ fn check(
         true => guard::query(args.guard, target)?,
         false => String::new(),
     };
-    if !dry_run(
+    if dry_run(
         target,
         difference.envelope(args.comment.as_deref(), &query),
         &difference.changes,
-    )? {
+    )?
+    .is_none()
+    {
         writeln!(
             errors,
             "troop: warning: the node is too old to say whether it would accept these changes"
@@ -196,22 +205,28 @@ struct Review {
 
 /// Runs the preview, and asks before a harmful change. Fails if the change must not be made.
 fn review(
-    Difference {
-        changes, registry, ..
-    }: &Difference,
+    difference: &Difference,
     args: &ChangeArgs,
     target: &Target,
     output: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> Result<Review, CommandError> {
-    let is_skipped = changes.changes().len() > REVIEWED_MAX_CHANGES && !args.impact.fail_on_impact;
-    if is_skipped {
+    let Difference {
+        changes,
+        registry,
+        records,
+        ..
+    } = difference;
+    let is_large = changes.changes().len() > LISTED_MAX_CHANGES;
+    if is_large {
         writeln!(
             errors,
-            "troop: note: more than {REVIEWED_MAX_CHANGES} changes are listed and previewed only with --dry-run"
+            "troop: note: more than {LISTED_MAX_CHANGES} changes are listed only with --dry-run"
         )?;
     }
-    let impact = (!is_skipped && !changes.is_empty()).then(|| impact::of_changes(target, changes));
+    // The first load of a cluster can neither break nor open anything, and its preview would take as long as the load.
+    let is_skipped = is_large && *records == 0 && !args.impact.fail_on_impact;
+    let impact = (!is_skipped && !changes.is_empty()).then(|| difference.impact(target));
     let mut is_confirmed = false;
     if let Some(impact) = &impact {
         if let Err(stopped) = impact::check(impact, args.impact) {
@@ -219,7 +234,9 @@ fn review(
             return Err(stopped);
         }
         if impact::needs_question(impact, args, target.output) {
-            show(changes, registry, target.output, output)?;
+            if !is_large {
+                show(changes, registry, target.output, output)?;
+            }
             impact::ask(impact, output)?;
             is_confirmed = true;
         }
@@ -242,7 +259,7 @@ impl Review {
         let Some(impact) = self.impact.as_ref().filter(|_| !self.is_confirmed) else {
             return Ok(());
         };
-        if format == Output::Text && changes.changes().len() <= REVIEWED_MAX_CHANGES {
+        if format == Output::Text && changes.changes().len() <= LISTED_MAX_CHANGES {
             // The last line, which has the counts, is omitted because the final report prints them.
             let text = changes.rendered(registry);
             let counts = text.trim_end().rfind('\n').map_or(0, |end| end + 1);
@@ -272,7 +289,7 @@ pub(crate) fn preview(
     if changes.is_empty() {
         return show(changes, registry, target.output, output);
     }
-    let impact = impact::of_changes(target, changes);
+    let impact = difference.impact(target);
     show_with(&impact, changes, registry, target.output, output)?;
     impact::check(&impact, args)
 }

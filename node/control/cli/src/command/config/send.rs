@@ -9,9 +9,11 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use troop_api_types::changes::{ChangeSetState, CommittedChangeSet, OpenedChangeSet, Selection};
+use troop_api_types::impact::Impact;
 use troop_declarative::{Change, ChangeSet, ChangeStep};
 
 use crate::args::Target;
+use crate::command::impact;
 use crate::error::CommandError;
 use crate::progress::Progress;
 
@@ -49,17 +51,48 @@ pub(super) fn send(
 ) -> Result<CommittedChangeSet, CommandError> {
     let id = open(target, envelope, envelope.query)?;
     let path = format!("/troop/changes/{id}");
-    fill(target, &path, changes)?;
+    fill(target, &path, changes.changes().iter().map(line))?;
     commit(target, &id, &path)
 }
 
-/// Sends the changes as a dry run, and fails with the error that [`send`] would get. Returns false if the node is too
-/// old to support dry runs.
+/// Sends the changes as a dry run, and fails with the error that [`send`] would get. Returns the node's response, or
+/// `None` if the node is too old for this dry run.
 pub(super) fn dry_run(
     target: &Target,
     envelope: Envelope<'_>,
     changes: &ChangeSet,
-) -> Result<bool, CommandError> {
+) -> Result<Option<Value>, CommandError> {
+    dry_run_lines(target, envelope, changes.changes().iter().map(line))
+}
+
+/// Returns the impact of changes of the form `{"entity", "id", "after"}`. If one request cannot hold them, they are sent as
+/// the dry run of a change set.
+pub(crate) fn impact_of(
+    target: &Target,
+    since: u64,
+    selection: &Selection,
+    lines: impl ExactSizeIterator<Item = Value> + Clone,
+) -> Impact {
+    impact::of_lines(target, lines.clone()).unwrap_or_else(|| {
+        let envelope = Envelope {
+            since,
+            selection,
+            comment: None,
+            query: "?impact=1",
+        };
+        match dry_run_lines(target, envelope, lines) {
+            Ok(Some(response)) => impact::in_response(target, &response),
+            Ok(None) => impact::unknown("the change is too large for one request"),
+            Err(error) => impact::unknown(&error.to_string()),
+        }
+    })
+}
+
+fn dry_run_lines(
+    target: &Target,
+    envelope: Envelope<'_>,
+    lines: impl ExactSizeIterator<Item = Value>,
+) -> Result<Option<Value>, CommandError> {
     let separator = if envelope.query.is_empty() { '?' } else { '&' };
     let id = match open(
         target,
@@ -68,12 +101,23 @@ pub(super) fn dry_run(
     ) {
         Err(CommandError::Refused {
             status: 400, message, ..
-        }) if message.contains("dry_run") => return Ok(false),
+        }) if message.contains("dry_run") || message.contains("impact") => return Ok(None),
         opened => opened?,
     };
-    fill(target, &format!("/troop/changes/{id}?dry_run=1"), changes)?;
-    target.post(&format!("/troop/changes/{id}/commit?dry_run=1"), &json!({}))?;
-    Ok(true)
+    fill(target, &format!("/troop/changes/{id}?dry_run=1"), lines)?;
+    // The preview of a large change takes about as long as its commit.
+    let patient_target = Target {
+        timeout: COMMIT_MAX,
+        ..target.clone()
+    };
+    let target = if envelope.query.contains("impact=1") {
+        &patient_target
+    } else {
+        target
+    };
+    target
+        .post(&format!("/troop/changes/{id}/commit?dry_run=1"), &json!({}))
+        .map(Some)
 }
 
 fn open(target: &Target, envelope: Envelope<'_>, query: &str) -> Result<String, CommandError> {
@@ -88,8 +132,12 @@ fn open(target: &Target, envelope: Envelope<'_>, query: &str) -> Result<String, 
     Ok(id)
 }
 
-fn fill(target: &Target, path: &str, changes: &ChangeSet) -> Result<(), CommandError> {
-    copy(target, path, changes.changes()).inspect_err(|_| {
+fn fill(
+    target: &Target,
+    path: &str,
+    lines: impl ExactSizeIterator<Item = Value>,
+) -> Result<(), CommandError> {
+    copy(target, path, lines).inspect_err(|_| {
         // Best effort: the node drops abandoned change sets by itself.
         let _ = target.delete(path);
     })
@@ -156,23 +204,26 @@ fn is_unknown(error: &CommandError) -> bool {
     )
 }
 
-fn copy(target: &Target, path: &str, changes: &[Change]) -> Result<(), CommandError> {
+fn copy(
+    target: &Target,
+    path: &str,
+    lines: impl ExactSizeIterator<Item = Value>,
+) -> Result<(), CommandError> {
     let mut progress = Progress::start();
-    let (mut batch, mut bytes) = (Vec::new(), 0);
-    for (at, change) in changes.iter().enumerate() {
-        let line = line(change);
+    let (mut batch, mut bytes, count) = (Vec::new(), 0, lines.len());
+    for (at, line) in lines.enumerate() {
         bytes += line.to_string().len();
         batch.push(line);
-        if batch.len() == BATCH_MAX_CHANGES || bytes >= BATCH_MAX_BYTES || at + 1 == changes.len() {
+        if batch.len() == BATCH_MAX_CHANGES || bytes >= BATCH_MAX_BYTES || at + 1 == count {
             target.post(path, &json!({"changes": std::mem::take(&mut batch)}))?;
             bytes = 0;
-            progress.count("sending changes", at + 1, changes.len());
+            progress.count("sending changes", at + 1, count);
         }
     }
     Ok(())
 }
 
-fn line(change: &Change) -> Value {
+pub(super) fn line(change: &Change) -> Value {
     let after = match &change.step {
         ChangeStep::Create { after } | ChangeStep::Update { after, .. } => Value::Object(after.clone()),
         ChangeStep::Delete { .. } => Value::Null,

@@ -2,6 +2,9 @@
 
 use bytes::Bytes;
 use troop_api_types::impact::EVALUATED_ENTITIES;
+use troop_catalog::PLUGIN_CODE;
+use troop_model::Model;
+use troop_schema::Record;
 use troop_store::{Key, Op};
 use uuid::Uuid;
 
@@ -10,8 +13,7 @@ use uuid::Uuid;
 pub struct Change {
     pub entity: String,
     pub id: Uuid,
-    /// The new entity as JSON, or `None` if it is deleted. The JSON is empty for entity types that the evaluation does
-    /// not read.
+    /// The new entity as JSON, or `None` if it is deleted. The JSON is empty for the code of a plugin.
     pub after: Option<Bytes>,
 }
 
@@ -25,13 +27,32 @@ impl Change {
                 _ => return None,
             };
             let (entity, id) = key.as_record()?;
-            let is_read = EVALUATED_ENTITIES.contains(&entity) || entity == "snis";
             Some(Change {
                 entity: entity.to_owned(),
                 id: Uuid::from_slice(id).ok()?,
-                after: value.map(|value| if is_read { value.clone() } else { Bytes::new() }),
+                after: value.map(|value| {
+                    if entity == PLUGIN_CODE {
+                        Bytes::new()
+                    } else {
+                        value.clone()
+                    }
+                }),
             })
         })
+    }
+
+    /// Returns the model as it would be after the changes.
+    pub fn applied_to(changes: &[Change], model: &Model) -> Model {
+        model.with(
+            changes
+                .iter()
+                .map(|one| (one.entity.as_str(), one.id, one.after.as_deref())),
+        )
+    }
+
+    /// Returns the new entity, or `None` if it is deleted.
+    pub fn record(&self) -> Option<Record> {
+        Some(serde_json::from_slice(self.after.as_ref()?).unwrap_or_default())
     }
 
     pub fn key(&self) -> Key {

@@ -1,0 +1,129 @@
+//! Answers the question "does this change let more clients in?" for every way of changing the configuration.
+
+use crate::{
+    caller::Callers,
+    client_plugins,
+    entities::ChangedEntities,
+    gate::concerns_access,
+    grants::Grants,
+    protections::Protections,
+    report::{Report, Widening},
+    routes::Routes,
+    sides::{Proposal, Sides},
+};
+use std::collections::BTreeSet;
+use troop_model::{Model, Plugin, Subject};
+use troop_schema::Effect;
+use uuid::Uuid;
+
+/// Returns every way in which the change may admit a request that was refused before.
+pub fn compare(proposal: &Proposal<'_>) -> Report {
+    let entities_after = ChangedEntities::new(proposal.entities, proposal.changes);
+    let sides = Sides {
+        proposal,
+        entities_after: &entities_after,
+        callers_before: Callers::new(proposal.entities),
+        callers_after: Callers::new(&entities_after),
+    };
+    let (protections, mut report) = (Protections::new(&sides), Report::default());
+    let mut grants = Grants::new(&sides, &mut report);
+    proposal.changes.iter().for_each(|change| grants.add(change));
+    let mut subjects = grants.finish();
+    for change in proposal.changes {
+        match change.entity.as_str() {
+            "routes" => _ = subjects.insert(("routes", change.id)),
+            "services" if has_other_routes(proposal, change.id) => {
+                _ = subjects.insert(("services", change.id))
+            }
+            "plugins" => {
+                client_plugins::compare(&protections, change.id, &mut report);
+                subjects.extend(plugin_subjects(&sides, change.id));
+                report_precedence(&sides, change.id, &mut report);
+            }
+            _ => {}
+        }
+    }
+    let routes = Routes::new(&protections);
+    for id in affected_routes(proposal, &subjects) {
+        routes.compare(id, &mut report);
+    }
+    report
+        .of_requests
+        .retain(|(from, _), _| !(proposal.reader.is_hidden)("routes", *from));
+    if proposal.entities.has_failed() {
+        let widening = Widening::unknown("may admit anybody, because some of its entities could not be read");
+        report.add_entity(widening, "the", Uuid::nil(), || "change".to_owned());
+    }
+    report
+}
+
+/// Returns whether the change of a service can alter which routes are served, or which of them lead to it.
+fn has_other_routes(proposal: &Proposal<'_>, id: Uuid) -> bool {
+    let facts = |model: &Model| {
+        model
+            .service(id)
+            .map(|service| (service.name.clone(), service.enabled, service.traffic()))
+    };
+    facts(proposal.before) != facts(proposal.after)
+}
+
+/// Returns the entities whose routes must be compared because of a changed plugin instance. An instance of one consumer or
+/// group affects everybody only where its client is the anonymous consumer.
+fn plugin_subjects(sides: &Sides<'_>, id: Uuid) -> Vec<Subject> {
+    let (proposal, mut subjects) = (sides.proposal, Vec::new());
+    for model in [proposal.before, proposal.after] {
+        let Some(plugin) = model.plugin(id).filter(|plugin| plugin.enabled) else {
+            continue;
+        };
+        if plugin.scope.is_for_all() && (plugin.effect != Effect::Observes || concerns_access(model, plugin))
+        {
+            subjects.push(("plugins", id));
+        } else if let Some(consumer) = plugin
+            .scope
+            .consumer
+            .filter(|_| plugin.descriptor.effect == Effect::Terminates)
+        {
+            let named = model.referrers("consumers", &sides.name("consumers", consumer));
+            let referrers = model.referrers_of(("consumers", consumer)).chain(named);
+            subjects.extend(
+                referrers.filter(|(_, id)| model.plugin(*id).is_some_and(|other| other.has_anonymous)),
+            );
+        }
+    }
+    subjects
+}
+
+/// Reports an instance that is newly limited to both a route and a service. Kong: that scope, unlike either alone, takes
+/// precedence over the global instance of a consumer.
+fn report_precedence(sides: &Sides<'_>, id: Uuid, report: &mut Report) {
+    let proposal = sides.proposal;
+    let is_stronger =
+        |plugin: &&Plugin| plugin.enabled && plugin.scope.is_for_all() && plugin.scope.service.is_some();
+    let Some(new) = proposal.after.plugin(id).filter(is_stronger) else {
+        return;
+    };
+    let is_known = proposal
+        .before
+        .plugin(id)
+        .is_some_and(|old| old.enabled && (old.scope, old.traffic) == (new.scope, new.traffic));
+    if let Some(route) = new
+        .scope
+        .route
+        .filter(|_| !is_known && proposal.after.has_client_plugins() && concerns_access(proposal.after, new))
+    {
+        let text = format!(
+            "would have its {} in place of those of single consumers",
+            new.name
+        );
+        report.add_requests(route, route, [Widening::wider(text).by(&new.name)]);
+    }
+}
+
+fn affected_routes(proposal: &Proposal<'_>, subjects: &BTreeSet<Subject>) -> BTreeSet<Uuid> {
+    let models = [proposal.before, proposal.after];
+    let affected = models.map(|model| model.routes_affected_by(subjects.iter().copied()));
+    match affected.iter().any(|one| one.is_all) {
+        true => models.into_iter().flat_map(|model| model.ids("routes")).collect(),
+        false => affected.into_iter().flat_map(|one| one.routes).collect(),
+    }
+}
