@@ -34,6 +34,14 @@ impl UniqueKey {
             .collect()
     }
 
+    /// Returns the key of one value of a field that is unique by itself.
+    pub fn of_field(entity: &str, field: &str, value: &str) -> Self {
+        UniqueKey {
+            key: layout::unique(entity, field, value),
+            fields: vec![field.to_owned()],
+        }
+    }
+
     /// Returns the id of the stored record that has this unique key, if any.
     pub fn holder(&self, view: &dyn ReadView) -> Result<Option<Uuid>, CatalogError> {
         Ok(view

@@ -45,6 +45,7 @@ mod newer_fields;
 mod null_defaults;
 mod omit_defaults;
 mod operations;
+pub mod ownership;
 pub mod page;
 pub mod password;
 pub mod pattern;

@@ -22,4 +22,4 @@ pub(crate) use masks::{is_sent_back_unchanged, refuse_masks};
 pub use ownership::{conflicts, refuse_overlap};
 pub use requester::Requester;
 pub use role::{ADMIN, BUILT_IN_ROLES, EntityRights, Rights, Role, StoredRole, is_role_name, roles};
-pub use visible::{VisibleStore, VisibleView, is_parent, masked, masked_write};
+pub use visible::{VisibleStore, VisibleView, masked, masked_write};

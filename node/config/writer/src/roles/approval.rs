@@ -13,7 +13,7 @@ use crate::{
         requester::Requester,
         role::{EntityRights, Role},
         shared_counters,
-        visible::{Parent, includes, is_parent, reference, stored},
+        visible::{Parent, includes, reference, stored},
         writes::{Write, refused, write},
     },
 };
@@ -25,7 +25,7 @@ use std::{
 use troop_catalog::{decode, label};
 use troop_schema::{
     EXTERNAL_VAULTS, Entity, MASK, Meaning, Record, Registry, backend_services, mirror_services,
-    route_filters, values_at,
+    ownership::is_parent, route_filters, values_at,
 };
 use troop_store::{Guard, Key, Op, ReadView, ViewError};
 use uuid::Uuid;
@@ -206,7 +206,13 @@ impl Check<'_> {
             let record = serde_json::from_slice(&row.value).ok();
             Ok(record.map_or(Parent::Missing, Parent::Stored))
         };
-        includes(self.rights, self.registry, entity, record, &mut parent)
+        includes(
+            self.rights,
+            (self.registry, self.view),
+            entity,
+            record,
+            &mut parent,
+        )
     }
 
     /// Returns whether the role covers a stored entity, based on the stored versions of its parents. Adds a

@@ -59,7 +59,7 @@ pub(crate) fn sees(
     record: &Record,
 ) -> Result<bool, ViewError> {
     match role.limits() {
-        Some(rights) => includes(rights, registry, entity, record, &mut |key: &Key| {
+        Some(rights) => includes(rights, (registry, view), entity, record, &mut |key: &Key| {
             stored(view, key)
         }),
         None => Ok(true),

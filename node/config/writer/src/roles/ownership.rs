@@ -254,7 +254,13 @@ impl<'a> Owners<'a> {
                 let mut parent = |key: &Key| self.parent(key);
                 if counts(
                     owner,
-                    includes(&owner.rights, self.registry, entity, record, &mut parent)?,
+                    includes(
+                        &owner.rights,
+                        (self.registry, self.view),
+                        entity,
+                        record,
+                        &mut parent,
+                    )?,
                 ) {
                     let hint = used.hint();
                     return Ok(Some(ClaimOverlap { owner, claim, hint }));

@@ -55,7 +55,7 @@ pub(super) fn check(
             sharing.extend(name.map(|name| (name, other)));
         })?;
         for (name, other) in sharing {
-            if !includes(rights, registry, entity, &other, &mut |key: &Key| {
+            if !includes(rights, (registry, view), entity, &other, &mut |key: &Key| {
                 stored(view, key)
             })? {
                 return Err(taken(name));

@@ -1,7 +1,7 @@
 //! Filters the store by role. [`VisibleView`] hides entities outside the role and masks secrets, so a handler cannot
 //! leak them whatever it reads. An entity belongs to its parents: a plugin to its route and service, a credential to
-//! its consumer. It is visible if all its parents are visible, or, without a parent, if it has one of the role's tags.
-//! A global plugin applies to every team's requests, so restricted roles never see global plugins.
+//! its consumer, and a split route to the services of its backends. It is visible if all its parents are visible, or,
+//! without a parent, if it has one of the role's tags. Restricted roles never see global plugins, which affect every team.
 
 use crate::roles::role::{EntityRights, Role};
 use futures_util::future::BoxFuture;
@@ -11,8 +11,8 @@ use std::{
     time::{Duration, Instant},
 };
 use tokio::sync::watch;
-use troop_catalog::{Catalog, PLUGIN_CODE, PreparedWrite};
-use troop_schema::{Entity, Foreign, OnDelete, Record, Registry};
+use troop_catalog::{Catalog, PLUGIN_CODE, PreparedWrite, UniqueKey};
+use troop_schema::{Entity, Foreign, Record, Registry, ownership};
 use troop_store::{
     EventPage, EventsError, History, Key, Op, ReadError, ReadView, Revision, Row, Store, ViewError,
     state::{MemoryState, StateSummary},
@@ -47,17 +47,17 @@ impl Parent {
 /// key.
 pub(crate) fn includes(
     rights: &EntityRights,
-    registry: &Registry,
+    (registry, view): (&Registry, &dyn ReadView),
     entity: &Entity,
     record: &Record,
     parent: &mut dyn FnMut(&Key) -> Result<Parent, ViewError>,
 ) -> Result<bool, ViewError> {
-    includes_below(rights, registry, entity, record, parent, PARENTS_MAX)
+    includes_below(rights, (registry, view), entity, record, parent, PARENTS_MAX)
 }
 
 fn includes_below(
     rights: &EntityRights,
-    registry: &Registry,
+    (registry, view): (&Registry, &dyn ReadView),
     entity: &Entity,
     record: &Record,
     parent: &mut dyn FnMut(&Key) -> Result<Parent, ViewError>,
@@ -66,18 +66,26 @@ fn includes_below(
     if rights.all {
         return Ok(true);
     }
-    let mut has_parent = false;
-    for foreign in entity.foreigns().filter(is_parent) {
-        let Some(key) = reference(record, &foreign) else {
-            continue;
+    let parents = ownership::parents(entity, record);
+    // A split route can also belong to a role by its own tags, because its backends may be the services of several roles.
+    let has_own_owner = !matches!(parents.first(), Some(ownership::Parent::Foreign(..)));
+    if has_own_owner && entity.name() != PLUGINS && is_named(rights, entity, record) {
+        return Ok(true);
+    }
+    for one in &parents {
+        let (schema, id) = match *one {
+            ownership::Parent::Foreign(schema, id) => (schema, id),
+            ownership::Parent::Backend(name) => match stored_service(view, name)? {
+                Some(id) => ("services", id),
+                None => return Ok(false),
+            },
         };
-        has_parent = true;
-        let is_visible = match parent(&key)? {
+        let is_visible = match parent(&Key::record(schema, id.as_bytes()))? {
             Parent::Visible => true,
             Parent::Missing => false,
-            Parent::Stored(found) => match registry.entity(foreign.reference) {
+            Parent::Stored(found) => match registry.entity(schema) {
                 Some(entity) if depth > 0 => {
-                    includes_below(rights, registry, entity, &found, parent, depth - 1)?
+                    includes_below(rights, (registry, view), entity, &found, parent, depth - 1)?
                 }
                 _ => false,
             },
@@ -86,15 +94,18 @@ fn includes_below(
             return Ok(false);
         }
     }
-    Ok(has_parent || (entity.name() != PLUGINS && is_named(rights, entity, record)))
+    Ok(!parents.is_empty())
 }
 
-/// Returns whether a foreign key refers to an entity's owner, as opposed to something that the entity merely uses, such
-/// as a service's client certificate.
-///
-/// Kong: deleting a service does not cascade to its routes, but the routes still belong to the service.
-pub fn is_parent(foreign: &Foreign) -> bool {
-    foreign.on_delete != OnDelete::Restrict || foreign.field == "service"
+/// Returns the id of the stored service with this name or id.
+fn stored_service(view: &dyn ReadView, name: &str) -> Result<Option<Uuid>, ViewError> {
+    if let Some(id) = name.parse::<Uuid>().ok().filter(|_| name.len() == 36) {
+        return Ok(view.get(&Key::record("services", id.as_bytes()))?.map(|_| id));
+    }
+    let unique = UniqueKey::of_field("services", "name", name);
+    Ok(view
+        .get(&unique.key)?
+        .and_then(|row| Uuid::from_slice(&row.value).ok()))
 }
 
 /// The key of the record that a field refers to.
@@ -189,7 +200,13 @@ impl<'a> VisibleView<'a> {
             return Ok(None);
         };
         let mut parent = |key: &Key| stored(self.view, key);
-        if !includes(self.rights, self.registry, entity, &record, &mut parent)? {
+        if !includes(
+            self.rights,
+            (self.registry, self.view),
+            entity,
+            &record,
+            &mut parent,
+        )? {
             return Ok(None);
         }
         if self.shows_secrets {

@@ -11,9 +11,9 @@ use serde_json::Value;
 use std::collections::VecDeque;
 use troop_api_types::history::{Entry, EntryRecord, Operation, ParentRecord};
 use troop_catalog::{PLUGIN_CODE, decode};
+use troop_schema::ownership::is_parent;
 use troop_schema::{Entity, Record, Registry};
 use troop_store::{ChangeNote, Event, EventBody, History, ReadView, Revision};
-use troop_writer::roles::is_parent;
 use uuid::Uuid;
 
 /// The maximum number of changed entities that one history entry lists by name.

@@ -2,6 +2,7 @@
 //! converted to `backends`, with that service as the first entry. The other fields of each backend are unchanged.
 
 use serde_json::{Value, json};
+use troop_api_types::access::{Rights, RoleList};
 use troop_stdx::escaped;
 
 use crate::args::{SplitArgs, Target};
@@ -17,8 +18,9 @@ pub(super) fn run(args: &SplitArgs, changer: &mut Changer<'_>) -> Result<(), Com
     let stored = target.stored("route", &args.name)?;
     let mut backends = stored.record["backends"].as_array().cloned().unwrap_or_default();
     let has_service = stored.record["service"].is_object();
+    let mut service = Value::Null;
     if has_service {
-        let service = target.existing("service", id_of(&stored.record["service"]))?;
+        service = target.existing("service", id_of(&stored.record["service"]))?;
         backends.push(new_backend(target, &service)?);
     }
     let mut shares = vec![None; backends.len()];
@@ -41,7 +43,14 @@ pub(super) fn run(args: &SplitArgs, changer: &mut Changer<'_>) -> Result<(), Com
             backend["service"].as_str().unwrap_or("no service")
         ));
     }
-    let position = batch.update("routes", stored, json!({"service": null, "backends": backends}));
+    let mut body = json!({"service": null, "backends": backends});
+    let tags = tags_for_roles(target, &service, &backends, &mut batch.notes)?;
+    if !tags.is_empty() {
+        let mut all = stored.record["tags"].as_array().cloned().unwrap_or_default();
+        all.retain(|tag| !tags.contains(tag));
+        body["tags"] = json!([all, tags].concat());
+    }
+    let position = batch.update("routes", stored, body);
     if has_service {
         batch.allow_tag(position);
     }
@@ -51,6 +60,55 @@ pub(super) fn run(args: &SplitArgs, changer: &mut Changer<'_>) -> Result<(), Com
     let route = committed.response.body(position);
     let text = format!("the route {} sends {}", name_of(route), parts.join(", "));
     changer.finish(&committed, route.clone(), format!("{}\n", escaped(&text)))
+}
+
+/// Returns the tags with which the roles of `service` keep its route. A split route belongs to a role that covers all its
+/// backends, so a role needs a tag only if it does not. `notes` gets the roles that have no tag to give.
+fn tags_for_roles(
+    target: &Target,
+    service: &Value,
+    backends: &[Value],
+    notes: &mut Vec<String>,
+) -> Result<Vec<Value>, CommandError> {
+    // A role that cannot list the roles can only name its own services.
+    let Some(roles) = target
+        .get_if_visible("/troop/admin-roles")?
+        .filter(|_| service.is_object())
+    else {
+        return Ok(Vec::new());
+    };
+    let names = backends.iter().filter_map(|backend| backend["service"].as_str());
+    let services = names
+        .map(|name| target.find("/services", name))
+        .collect::<Result<Vec<_>, _>>()?;
+    let mut tags = Vec::new();
+    for role in target.parse::<RoleList>(&roles)?.roles {
+        let Rights::Entities(rights) = role.rights else {
+            continue;
+        };
+        let tag_of = |one: &Value| {
+            let mut own = one["tags"].as_array().into_iter().flatten();
+            own.find(|tag| rights.tags.iter().any(|listed| *tag == listed))
+                .cloned()
+        };
+        let is_listed = |one: &Value| {
+            rights
+                .services
+                .iter()
+                .any(|listed| listed == name_of(one) || listed == id_of(one))
+        };
+        let covers = |one: &Value| rights.all || tag_of(one).is_some() || is_listed(one);
+        if covers(service) && !services.iter().all(|one| one.as_ref().is_some_and(covers)) {
+            match tag_of(service) {
+                Some(tag) => tags.extend((!tags.contains(&tag)).then_some(tag)),
+                None => notes.push(format!(
+                    "the role {} loses this route, until it covers all its services",
+                    escaped(&role.name)
+                )),
+            }
+        }
+    }
+    Ok(tags)
 }
 
 /// Returns the index of the service `name` in `backends`, appending a new backend if there is none.
