@@ -42,6 +42,7 @@ mod migrate;
 mod minimal;
 pub mod openapi;
 mod order;
+mod owners;
 mod packed;
 mod packed_document;
 mod partials;

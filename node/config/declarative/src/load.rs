@@ -360,7 +360,11 @@ impl<'r> Loader<'r> {
             keeps_others,
         } = self.outside
         {
-            let stays = |record: &Record| keeps_others || !items.deck_options.selection.contains(record);
+            let selection = &items.deck_options.selection;
+            let of_others = records.of_ignored_parents(self.registry, selection);
+            let stays = |entity, id, record: &Record| {
+                keeps_others || !selection.contains(record) || of_others.contains(&(entity, id))
+            };
             index.add_existing(self.registry, records, stays);
         }
         index

@@ -8,6 +8,7 @@ use crate::{
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use troop_schema::{Entity, Record, Registry};
+use uuid::Uuid;
 
 /// The id that is used for a reference that could not be resolved, so that the rest of the referring entity can still
 /// be validated.
@@ -62,12 +63,15 @@ impl Index {
         &mut self,
         registry: &Registry,
         records: &Records,
-        stays: impl Fn(&Record) -> bool,
+        stays: impl Fn(&'static str, Uuid, &Record) -> bool,
     ) {
         let foreigns = registry.entities().flat_map(|entity| entity.foreigns());
         let referred: BTreeSet<_> = foreigns.map(|foreign| foreign.reference).collect();
         for entity in referred.into_iter().filter_map(|entity| registry.entity(entity)) {
-            for (id, record) in records.of(entity.name()).filter(|(_, record)| stays(record)) {
+            for (id, record) in records
+                .of(entity.name())
+                .filter(|(id, record)| stays(entity.name(), **id, record))
+            {
                 if let Some(name) = name(entity, &record) {
                     let names = self.by_name.entry(entity.name()).or_default();
                     names.entry(name.to_owned()).or_insert_with(|| id.to_string());

@@ -1,6 +1,7 @@
 //! Computes a document's changes within its scope, which is either all entities or those that its tags select.
 //! Consumers and their dependent entities can be excluded.
 //!
+//! An entity without such a tag belongs to the owner of its parents. The document may change it, but never deletes it.
 //! A document is rejected if one of its entities already exists outside its selection, unless it adopts that entity.
 //! Otherwise two documents would overwrite each other's entities on every apply.
 
@@ -9,13 +10,14 @@ use crate::{
     load::Document,
     match_ids::names,
     order::parents_first,
+    owners::Ids,
     records::{Records, referred_id},
     scope_error::{ScopeError, ScopeErrors},
     selection::{Selection, tags_of},
 };
 use serde_json::Value;
 use std::collections::{HashMap, HashSet};
-use troop_schema::{Entity, MASK, Record, Registry, WriteContext};
+use troop_schema::{Entity, MASK, Record, Registry, WriteContext, ownership::parents};
 use uuid::Uuid;
 
 impl Document {
@@ -98,14 +100,45 @@ impl Document {
                 }
             }
         }
+        let (of_others, untagged) = (
+            current.of_ignored_parents(registry, &selection),
+            current.of_selected_parents(registry, &selection),
+        );
+        let untagged = Ids::from_iter(untagged.into_iter().filter(|(entity, id)| {
+            !selected.has(entity, id) && registry.entity(entity).is_some_and(Entity::is_configuration)
+        }));
         selected.add_runtime_children(registry, current);
+        selected.copy_from(current, &untagged);
         // Adopted entities are retagged first, because an entity without a name is matched by its content, which
         // includes its tags.
-        let retagged = self
-            .adopts
-            .then(|| with_selected_tags(registry, &selected, &selection));
+        let adopts = self.adopts;
+        let retagged =
+            (adopts || !untagged.is_empty()).then(|| with_selected_tags(registry, &selected, &selection));
         let wanted = self.matching_ids(registry, retagged.as_ref().unwrap_or(&selected), context);
-        let wanted = wanted.into_records();
+        let mut wanted = wanted.into_records();
+        for &(entity, id) in of_others.iter().chain(&untagged) {
+            let versions = wanted
+                .get(entity, &id)
+                .zip(current.get(entity, &id))
+                .zip(registry.entity(entity));
+            let Some(((mut record, stored), table)) = versions else {
+                selected.remove(entity, &id);
+                continue;
+            };
+            if adopts {
+                continue;
+            }
+            if parents(table, &record) != parents(table, &stored) && of_others.contains(&(entity, id)) {
+                return Err(errors.foreign(table, id));
+            }
+            // The entity stays without tags, so that a document can be applied to the cluster that it was exported from.
+            if untagged.contains(&(entity, id))
+                && tags_of(&record).all(|tag| selection.select_tags.iter().any(|one| one == tag))
+            {
+                record.insert("tags".to_owned(), stored.get("tags").cloned().unwrap_or_default());
+                wanted.put(entity, id, &record);
+            }
+        }
         if let Some((entity, id)) = foreign(registry, current, &selected, &wanted) {
             return Err(errors.foreign(entity, id));
         }

@@ -87,6 +87,9 @@ impl ScopeErrors<'_> {
         if let Some(tag) = self.selection.ignored_tag(record) {
             return format!("it has the tag {}, which the file ignores", escaped(tag));
         }
+        if self.selection.select_tags.is_empty() {
+            return "it belongs to an entity with a tag that the file ignores".to_owned();
+        }
         let has = match tags_of(record).collect::<Vec<_>>().join(", ") {
             tags if tags.is_empty() => "no tags".to_owned(),
             tags => format!("the tags [{tags}]"),
