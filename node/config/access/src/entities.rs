@@ -1,13 +1,15 @@
 //! Reads the entities that are not in the model, such as consumers and their credentials, from a store or from a file.
 
 use crate::change::Change;
+use serde_json::Value;
 use std::{
     cell::{Cell, OnceCell},
     collections::HashMap,
 };
 use troop_catalog::{Catalog, CatalogError, Selector, parent_id};
 use troop_declarative::Records;
-use troop_schema::Record;
+use troop_model::{ENTITIES, Model};
+use troop_schema::{Record, Registry};
 use troop_store::ReadView;
 use uuid::Uuid;
 
@@ -75,6 +77,17 @@ impl Entities for StoredEntities<'_> {
     fn has_failed(&self) -> bool {
         self.has_failed.get()
     }
+}
+
+/// Returns the model of the entities in a file or in a download.
+pub fn model_of(registry: &Registry, records: &Records) -> Model {
+    let mut model = Model::new(registry.descriptors().clone());
+    for entity in ENTITIES {
+        for (id, record) in records.of(entity) {
+            model.apply(entity, *id, Some(Value::Object(record).to_string().as_bytes()), 0);
+        }
+    }
+    model
 }
 
 impl Entities for Records {

@@ -31,7 +31,7 @@ mod table;
 pub use crate::{
     change::Change,
     compare::compare,
-    entities::{Entities, StoredEntities},
+    entities::{Entities, StoredEntities, model_of},
     protections::keeps_admitting,
     report::{Report, Subjects, Widening},
     revoked::Revoked,

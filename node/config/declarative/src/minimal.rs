@@ -37,10 +37,10 @@ pub struct MinimalExport {
 }
 
 impl MinimalExport {
-    /// Exports the entities that have all of `select_tags`. The other entities are only used to look up names for
+    /// Exports the entities that belong to `select_tags`. The other entities are only used to look up names for
     /// references.
     pub fn new(registry: &Registry, records: &Records, select_tags: &[String]) -> Self {
-        let selected = records.tagged(select_tags);
+        let selected = records.owned_by(registry, select_tags);
         let mut header = vec![(FORMAT_VERSION, json!(CURRENT_VERSION))];
         if !select_tags.is_empty() {
             header.push((INFO, json!({ SELECT_TAGS: select_tags })));

@@ -8,6 +8,7 @@ mod file;
 mod folder;
 mod from_openapi;
 pub(super) mod inventory;
+mod left_out;
 mod messages;
 mod secrets_file;
 mod send;

@@ -14,6 +14,7 @@ use troop_schema::{MASK, has_mask};
 
 use super::file::with_context;
 use super::inventory::Inventory;
+use super::left_out;
 use super::messages::{unusable, warn};
 use super::secrets_file;
 use crate::args::{Tables, Target, TextFormat};
@@ -69,13 +70,16 @@ pub(super) fn run(
         ));
     }
     let inventory = download(selection, tables, target, errors)?;
+    if !selection.select_tags.is_empty() {
+        left_out::report(&inventory, selection.select_tags, errors)?;
+    }
     if destination.minimal {
         return write_minimal(&inventory, selection.select_tags, destination, output, errors);
     }
-    let (registry, records) = (
-        inventory.registry,
-        inventory.records.tagged(selection.select_tags),
-    );
+    let records = inventory
+        .records
+        .owned_by(&inventory.registry, selection.select_tags);
+    let registry = inventory.registry;
     drop(inventory.records);
     if records.iter().any(|(_, _, record)| record.values().any(has_mask)) {
         warn(&[MASKED], errors)?;
@@ -136,7 +140,10 @@ fn write_minimal(
 /// Fails if a selected entity contains a masked secret. The mask may hide a vault reference or a hash, and a minimal
 /// export must treat those differently from other secrets.
 fn refuse_masks(inventory: &Inventory, select_tags: &[String]) -> Result<(), CommandError> {
-    let (registry, selected) = (&inventory.registry, inventory.records.tagged(select_tags));
+    let (registry, selected) = (
+        &inventory.registry,
+        inventory.records.owned_by(&inventory.registry, select_tags),
+    );
     for (name, id, record) in selected.iter() {
         if let Some(entity) = registry.entity(name)
             && let Some(field) = registry.mask_sent_back(entity, &record, None)
