@@ -136,6 +136,9 @@ impl Plan {
         self.growth.add(&*self.writer.store, view, &ops, is_absent)?;
         self.dependencies.note(&ops);
         self.staging.push(ops);
+        if !self.approval.marks.is_empty() {
+            self.staging.push(take(&mut self.approval.marks));
+        }
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 //! including against the hosts, paths and upstreams that other roles own ([`ownership`]).
 
 mod approval;
+mod blocks;
 mod claims;
 mod consulted;
 mod masks;

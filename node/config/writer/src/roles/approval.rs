@@ -6,6 +6,7 @@
 use crate::{
     error::ChangeError,
     roles::{
+        blocks,
         consulted::Consulted,
         ownership::Ownership,
         privileges::{scripts, texts},
@@ -40,6 +41,8 @@ pub(crate) struct Approval {
     awaited: BTreeMap<Key, String>,
     ownership: Ownership,
     pub consulted: Consulted,
+    /// The writes of system rows that must be applied together with the checked operations.
+    pub marks: Vec<Op>,
 }
 
 struct Check<'a> {
@@ -85,6 +88,9 @@ impl Approval {
         if !rights.all {
             let names = shared_counters::check(role, rights, catalog, view, &writes)?;
             self.consulted.shared_names.extend(names);
+            let foreign_block = || refused(role, "lift or change a block that an administrator has made");
+            self.marks
+                .extend(blocks::marks(view, &writes)?.ok_or_else(foreign_block)?);
         }
         let claims = self.ownership.check(role, rights, registry, view, &writes)?;
         self.consulted.scopes.extend(check.protected.compared.take());
