@@ -114,7 +114,9 @@ impl<'a> Scope<'a> {
                 refuse_mask(self.api.registry(), self.entity, &self.body(), None)?;
             }
             let prepared = prepare(view, context);
-            if self.api.options.database != Database::Off {
+            // A block is not part of the configuration, so it needs no database.
+            if self.api.options.database != Database::Off || self.entity.name() == troop_schema::CALLER_BLOCKS
+            {
                 return prepared;
             }
             match prepared {
