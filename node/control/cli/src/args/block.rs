@@ -35,6 +35,9 @@ pub(crate) struct BlockArgs {
     /// Show the change without applying it.
     #[arg(long)]
     dry_run: bool,
+    /// Do not ask before a block that covers most of the recent traffic, or a large part of the Internet.
+    #[arg(long)]
+    yes: bool,
     /// Reason for the change. The text is recorded in the history, and `block list` shows it.
     #[arg(long, short = 'm', value_name = "TEXT")]
     pub(crate) comment: Option<String>,
@@ -48,6 +51,7 @@ impl BlockArgs {
     pub(crate) fn change(&self) -> ChangeArgs {
         ChangeArgs {
             dry_run: self.dry_run,
+            yes: self.yes,
             comment: self.comment.clone(),
             ..ChangeArgs::default()
         }

@@ -81,6 +81,15 @@ fn add(args: &BlockArgs, lifetime_s: Option<u64>, changer: &mut Changer<'_>) -> 
         ),
     };
     writeln!(changer.errors, "troop: note: {note}")?;
+    let is_vast = matches!(caller, Caller::Network(network) if network.is_vast());
+    let danger = match &recent {
+        _ if is_vast => Some(format!("{} is a large part of the Internet", caller.text())),
+        Ok(recent) if recent.is_majority() => Some("this blocks most of the recent traffic".to_owned()),
+        _ => None,
+    };
+    if let Some(danger) = danger {
+        changer.warn_or_ask(&danger)?;
+    }
     let Some(committed) = changer.commit(batch)? else {
         return Ok(());
     };

@@ -17,6 +17,7 @@ use super::{guard, impact, pending, schemas};
 use crate::args::{ChangeArgs, Output, Tables, Target};
 use crate::batch::{Batch, Sent};
 use crate::columns::print;
+use crate::confirm;
 use crate::error::CommandError;
 
 /// The maximum number of attempts when a command conflicts with concurrent changes. One of the competing commands
@@ -78,6 +79,18 @@ impl<'a> Changer<'a> {
 
     pub(super) fn reserve_output_for_secret(&mut self) {
         self.prints_secret = true;
+    }
+
+    /// Asks whether to go on despite `danger`, or only warns of it if nobody can answer.
+    pub(super) fn warn_or_ask(&mut self, danger: &str) -> Result<(), CommandError> {
+        if self.args.yes
+            || self.args.dry_run
+            || self.target.output != Output::Text
+            || !confirm::is_interactive()
+        {
+            return Ok(writeln!(self.errors, "troop: warning: {danger}")?);
+        }
+        confirm::ask(&format!("{danger}. Make this change?"), self.output)
     }
 
     /// Returns a registry with the schemas of all entities and, if `plugin` is given, the schema of that plugin.

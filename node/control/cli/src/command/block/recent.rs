@@ -61,6 +61,11 @@ impl Recent {
         }
     }
 
+    /// Returns whether the block certainly covers more than half of the recent requests. The address of a load balancer does.
+    pub(super) fn is_majority(&self) -> bool {
+        self.requests_min > self.all_requests / 2
+    }
+
     pub(super) fn sentence(&self) -> String {
         let percent = |requests: u64| 100.0 * requests as f64 / self.all_requests.max(1) as f64;
         let (min, max) = (self.requests_min, self.requests_max);
