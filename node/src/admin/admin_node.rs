@@ -169,6 +169,10 @@ impl NodeInfo for AdminNode {
         self.metrics.gateway.routers(changes)
     }
 
+    fn missing_secrets(&self, references: Vec<(String, String)>) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(async move { self.metrics.gateway.missing_secrets(&references).await })
+    }
+
     fn try_request(
         &self,
         request: ExplainRequest,

@@ -5,6 +5,7 @@ use crate::{
     context::ApiContext,
     endpoint::ApiRequest,
     error::ApiError,
+    missing_secrets,
     response::{self, Response},
     response_headers::ResponseInfo,
     write_warnings::{self, Warnings},
@@ -17,7 +18,7 @@ use troop_writer::{Plan, StoredResponse};
 /// The result of a change that was committed, or that passed a dry run.
 pub(crate) struct Committed {
     pub(crate) info: ResponseInfo,
-    warnings: Warnings,
+    pub(crate) warnings: Warnings,
 }
 
 impl Committed {
@@ -91,6 +92,9 @@ impl ApiContext {
         // anyway.
         if plan.author().is_dry_run || plan.author().rolls_out() || request.idempotency_key.is_some() {
             warnings.planned = Some(write_warnings::of_writes(self, plan.writes()).await);
+        }
+        if let Some(writes) = plan.author().is_dry_run.then(|| plan.writes()).flatten() {
+            warnings.missing_secrets = Box::pin(missing_secrets::of_writes(self, &writes)).await;
         }
         if let Some(key) = &request.idempotency_key {
             let response = (record, json!(warnings));

@@ -24,6 +24,7 @@ mod inventory;
 mod kong_tools;
 mod log_level;
 mod logged_path;
+mod missing_secrets;
 mod node;
 pub mod openapi;
 mod options;

@@ -35,6 +35,9 @@ pub(crate) struct Warnings {
     dropped: Vec<String>,
     /// Lint warnings that follow from the written entity's own values.
     of_values: Vec<String>,
+    /// For a dry run, the secrets that the change needs and that this node cannot read.
+    #[serde(skip)]
+    pub(crate) missing_secrets: Vec<String>,
     /// The lint result for the planned change, or `None` if the change will be linted after its commit.
     pub(crate) planned: Option<Findings>,
 }
@@ -79,7 +82,7 @@ impl Warnings {
         Warnings {
             dropped,
             of_values: texts(&found),
-            planned: None,
+            ..Warnings::default()
         }
     }
 
@@ -166,7 +169,7 @@ pub(crate) async fn add_warnings(
     let of_node = if is_made {
         warnings_of(api, revision)
     } else {
-        Vec::new()
+        std::mem::take(&mut warnings.missing_secrets)
     };
     warnings.report(response, of_node, findings);
 }

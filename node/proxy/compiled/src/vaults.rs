@@ -13,7 +13,7 @@ use std::{
 };
 use thiserror::Error;
 use troop_schema::{Record, VaultReference};
-use troop_vault::{SecretValue, Secrets, Vault};
+use troop_vault::{SecretValue, Secrets, Vault, wait_for_first_reads};
 use uuid::Uuid;
 
 /// The vault type that reads environment variables. It can be used without a vault entity.
@@ -172,6 +172,21 @@ impl Vaults {
             None => secrets.vault_of_type(prefix),
         };
         Some(secrets.look_up(&vault?, reference))
+    }
+
+    /// Returns why each reference, which comes with the name of its field, has no value on this node. It waits a few seconds
+    /// for the secrets of external vaults.
+    pub async fn missing(self, references: &[(String, String)]) -> Vec<String> {
+        let reads = Vec::from_iter(
+            references
+                .iter()
+                .filter_map(|(_, reference)| self.look_up(reference)),
+        );
+        wait_for_first_reads(&reads).await;
+        let errors = references
+            .iter()
+            .filter_map(|(field, reference)| self.resolve(field, reference).err());
+        errors.map(|error| error.to_string()).collect()
     }
 
     /// Makes these vaults available to scripts, if they differ from `before`.

@@ -220,6 +220,12 @@ impl ConfigWatcher {
         )
     }
 
+    /// Returns why each reference has no value in the vaults of the committed configuration.
+    pub async fn missing_secrets(&self, references: &[(String, String)]) -> Vec<String> {
+        let vaults = self.committed.load().vaults.clone();
+        vaults.missing(references).await
+    }
+
     /// Applies the events after `from` until the store closes.
     pub async fn follow(self: Arc<Self>, from: Revision) {
         tokio::select! {

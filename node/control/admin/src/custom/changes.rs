@@ -201,7 +201,7 @@ async fn commit(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         revision: revision.get(),
         changes: count,
         warnings: match open.is_dry_run {
-            true => Vec::new(),
+            true => committed.warnings.missing_secrets.clone(),
             false => warnings_of(api, revision),
         },
     });

@@ -401,6 +401,11 @@ pub trait NodeInfo: Send + Sync + 'static {
         Err("this node has no proxy".to_owned())
     }
 
+    /// Returns why each vault reference, which comes with the name of its field, has no value on this node.
+    fn missing_secrets(&self, _references: Vec<(String, String)>) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(ready(Vec::new()))
+    }
+
     /// Sends a test request through this node's proxy and returns how it was handled. The error says why the request
     /// could not be sent.
     fn try_request(

@@ -27,6 +27,11 @@ impl GatewayStatus {
         warnings
     }
 
+    /// Returns why each vault reference, which comes with the name of its field, has no value on this node.
+    pub async fn missing_secrets(&self, references: &[(String, String)]) -> Vec<String> {
+        self.config_watcher.missing_secrets(references).await
+    }
+
     /// The listeners that are enabled and that this node does not serve.
     pub fn closed_listeners(&self) -> Vec<ClosedListener> {
         self.open_ports.closed_listeners()

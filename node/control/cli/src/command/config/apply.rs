@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use troop_api_types::changes::Selection;
+use troop_api_types::changes::{CommittedChangeSet, Selection};
 use troop_api_types::impact::Impact;
 use troop_declarative::ChangeSet;
 use troop_schema::Registry;
@@ -128,9 +128,7 @@ pub(crate) fn apply(
             Err(CommandError::Refused { status: 409, .. }) if attempts < ATTEMPTS_MAX => {}
             sent => {
                 let committed = sent?;
-                for warning in &committed.warnings {
-                    writeln!(errors, "troop: warning: {}", troop_stdx::escaped(warning))?;
-                }
+                print_warnings(&committed, errors)?;
                 review.show_unless_confirmed(&difference, target.output, output, errors)?;
                 let made = committed.revision;
                 return guard::finish(args.guard, target, made, report(changes, made), output, errors);
@@ -155,17 +153,22 @@ fn check(
         true => guard::query(args.guard, target)?,
         false => String::new(),
     };
-    if dry_run(
+    match dry_run(
         target,
         difference.envelope(args.comment.as_deref(), &query),
         &difference.changes,
-    )?
-    .is_none()
-    {
-        writeln!(
+    )? {
+        Some(response) => print_warnings(&target.parse(&response)?, errors),
+        None => Ok(writeln!(
             errors,
             "troop: warning: the node is too old to say whether it would accept these changes"
-        )?;
+        )?),
+    }
+}
+
+fn print_warnings(committed: &CommittedChangeSet, errors: &mut dyn Write) -> Result<(), CommandError> {
+    for warning in &committed.warnings {
+        writeln!(errors, "troop: warning: {}", troop_stdx::escaped(warning))?;
     }
     Ok(())
 }
@@ -180,18 +183,20 @@ pub(crate) fn warn_of_refusal(
     if difference.changes.is_empty() {
         return Ok(());
     }
-    if let Err(CommandError::Refused {
-        status: 400 | 403 | 409 | 413,
-        message,
-        ..
-    }) = dry_run(target, difference.envelope(None, ""), &difference.changes)
-        && !message.contains("/troop/changes")
-    {
-        writeln!(
-            errors,
-            "troop: warning: applying this would be refused: {}",
-            troop_stdx::escaped(&message)
-        )?;
+    match dry_run(target, difference.envelope(None, ""), &difference.changes) {
+        Ok(Some(response)) => print_warnings(&target.parse(&response)?, errors)?,
+        Err(CommandError::Refused {
+            status: 400 | 403 | 409 | 413,
+            message,
+            ..
+        }) if !message.contains("/troop/changes") => {
+            writeln!(
+                errors,
+                "troop: warning: applying this would be refused: {}",
+                troop_stdx::escaped(&message)
+            )?;
+        }
+        _ => {}
     }
     Ok(())
 }
