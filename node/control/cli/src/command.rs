@@ -108,7 +108,7 @@ pub(crate) fn run(
         Command::Credential(command) => credential::run(command, tables, output, errors),
         Command::Key(command) => key::run(command, tables, output, errors),
         Command::Block(command) => block::run(command, tables, output, errors),
-        Command::Import(args) => import::run(&args, output),
+        Command::Import(args) => import::run(&args, output, errors),
         Command::Settings(args) => settings::run(&args, output),
         Command::Completions { shell } => completions::run(shell, output),
         Command::ManualPages { directory } => manual_pages::run(&directory),

@@ -18,7 +18,7 @@ pub use kong_api::LocalAdminApi;
 pub use report::Report;
 
 use crate::{args::ImportArgs, connect::Source, error::CommandError, start::StartArgs, start::environment};
-use copier::Copier;
+use copier::{Copier, Mode};
 use kong_api::KongApi;
 use postgres::{KongDatabase, PostgresAddress};
 use source::{ImportSource, Page};
@@ -27,7 +27,10 @@ use std::{
     time::{Duration, Instant},
 };
 use troop_api_types::import::LackingPlugin;
-use troop_schema::{Entity, MEMBERSHIPS, Registry};
+use troop_schema::{
+    Entity, MEMBERSHIPS, Record, Registry,
+    ownership::{self, Parent},
+};
 use troop_settings::{Secret, Settings};
 
 /// The connect and query timeout for the database import at a node's first start. Kong's own timeout is 5 s, but its
@@ -41,19 +44,27 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
 /// A progress callback. After each page, it receives the entity type and the number of its entities read so far.
 type OnProgress<'a> = &'a mut dyn FnMut(&str, usize);
 
-pub(crate) fn copy(args: &ImportArgs, on_progress: OnProgress<'_>) -> Result<Report, CommandError> {
+/// Checks the options and the destination node, so that an import does not fail only after reading everything.
+pub(crate) fn check(args: &ImportArgs) -> Result<(), CommandError> {
     if args.conf.is_some() && args.from != Source::Settings {
         let text = "--conf is only for `--from postgres`, which imports the database that it names";
         return Err(CommandError::Usage(text.to_owned()));
     }
-    let timeout = args.target.timeout;
-    let new = KongApi::target(&args.target);
-    // The destination node is checked first, so that the import does not fail only after reading everything.
-    new.version()?;
-    args.target.check_is_troop()?;
+    KongApi::target(&args.target).version()?;
+    args.target.check_is_troop()
+}
+
+/// Imports what `args` describe. With `keeps_changes`, nothing is written, and the report has the changes for a preview.
+pub(crate) fn copy(
+    args: &ImportArgs,
+    keeps_changes: bool,
+    on_progress: OnProgress<'_>,
+) -> Result<Report, CommandError> {
+    let (timeout, new) = (args.target.timeout, KongApi::target(&args.target));
     let selection = Selection {
         tags: &args.select_tag,
         dry_run: args.dry_run,
+        keeps_changes,
     };
     let address = match &args.from {
         Source::AdminApi { url, address } => {
@@ -89,6 +100,7 @@ pub fn import_database(settings: &Settings, local: LocalAdminApi) -> Result<Repo
     let selection = Selection {
         tags: &[],
         dry_run: false,
+        keeps_changes: false,
     };
     copy_from(
         &KongDatabase::open(&address, QUERY_TIMEOUT, &new)?,
@@ -117,7 +129,14 @@ pub fn import_from_api(
         Ok(_) => return Err(refused("is not that of an Admin API, such as http://kong:8001")),
         Err(reason) => return Err(refused(&reason)),
     };
-    let (end, selection) = (Instant::now() + time_max, Selection { tags: &[], dry_run });
+    let (end, selection) = (
+        Instant::now() + time_max,
+        Selection {
+            tags: &[],
+            dry_run,
+            keeps_changes: false,
+        },
+    );
     let token = token.map(Secret::new);
     // The deadline applies to both sides. The source may return endless lists, and a cluster without a leader rejects
     // each entity only after many retries.
@@ -135,6 +154,7 @@ pub fn import_from_api(
 struct Selection<'a> {
     tags: &'a [String],
     dry_run: bool,
+    keeps_changes: bool,
 }
 
 fn copy_from(
@@ -147,33 +167,35 @@ fn copy_from(
         Registry::new(Vec::new()).expect("invariant: a registry without plugins has no duplicate names");
     let mut report = Report::new(old.name(), old.version()?, selection.dry_run);
     let mut configured = BTreeMap::<String, usize>::new();
-    let mut consumers = BTreeSet::<String>::new();
+    let mode = match (selection.dry_run, selection.keeps_changes) {
+        (true, _) => Mode::Validate,
+        (false, true) => Mode::Compare,
+        (false, false) => Mode::Write,
+    };
+    // The ids of the selected entities so far, to which untagged entities can belong.
+    let mut selected = BTreeSet::<String>::new();
     for entity in in_order(&registry) {
-        let copier = Copier::new(new, &registry, entity, selection.dry_run);
+        let copier = Copier::new(new, &registry, entity, mode);
         let existing = copier.inventory()?;
         let entity_report = report.entity(entity.name());
+        if selection.keeps_changes {
+            entity_report.keep_changes();
+        }
         let mut count = 0;
         old.each_page(&registry, entity, &mut |page| {
             let Page {
                 mut records,
                 mut unusable,
             } = page;
-            // Consumer group memberships have no tags, so they are selected together with their consumer.
-            records.retain(|record| {
-                let consumer = record
-                    .get("consumer")
-                    .and_then(|consumer| consumer["id"].as_str());
-                kong_api::has_tag(record, selection.tags)
-                    || (entity.name() == MEMBERSHIPS && consumer.is_some_and(|id| consumers.contains(id)))
-            });
-            if entity.name() == "consumers" && !selection.tags.is_empty() {
-                consumers.extend(
+            records.retain(|record| is_selected(entity, record, selection.tags, &selected));
+            unusable.retain(|(record, _)| is_selected(entity, record, selection.tags, &selected));
+            if !selection.tags.is_empty() {
+                selected.extend(
                     records
                         .iter()
                         .filter_map(|record| Some(record.get("id")?.as_str()?.to_owned())),
                 );
             }
-            unusable.retain(|(record, _)| kong_api::has_tag(record, selection.tags));
             if entity.name() == "plugins" {
                 let all = records.iter().chain(unusable.iter().map(|(record, _)| record));
                 for name in all.filter_map(|record| record.get("name")?.as_str()) {
@@ -192,6 +214,22 @@ fn copy_from(
     report.skip(old.unsupported(&registry)?);
     report.set_plugins(lacking_plugins(new, configured)?);
     Ok(report)
+}
+
+/// Returns whether an entity has all `tags`, or has no tags and belongs to entities whose ids are `selected`. A group
+/// membership is selected with its consumer.
+fn is_selected(entity: &Entity, record: &Record, tags: &[String], selected: &BTreeSet<String>) -> bool {
+    let has_tags = record
+        .get("tags")
+        .and_then(|tags| tags.as_array())
+        .is_some_and(|tags| !tags.is_empty());
+    let is_owned = |parent: &Parent<'_>| match parent {
+        Parent::Foreign("consumer_groups", _) if entity.name() == MEMBERSHIPS => true,
+        Parent::Foreign(_, id) => selected.contains(&id.to_string()),
+        Parent::Backend(service) => selected.contains(*service),
+    };
+    let parents = ownership::parents(entity, record);
+    kong_api::has_tag(record, tags) || (!has_tags && !parents.is_empty() && parents.iter().all(is_owned))
 }
 
 /// Returns the configured plugins that the node does not have, or whose code needs modules or functions that the node

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use troop_settings::Secret;
 
+use super::impact::ImpactArgs;
 use crate::connect::{Source, secret};
 use crate::target_args::Target;
 
@@ -24,9 +25,14 @@ pub(crate) struct ImportArgs {
     /// Show which entities would be imported or refused, without importing them.
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Copy only entities with this tag. If the flag is repeated, an entity must have all of the tags.
+    /// Copy only entities with this tag, and the entities without tags that belong to them. If the flag is repeated, an entity must have all of the tags.
     #[arg(long, value_name = "TAG")]
     pub(crate) select_tag: Vec<String>,
+    /// Do not ask before an import that would do harm.
+    #[arg(long)]
+    pub(crate) yes: bool,
+    #[command(flatten)]
+    pub(crate) impact: ImpactArgs,
     #[command(flatten)]
     pub(crate) target: Target,
 }

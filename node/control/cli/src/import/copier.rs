@@ -30,21 +30,31 @@ use troop_schema::{Entity, Record, Registry};
 /// the cluster's traffic.
 const COPIES_AT_ONCE: usize = 8;
 
+/// What an import does with an entity that differs from the one in the cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    Write,
+    /// The node validates the entity, as in a dry run.
+    Validate,
+    /// Nothing is sent to the node.
+    Compare,
+}
+
 pub(super) struct Copier<'a> {
     new: &'a KongApi,
     registry: &'a Registry,
     entity: &'a Entity,
-    dry_run: bool,
+    mode: Mode,
     started: Instant,
 }
 
 impl<'a> Copier<'a> {
-    pub(super) fn new(new: &'a KongApi, registry: &'a Registry, entity: &'a Entity, dry_run: bool) -> Self {
+    pub(super) fn new(new: &'a KongApi, registry: &'a Registry, entity: &'a Entity, mode: Mode) -> Self {
         Copier {
             new,
             registry,
             entity,
-            dry_run,
+            mode,
             started: Instant::now(),
         }
     }
@@ -93,7 +103,12 @@ impl<'a> Copier<'a> {
                     .lock()
                     .expect("invariant: no thread panics while holding the lock");
                 match outcome {
-                    Ok(outcome) => progress.0.add(record, outcome),
+                    Ok(outcome) => {
+                        if matches!(outcome, Outcome::Created | Outcome::Changed) {
+                            progress.0.keep_change(existing.get(&id(record)), record);
+                        }
+                        progress.0.add(record, outcome);
+                    }
                     Err(error) => {
                         // The other threads stop before their next record.
                         next.store(records.len(), Ordering::Relaxed);
@@ -130,6 +145,9 @@ impl<'a> Copier<'a> {
         } else {
             Outcome::Created
         };
+        if self.mode == Mode::Compare {
+            return Ok(outcome);
+        }
         let mut response = self.send(&record, existing.is_some())?;
         if let Some(reason) = &response
             && drop_unknown(&mut record, &reason.fields)
@@ -171,7 +189,7 @@ impl<'a> Copier<'a> {
     /// Kong: targets can be created only with `POST`.
     fn endpoint(&self, record: &Record, exists: bool) -> (&'static str, String) {
         let (entity, id) = (self.entity, id(record));
-        if self.dry_run {
+        if self.mode != Mode::Write {
             return ("POST", format!("/schemas/{}/validate", entity.name()));
         }
         let collection = match self.parent(record) {
@@ -198,7 +216,7 @@ impl<'a> Copier<'a> {
 
     fn body(&self, record: &Record) -> String {
         let mut record = record.clone();
-        if self.dry_run {
+        if self.mode != Mode::Write {
             // The TTL is a write option and not a schema field, so it is left out of the validation request.
             record.remove(TTL);
         }
@@ -327,7 +345,7 @@ mod tests {
         let entity = registry.entity("keyauth_credentials").unwrap();
         let shown = |ttl: u64| json!({"id": ID, "key": "k", "ttl": ttl});
         let (api, lines) = api(vec![(200, json!({"data": [shown(4_000)]})), (200, json!({}))]);
-        let mut copier = Copier::new(&api, &registry, entity, false);
+        let mut copier = Copier::new(&api, &registry, entity, Mode::Write);
         let existing = copier.inventory().unwrap();
 
         // The source is read ten minutes later, and the entity is written after another ten minutes.
@@ -360,7 +378,7 @@ mod tests {
             (vec![(504, json!({})), (200, json!({}))], &["POST", "PATCH"]),
         ] {
             let (api, lines) = api(responses);
-            let copier = Copier::new(&api, &registry, registry.entity("targets").unwrap(), false);
+            let copier = Copier::new(&api, &registry, registry.entity("targets").unwrap(), Mode::Write);
             assert_eq!(copier.copy_record(&target, None).unwrap(), Outcome::Created);
             let lines = lines.lock().unwrap();
             let sent: Vec<&str> = lines.iter().filter_map(|line| line.split(' ').next()).collect();
@@ -375,7 +393,7 @@ mod tests {
         let found =
             |kind: u64| record(&json!({"id": ID, "username": "Ann", "username_lower": "ann", "type": kind}));
         let (api, lines) = api(vec![(200, json!({})), (200, json!({}))]);
-        let copier = Copier::new(&api, &registry, consumers, false);
+        let copier = Copier::new(&api, &registry, consumers, Mode::Write);
         assert_eq!(copier.copy_record(&found(0), None).unwrap(), Outcome::Created);
         assert_eq!(copier.copy_record(&found(2), None).unwrap(), Outcome::Created);
         let existing = record(&json!({"id": ID, "username": "Ann"}));

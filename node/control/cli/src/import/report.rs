@@ -37,9 +37,28 @@ pub(super) struct EntityReport {
     unchanged: usize,
     refused: Vec<RefusedRecord>,
     refused_active_plugins: Vec<RefusedPlugin>,
+    /// The entities as they are after the import, if they are kept for a preview.
+    changes: Option<Vec<Record>>,
 }
 
 impl EntityReport {
+    pub(super) fn keep_changes(&mut self) {
+        self.changes = Some(Vec::new());
+    }
+
+    pub(super) fn keep_change(&mut self, existing: Option<&Record>, record: &Record) {
+        if let Some(changes) = &mut self.changes {
+            changes.push(
+                existing
+                    .into_iter()
+                    .flatten()
+                    .chain(record)
+                    .map(|(name, value)| (name.clone(), value.clone()))
+                    .collect(),
+            );
+        }
+    }
+
     pub(super) fn add(&mut self, record: &Record, outcome: Outcome) {
         self.found += 1;
         match outcome {
@@ -101,6 +120,14 @@ pub struct Report {
 }
 
 impl Report {
+    /// Returns the changes that were kept for a preview, in the form `{"entity", "id", "after"}`.
+    pub(crate) fn changes(&self) -> impl Iterator<Item = Value> {
+        self.entities.iter().flat_map(|report| {
+            let records = report.changes.iter().flatten();
+            records.map(|record| json!({"entity": report.entity, "id": record.get("id"), "after": record}))
+        })
+    }
+
     pub(super) fn new(from: String, version: String, dry_run: bool) -> Self {
         Report {
             from,
@@ -121,6 +148,7 @@ impl Report {
             unchanged: 0,
             refused: Vec::new(),
             refused_active_plugins: Vec::new(),
+            changes: None,
         });
         self.entities.last_mut().expect("invariant: one was pushed")
     }
