@@ -64,6 +64,30 @@ fn links(page: &str) -> impl Iterator<Item = String> {
 }
 
 #[test]
+fn the_access_page_says_who_can_reach_each_route() {
+    let console = Console::start(&[]);
+    for line in [
+        "route add public --path /a",
+        "route add private --path /b",
+        "plugin enable key-auth --route private",
+    ] {
+        console
+            .node
+            .run_command(&Vec::from_iter(line.split(' ')))
+            .expecting(0);
+    }
+    let all = console.get("/access").expecting(200).text();
+    assert!(
+        all.contains("key-auth of the route") && all.contains(">everybody<"),
+        "{all}"
+    );
+    let open = console.get("/access?open=1&consumer=").expecting(200).text();
+    assert!(open.contains(">public<") && !open.contains(">private<"), "{open}");
+    let unknown = console.get("/access?consumer=nobody").expecting(200).text();
+    assert!(unknown.contains("no such consumer"), "{unknown}");
+}
+
+#[test]
 fn a_service_made_in_the_console_is_served_and_can_be_undone() {
     let console = Console::start(&[]);
     let status = format!("http://{}/status/live", console.node.addresses().status)

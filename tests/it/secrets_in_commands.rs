@@ -17,7 +17,8 @@ const MARKER: &str = "zq7wx9";
 const BEARER: &str = "Bearer eyJhbGciOiJSUzI1NiJ9.eyJzdWIiOiJhIn0.c2ln";
 
 /// The command lines that read from a node. `FILE` is a configuration file without entities.
-const READING: &str = "admin-role list; admin-token list; audit export; audit verify; block list; cert list; \
+const READING: &str = "access; access --consumer ann; admin-role list; admin-token list; audit export; \
+    audit verify; block list; cert list; \
     config diff FILE; config export; config export --minimal; config history; config history diff 1; \
     config history show REVISION; config rollback --only REVISION --dry-run; consumer list; consumer show ann; \
     credential list ann; encryption status; guard list; health; key list ann; node list; plugin list; \

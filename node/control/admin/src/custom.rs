@@ -33,6 +33,7 @@ pub(crate) mod metrics;
 mod plugins;
 mod rollback;
 mod root;
+mod route_access;
 pub(crate) mod row;
 mod schemas;
 mod search;
@@ -82,6 +83,7 @@ pub(crate) fn table() -> impl Iterator<Item = &'static EndpointDef> {
         plugins::ENDPOINTS,
         rollback::ENDPOINTS,
         root::ENDPOINTS,
+        route_access::ENDPOINTS,
         schemas::ENDPOINTS,
         search::ENDPOINTS,
         lint::ENDPOINTS,

@@ -20,6 +20,7 @@ mod key;
 mod node;
 mod plugin;
 mod route;
+mod route_access;
 mod snapshot;
 mod tail;
 mod target;
@@ -51,6 +52,7 @@ pub(crate) use self::key::{KeyCommand, NewKeyArgs};
 pub(crate) use self::node::NodeCommand;
 pub(crate) use self::plugin::{CheckArgs, InstanceArgs, PluginCommand, ScopeArgs, ShowPluginArgs};
 pub(crate) use self::route::{AddArgs, ExplainArgs, RouteCommand, SplitArgs};
+pub(crate) use self::route_access::AccessArgs;
 pub(crate) use self::snapshot::{KeyArgs, SnapshotCommand};
 pub(crate) use self::tail::TailArgs;
 pub(crate) use self::target::{TargetArgs, TargetCommand};
@@ -136,6 +138,8 @@ pub(crate) enum Command {
     /// Print a live log of the requests that all nodes handle, including the cause of each error. JSON output has
     /// one line per request.
     Tail(TailArgs),
+    /// List who can reach each route and what decides that, in the cluster or in declarative files.
+    Access(AccessArgs),
     /// Create a new single-node cluster from the data of a stopped node. Use this command only if the cluster has
     /// lost its quorum permanently.
     Recover {

@@ -27,6 +27,7 @@ mod references;
 mod referred_names;
 mod rollback;
 mod route;
+mod route_access;
 pub(crate) mod schemas;
 mod settings;
 mod snapshot;
@@ -85,6 +86,7 @@ pub(crate) fn run(
             output,
         ),
         Command::Tail(args) => tail::run(&args, output, errors),
+        Command::Access(args) => route_access::run(&args, tables, output, errors),
         Command::Health { check, wait, target } => health::run(check, wait, &target, output),
         Command::Version { output: format } => version::run(format, output),
         Command::Token(command) => token::run(command, output),

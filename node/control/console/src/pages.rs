@@ -13,6 +13,7 @@ mod load_file;
 pub(crate) mod login;
 mod names;
 mod overview;
+mod route_access;
 mod routing;
 mod search;
 mod start;
@@ -45,6 +46,7 @@ pub(crate) async fn reply(request: &PageRequest) -> PageResult {
         ["start", rest @ ..] => start::reply(request, rest).await,
         ["entities", rest @ ..] => entities::reply(request, rest).await,
         ["history", rest @ ..] => history::reply(request, rest).await,
+        ["access"] if !is_post => route_access::page(request).await,
         ["routing"] => routing::page(request).await,
         ["targets", rest @ ..] => targets::reply(request, rest).await,
         ["cluster", rest @ ..] => cluster::reply(request, rest).await,

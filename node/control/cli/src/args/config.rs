@@ -120,7 +120,7 @@ pub(crate) enum ConfigCommand {
     },
 }
 
-#[derive(Debug, Clone, Args)]
+#[derive(Debug, Clone, Default, Args)]
 pub(crate) struct DocumentArgs {
     /// Files in Kong's or decK's format, YAML or JSON, or folders with such files. All files are merged into one
     /// configuration. In a folder, hidden files and files that do not end in .yaml, .yml or .json are skipped with

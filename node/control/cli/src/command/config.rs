@@ -18,13 +18,13 @@ use std::io::Write;
 use serde_json::{Value, json};
 use troop_api_types::changes::{ChangeSetState, Selection};
 use troop_declarative::{Document, LoadedFiles, Outside};
-use troop_schema::Flavor;
+use troop_schema::{Flavor, Registry};
 
 use self::apply::{Difference, apply, preview, warn_of_refusal};
 use self::file::Texts;
 use self::inventory::Inventory;
 use self::messages::warn;
-use crate::args::{ConfigCommand, KnownPlugins, Output, Tables, Target, TextFormat};
+use crate::args::{ConfigCommand, DocumentArgs, KnownPlugins, Output, Tables, Target, TextFormat};
 use crate::columns::print;
 use crate::error::CommandError;
 use crate::exit;
@@ -150,6 +150,19 @@ pub(super) fn run(
             Ok(exit::OK)
         }
     }
+}
+
+/// Reads declarative files without a cluster, for a command that needs only their entities.
+pub(super) fn read_files(
+    args: &DocumentArgs,
+    registry: &Registry,
+    errors: &mut dyn Write,
+) -> Result<Document, CommandError> {
+    let (texts, missing) = Texts::read_to_validate(args, errors)?;
+    warn(&missing, errors)?;
+    let unknown =
+        || CommandError::Inapplicable("the files cannot be read without the missing variables".to_owned());
+    texts.validate(registry)?.0.ok_or_else(unknown)
 }
 
 fn has_expressions(document: &Document) -> bool {

@@ -9,8 +9,9 @@ use crate::help::EXAMPLES;
 
 /// The commands that are exempt from these tests. Any command that is not listed counts as one that changes the
 /// configuration.
-const OTHER_COMMANDS: [&str; 39] = [
+const OTHER_COMMANDS: [&str; 40] = [
     // These commands change nothing in the cluster.
+    "access",
     "completions",
     "config diff",
     "config export",
