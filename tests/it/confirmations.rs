@@ -1,23 +1,9 @@
 //! Commands that destroy much ask first, but only in a terminal.
 
 use serde_json::json;
-use std::{fs, path::Path};
+use std::fs;
 use tempfile::TempDir;
-use troop_tests::{
-    cluster::with_cluster,
-    node::Node,
-    program::{self, Finished},
-};
-
-/// Runs a command in a terminal into which `answer` is typed.
-fn in_terminal(node: &Node, arguments: &str, answer: &str) -> Finished {
-    let (program, admin) = (program::program().display(), node.addresses().admin);
-    let mut command = program::command_of(Path::new("sh"));
-    command.arg("-c").arg(format!(
-        "echo {answer} | script --quiet --return --command '{program} {arguments} --admin {admin}' /dev/null"
-    ));
-    program::finish(command)
-}
+use troop_tests::{cluster::with_cluster, node::Node};
 
 #[test]
 fn a_node_is_removed_in_a_terminal_only_after_a_yes() {
@@ -25,10 +11,10 @@ fn a_node_is_removed_in_a_terminal_only_after_a_yes() {
         let edge = cluster.join("edge");
         let id = cluster.node(edge).id();
         let remove = format!("node remove {id}");
-        let refused = in_terminal(cluster.node(1), &remove, "n").expecting(1);
+        let refused = cluster.node(1).run_in_terminal(&remove, "n").expecting(1);
         assert!(refused.stdout.contains("[y/N]"), "{refused:?}");
         cluster.node(1).member(id).expect("it is still there");
-        in_terminal(cluster.node(1), &remove, "y").expecting(0);
+        cluster.node(1).run_in_terminal(&remove, "y").expecting(0);
         cluster.wait_left(edge);
     });
 }
@@ -43,7 +29,7 @@ fn an_apply_in_a_terminal_asks_if_it_deletes_most_of_the_configuration() {
         let file = dir.path().join("kong.json");
         let document = json!({"_format_version": "3.0", "services": services});
         fs::write(&file, document.to_string()).expect("a file");
-        in_terminal(&node, &format!("config apply {} {flags}", file.display()), "n")
+        node.run_in_terminal(&format!("config apply {} {flags}", file.display()), "n")
     };
     apply(6, "").expecting(0);
     apply(3, "").expecting(0);

@@ -36,6 +36,7 @@ mod queued_log;
 pub mod relay;
 pub mod release;
 pub mod s3;
+pub mod seeds;
 pub mod tls_server;
 
 pub use troop_test_kit::{

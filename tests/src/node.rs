@@ -159,6 +159,16 @@ impl Node {
         program::run(&[arguments, &["--admin", &admin]].concat())
     }
 
+    /// Runs a command in a terminal into which `answer` is typed.
+    pub fn run_in_terminal(&self, arguments: &str, answer: &str) -> Finished {
+        let (program, admin) = (program::program().display(), self.addresses.admin);
+        let mut command = program::command_of(Path::new("sh"));
+        command.arg("-c").arg(format!(
+        "echo {answer} | script --quiet --return --command '{program} {arguments} --admin {admin}' /dev/null"
+    ));
+        program::finish(command)
+    }
+
     /// Runs a command that needs other members, once they respond in time. Any other refusal is returned.
     #[track_caller]
     pub fn run_when_members_respond(&self, arguments: &[&str]) -> Finished {

@@ -7,10 +7,6 @@ use rand::{
     seq::{IndexedRandom, IteratorRandom},
 };
 use serde_json::{Value, json};
-use std::{
-    env,
-    time::{Duration, Instant},
-};
 
 /// The only hosts among them end in `.test`, or have one label.
 const TEXTS: [&str; 24] = [
@@ -52,15 +48,8 @@ const KEYS: [&str; 7] = [
 
 const NUMBERS: [u64; 8] = [0, 1, 2, 5, 60, 200, 404, 5_000];
 
-/// The seeds are fixed, unless `TROOP_PROPERTY_SEED` names the first one or `TROOP_PROPERTY_SECONDS` asks for as many
-/// rounds as fit into that time.
 pub(super) fn rounds(count: u64) -> impl Iterator<Item = (u64, StdRng)> {
-    let number = |name: &str| Some(env::var(name).ok()?.parse::<u64>().expect(name));
-    let first = number("TROOP_PROPERTY_SEED").unwrap_or(1);
-    let end = number("TROOP_PROPERTY_SECONDS").map(|seconds| Instant::now() + Duration::from_secs(seconds));
-    (first..)
-        .take_while(move |seed| *seed < first + count || end.is_some_and(|end| Instant::now() < end))
-        .map(|seed| (seed, StdRng::seed_from_u64(seed)))
+    troop_tests::seeds::seeds(count).map(|seed| (seed, StdRng::seed_from_u64(seed)))
 }
 
 pub(super) fn members(field: &Value) -> Vec<(&str, &Value)> {
