@@ -99,6 +99,7 @@ mod oauth2_codes;
 mod oauth2_scopes;
 mod one_route;
 mod opa;
+mod opened_access;
 mod openid_connect;
 mod plugin_chain;
 mod plugin_pairs;

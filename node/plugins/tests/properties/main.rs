@@ -3,6 +3,7 @@
 //! Everything runs in this process. The gateways reach only servers of the test, also for DNS.
 
 mod accepted;
+mod access_facts;
 mod affected;
 mod changes;
 mod credentials;
