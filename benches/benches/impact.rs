@@ -5,8 +5,12 @@ use crate::{config::TestGateway, cpu_clock::CpuClock};
 use criterion::Criterion;
 use serde_json::{Value, json};
 use std::sync::Arc;
-use troop_access::{Reader, Revoked, StoredEntities};
+use troop_access::{Proposal, Reader, Revoked, StoredEntities};
+use troop_api_types::impact::AccessChange;
+use troop_declarative::Records;
 use troop_impact::{Change, ClusterSample, ProposedChange, SampledRequest, assess};
+use troop_model::Model;
+use troop_schema::Registry;
 use troop_store::{Key, read, scan_all};
 use uuid::Uuid;
 
@@ -53,6 +57,55 @@ pub fn benches(criterion: &mut Criterion<CpuClock>) {
         criterion.bench_function(&name, |bencher| bencher.iter(evaluate));
     }
     test_gateway.close();
+    for routes in [1_000, 100_000] {
+        access(criterion, routes);
+    }
+}
+
+/// Computes what it opens that one of many protected routes loses its host. The time must not grow with their number.
+fn access(criterion: &mut Criterion<CpuClock>, routes: u128) {
+    let registry = Registry::new(
+        troop_plugins::bundled()
+            .iter()
+            .map(|plugin| plugin.schema())
+            .collect(),
+    );
+    let registry = registry.expect("the bundled plugins have distinct names");
+    let route = |at: u128, hosts: Value| {
+        json!({"protocols": ["http"], "hosts": hosts, "paths": [format!("/{at}/")]}).to_string()
+    };
+    let mut before = Model::new(registry.descriptors().clone());
+    for at in 0..routes {
+        let id = Uuid::from_u128(at);
+        let plugin = json!({"name": "key-auth", "enabled": true, "route": {"id": id}}).to_string();
+        before.apply(
+            "routes",
+            id,
+            Some(route(at, json!([format!("{at}.test")])).as_bytes()),
+            1,
+        );
+        before.apply("plugins", id, Some(plugin.as_bytes()), 1);
+    }
+    let changes = [Change {
+        entity: "routes".to_owned(),
+        id: Uuid::from_u128(7),
+        after: Some(route(7, Value::Null).into()),
+    }];
+    let compute = || {
+        let report = troop_access::compare(&Proposal {
+            registry: &registry,
+            before: &before,
+            after: &Change::applied_to(&changes, &before),
+            changes: &changes,
+            entities: &Records::new(),
+            revoked: &Revoked::default(),
+            reader: Reader::OF_EVERYTHING,
+        });
+        assert_eq!(report.access(), AccessChange::Open);
+    };
+    criterion.bench_function(&format!("impact/access, one of {routes} routes"), |bencher| {
+        bencher.iter(compute)
+    });
 }
 
 fn id_of(route: &Value) -> Uuid {
