@@ -57,6 +57,7 @@ impl<'a> Protections<'a> {
                 );
             }
         }
+        found.extend(self.passed_on(from, to));
         found.extend(self.reordered(from, to));
         found.extend(self.of_clients(from, to));
         found.extend(of_filters(from, to));
@@ -106,6 +107,33 @@ impl<'a> Protections<'a> {
             )));
         }
         found.into_iter().map(|one| one.by(&new.name)).collect()
+    }
+
+    /// Reports an authentication plugin that may pass other headers on to a second one, for example because it no longer
+    /// hides the credentials that both of them read.
+    fn passed_on(&self, from: &Gate<'_>, to: &Gate<'_>) -> Option<Widening> {
+        let proposal = self.sides.proposal;
+        let logins = to
+            .plugins
+            .values()
+            .filter(|plugin| plugin.effect == Effect::Authenticates);
+        logins.clone().nth(1)?;
+        let is_changed = |new: &&&Plugin| {
+            let old = from
+                .plugins
+                .get(new.name.as_str())
+                .filter(|old| !std::ptr::eq(**old, **new));
+            old.is_some_and(|old| {
+                difference(proposal.after, old, new, !proposal.reader.sees_secrets).has_others
+            })
+        };
+        let name = &logins.clone().find(is_changed)?.name;
+        Some(
+            Widening::wider(format!(
+                "may admit other clients, because {name} passes other requests on to a second login"
+            ))
+            .by(name),
+        )
     }
 
     fn differences(&self, old: &Plugin, new: &Plugin) -> Vec<Widening> {
