@@ -74,6 +74,8 @@ mod listeners;
 mod listeners_tls;
 #[path = "it/mirrors.rs"]
 mod mirrors;
+#[path = "it/never_indexed.rs"]
+mod never_indexed;
 #[path = "it/origin.rs"]
 mod origin;
 #[path = "it/passive_health_checks.rs"]
