@@ -1,6 +1,7 @@
 //! Listening sockets that a supervisor passes to the node, as systemd does.
 
 use rustix::fs::OFlags;
+use serde_json::json;
 use std::{
     fs::{self, File, Permissions},
     net::{TcpListener, UdpSocket},
@@ -11,11 +12,14 @@ use std::{
     process::{Child, Stdio},
 };
 use tempfile::NamedTempFile;
+use tokio::runtime::Runtime;
+use troop_test_kit::http3::{Http3Client, endpoint};
 use troop_tests::{
     deadline::{DEADLINE, eventually},
     node::Node,
     permits::ProcessPermits,
     ports, program,
+    tls_files::TlsFiles,
     wire::Request,
 };
 
@@ -110,5 +114,36 @@ fn an_admin_socket_that_every_user_may_use_is_refused() {
     for (mode, logged) in [(0o666, "SocketMode=0600"), (0o600, "the admin API listens")] {
         fs::set_permissions(&path, Permissions::from_mode(mode)).expect("our own file");
         Activated::start(&node, &socket).wait_logged(logged);
+    }
+}
+
+#[test]
+fn one_dual_stack_socket_serves_the_entries_of_both_families() {
+    let (_permit, address, files) = (ProcessPermits::take(1), ports::free(), TlsFiles::make());
+    let port = address.port();
+    let node = Node::new(
+        "alone",
+        &[(
+            "proxy_listen",
+            &format!("0.0.0.0:{port} ssl quic, [::]:{port} ssl quic"),
+        )],
+    );
+    let socket = UdpSocket::bind(("::", port)).expect("a free port");
+    let running = Activated::start(&node, &socket);
+    running.wait_logged("the cluster has a leader");
+    files.add("own", "a.test");
+    let certificate =
+        json!({"cert": files.read("own.pem"), "key": files.read("own.key"), "snis": ["a.test"]});
+    node.admin().create("/certificates", &certificate);
+
+    let runtime = Runtime::new().expect("a runtime");
+    let fetch = |tls| async move {
+        let client = Http3Client::connect(endpoint(tls), address, "a.test")
+            .await
+            .expect("a handshake");
+        client.send(&Request::get("/")).await.expect("a response").status
+    };
+    for client in Vec::from_iter((0..80).map(|_| runtime.spawn(fetch(files.client_config())))) {
+        assert_eq!(runtime.block_on(client).expect("a client"), 404);
     }
 }

@@ -32,6 +32,7 @@ use crate::{
 };
 use control::WorkerControl;
 use std::{
+    collections::HashSet,
     io,
     net::SocketAddr,
     sync::{
@@ -476,6 +477,9 @@ fn bind(
         files: Vec::new(),
     };
     let mut sockets: Vec<WorkerSockets> = (0..workers).map(|_| WorkerSockets::default()).collect();
+    // One dual-stack socket from systemd serves both `0.0.0.0` and `[::]`. It must have only one reader, because a
+    // client's datagrams would otherwise be split between two.
+    let mut udp_addresses = HashSet::new();
     for wanted in &options.listeners {
         let (bound, shared, file) = listen(wanted, workers)?;
         if let Some(address) = bound.address.ip().filter(|_| wanted.quic) {
@@ -483,9 +487,11 @@ fn bind(
                 address: address.into(),
                 source: problem.into(),
             })?;
-            let (_, shared) = bind_udp(address, wanted.ipv6_only, workers)?;
-            for (worker, socket) in sockets.iter_mut().zip(shared) {
-                worker.quic.push(socket);
+            let (bound, shared) = bind_udp(address, wanted.ipv6_only, workers)?;
+            if udp_addresses.insert(bound) {
+                for (worker, socket) in sockets.iter_mut().zip(shared) {
+                    worker.quic.push(socket);
+                }
             }
         }
         addresses.addresses.push(bound);
@@ -497,8 +503,10 @@ fn bind(
     for wanted in &options.datagrams {
         let (bound, shared) = bind_udp(*wanted, true, workers)?;
         addresses.datagrams.push(bound);
-        for (worker, socket) in sockets.iter_mut().zip(shared) {
-            worker.datagrams.push(socket);
+        if udp_addresses.insert(bound) {
+            for (worker, socket) in sockets.iter_mut().zip(shared) {
+                worker.datagrams.push(socket);
+            }
         }
     }
     Ok((addresses, sockets))
