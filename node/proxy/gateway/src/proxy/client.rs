@@ -79,7 +79,7 @@ pub(crate) struct Client {
     scheme: Scheme,
     /// Whether this value represents one stream of an HTTP/2 or HTTP/3 connection.
     pub is_stream: bool,
-    /// Whether responses advertise HTTP/3, because this TCP connection's port also serves HTTP/3.
+    /// Whether the connection's port serves HTTP/3, so that the gateway decides about `Alt-Svc`.
     pub announces_http3: bool,
     /// The connection's sequence number since the node started.
     pub number: u64,

@@ -259,7 +259,8 @@ impl QuicPort {
                 || self.tls.is_asked_by_a_source(number),
             certificates: Vec::new(),
         };
-        let client = Client::new(Rc::clone(worker), source, Some(local), Some(tls), number);
+        let mut client = Client::new(Rc::clone(worker), source, Some(local), Some(tls), number);
+        client.announces_http3 = true;
         Some(match on_port {
             Some((_, settings, connection)) => client.on_port(settings, connection),
             None => client,

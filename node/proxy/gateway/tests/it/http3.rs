@@ -297,3 +297,12 @@ async fn a_connection_ends_when_it_is_idle_or_has_had_its_requests() {
         harness.close().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_alternatives_of_a_service_do_not_reach_clients_of_http3() {
+    let (harness, _origin) = gateway(1, Limits::default()).await;
+    let client = client(harness.address()).await;
+    let response = client.send(&Request::get("/alternative")).await.unwrap();
+    assert_eq!((response.status, response.header("alt-svc")), (200, None));
+    harness.close().await;
+}

@@ -142,6 +142,7 @@ fn respond(mut stream: &TcpStream, path: &str, echo: &str) -> Result<bool> {
         "hints" => format!(
             "HTTP/1.1 103 Early Hints\r\nLink: </x>\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n{echo}"
         ),
+        "alternative" => "HTTP/1.1 200 OK\r\nAlt-Svc: h3=\":1\"\r\nContent-Length: 0\r\n\r\n".to_owned(),
         "plain" => {
             format!("HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: {length}\r\n\r\n{echo}")
         }

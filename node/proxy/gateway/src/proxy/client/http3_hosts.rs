@@ -4,6 +4,7 @@
 //! 421 over HTTP/3, after which browsers retry the request over TCP (RFC 9110 §15.5.20).
 
 use crate::proxy::client::Client;
+use http::Version;
 use troop_compiled::{CompiledConfig, PortNumber};
 use troop_http::{ClientRequest, HeaderTable, host::split_host};
 use troop_plugin_api::Head as _;
@@ -39,11 +40,14 @@ pub(crate) fn is_served(config: &CompiledConfig, client: &Client, host: &str) ->
     config.certificate_requests.find(name, Some(host)).is_none()
 }
 
-/// Advertises HTTP/3 in `Alt-Svc` if it is available for the requested host. Any `Alt-Svc` from the upstream is
-/// removed, because it refers to the upstream's ports.
+/// Advertises HTTP/3 in `Alt-Svc` if it is available for the requested host and not yet in use. Any `Alt-Svc` from the
+/// upstream is removed, because it refers to the upstream's ports.
 #[inline(never)]
 pub(crate) fn announce(client: &Client, request: &ClientRequest, headers: &mut HeaderTable) {
     headers.remove(ALT_SVC);
+    if request.version == Version::HTTP_3 {
+        return;
+    }
     let host = request
         .first("host")
         .and_then(|host| client.cache.hosts.check(host));
