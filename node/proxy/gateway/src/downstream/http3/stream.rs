@@ -27,7 +27,6 @@ use std::{
     task::Poll,
 };
 use troop_http::{ClientRequest, ConnectionState, HeaderTable};
-use troop_stdx::budget::UNCHARGED_MAX_BYTES;
 
 /// A shared request body, or `None` if the request has no body. When the last reference is dropped, the client is told
 /// to stop sending.
@@ -139,9 +138,7 @@ async fn read_request(
     if is_empty.await {
         return Ok((head, declared, None));
     }
-    if declared.is_none_or(|bytes| bytes > UNCHARGED_MAX_BYTES as u64) {
-        body.upload = Some(transport.windows.open_upload());
-    }
+    body.upload = Some(transport.windows.open_upload(declared));
     Ok((head, declared, Some(Rc::new(RefCell::new(body)))))
 }
 
