@@ -47,14 +47,20 @@ fn charged_bytes(harness: &TestGateway) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_frame_that_declares_a_gigabyte_ends_the_connection_before_its_payload() {
+async fn a_frame_that_declares_a_gigabyte_is_refused_before_its_payload() {
     let (harness, _origin) = gateway(1, Limits::default()).await;
     let trailers = [head("POST", "/"), frame_head(HEADERS, GIGABYTE)].concat();
-    for start in [frame_head(HEADERS, GIGABYTE), trailers] {
-        let client = client(harness.address()).await;
-        let (mut send, _receive) = client.quic.open_bi().await.unwrap();
+    // On a request stream, the frame ends only its own request.
+    let client = client(harness.address()).await;
+    for (start, status) in [(frame_head(HEADERS, GIGABYTE), b"431"), (trailers, b"400")] {
+        let (mut send, mut receive) = client.quic.open_bi().await.unwrap();
         send.write_all(&start).await.unwrap();
-        assert_eq!(client.closed().await, EXCESSIVE_LOAD);
+        let response = receive.read_to_end(4_096).await.unwrap();
+        assert!(
+            response.windows(3).take(10).any(|bytes| bytes == status),
+            "{response:?}"
+        );
+        assert_eq!(client.send(&Request::get("/")).await.unwrap().status, 200);
     }
     // A careless reader would take the second payload for a GOAWAY and the head of an unknown frame.
     let hidden = [

@@ -35,6 +35,8 @@ pub(crate) enum Frame {
     /// A piece of a body, or of a stream that does not use frames. An empty piece marks the start of a DATA frame.
     Data(Bytes),
     Headers(BytesMut),
+    /// A HEADERS frame that exceeds the limit. Its payload is discarded, which fails only its own request.
+    HeadersTooLarge,
     /// The identifiers in a SETTINGS frame. The values are dropped, because none of them changes what this server
     /// sends.
     Settings(Vec<u64>),
@@ -147,12 +149,13 @@ impl FrameReader {
         };
         let (head_bytes, has_payload) = (self.input.len() - rest.len(), rest.len() as u64 >= length);
         let max_bytes = match kind {
-            HEADERS => self.headers_max_bytes,
+            HEADERS if length <= self.headers_max_bytes as u64 => self.headers_max_bytes,
             SETTINGS | CANCEL_PUSH | GOAWAY | MAX_PUSH_ID => CONTROL_FRAME_MAX_BYTES,
             _ if FORBIDDEN.contains(&kind) => return Err(Violation::UnexpectedFrame),
             _ => {
                 let (payload, frame): (fn(u64) -> Expected, _) = match kind {
                     DATA => (Expected::Data, Frame::Data(Bytes::new())),
+                    HEADERS => (Expected::Skipped, Frame::HeadersTooLarge),
                     _ => (Expected::Skipped, Frame::Unknown),
                 };
                 self.input.advance(head_bytes);

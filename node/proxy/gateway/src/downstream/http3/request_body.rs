@@ -69,6 +69,7 @@ impl Http3Body {
                 };
                 self.trailers = allowed_trailers(fields)?;
             }
+            Some(Frame::HeadersTooLarge) if self.part == Part::Data => return Err(RequestBodyError::Broken),
             Some(Frame::Unknown) => {}
             Some(_) => return Err(self.refuse(Violation::UnexpectedFrame)),
             None if self.left.is_some_and(|left| left > 0) => return Err(RequestBodyError::Broken),

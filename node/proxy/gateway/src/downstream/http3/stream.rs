@@ -98,6 +98,7 @@ async fn read_request(
             Some(Frame::Headers(section)) => {
                 break request_head::read_head(&section, transport.section_max_bytes);
             }
+            Some(Frame::HeadersTooLarge) => break Err(SectionError::TooLarge),
             Some(Frame::Unknown) => {}
             Some(_) => return Err(transport.refuse(Violation::UnexpectedFrame)),
             None => {
