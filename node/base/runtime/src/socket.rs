@@ -1,11 +1,14 @@
 //! An accepted connection, over TCP or a unix socket.
 //! Tokio can peek only at TCP sockets, so for unix sockets the system call is made here.
 
-use rustix::net::{RecvFlags, SendFlags, Shutdown};
+use rustix::{
+    event::{PollFd, PollFlags, Timespec},
+    net::{RecvFlags, SendFlags, Shutdown},
+};
 use std::{
     io,
     net::SocketAddr,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 use tokio::{
     io::Interest,
@@ -70,6 +73,37 @@ impl Socket {
             Socket::Tcp(stream) => stream.poll_read_ready(cx),
             Socket::Unix(stream) => stream.poll_read_ready(cx),
         }
+    }
+
+    /// Becomes ready when the kernel has at most `bytes` left to send, or the connection is broken. From then on, the
+    /// socket accepts more data only below that mark, so call this only after the last large write.
+    ///
+    /// A socket is writable only while its unsent bytes are below `TCP_NOTSENT_LOWAT`. Unlike asking for the length of
+    /// the queue, this wakes the task, and needs no unsafe code.
+    pub fn poll_unsent_at_most(&self, bytes: u32, cx: &mut Context<'_>) -> Poll<()> {
+        let Socket::Tcp(stream) = self else {
+            return Poll::Ready(());
+        };
+        // Linux reports a socket as writable below half of the mark.
+        let mark = bytes.saturating_mul(2).saturating_add(1);
+        if socket2::SockRef::from(stream)
+            .set_tcp_notsent_lowat(mark)
+            .is_err()
+        {
+            return Poll::Ready(());
+        }
+        let check = || {
+            let mut polled = [PollFd::new(stream, PollFlags::OUT)];
+            match rustix::event::poll(&mut polled, Some(&Timespec::default())) {
+                Ok(0) => Err(io::Error::from(io::ErrorKind::WouldBlock)),
+                _ => Ok(()),
+            }
+        };
+        // The runtime remembers an earlier readiness, which only a failed attempt clears.
+        while check().is_err() && ready!(stream.poll_write_ready(cx)).is_ok() {
+            _ = stream.try_io(Interest::WRITABLE, check);
+        }
+        Poll::Ready(())
     }
 
     /// Reads the data that is available.
@@ -138,6 +172,24 @@ mod tests {
         let mut bytes = [0; 5];
         far.read_exact(&mut bytes).await.expect("the last bytes");
         assert_eq!(&bytes, b"hello");
+    }
+
+    #[tokio::test]
+    async fn unsent_bytes_are_reported_until_the_peer_has_taken_them() {
+        let (near, mut far) = tcp_pair().await;
+        let sent = || std::future::poll_fn(|cx| near.poll_unsent_at_most(0, cx));
+        if let Socket::Tcp(stream) = &near {
+            stream.writable().await.expect("a socket");
+        }
+        let mut written = 0;
+        while let Ok(count) = near.try_write(&[0; 16 << 10]) {
+            written += count;
+        }
+        let mut cx = Context::from_waker(std::task::Waker::noop());
+        assert!(near.poll_unsent_at_most(0, &mut cx).is_pending());
+        let mut bytes = vec![0; written];
+        let ((), read) = tokio::join!(sent(), far.read_exact(&mut bytes));
+        assert_eq!(read.expect("the bytes"), written);
     }
 
     #[tokio::test]
