@@ -24,6 +24,8 @@ mod body_memory;
 mod certificates;
 #[path = "it/client_limits.rs"]
 mod client_limits;
+#[path = "it/closing.rs"]
+mod closing;
 #[path = "it/compression.rs"]
 mod compression;
 #[path = "it/content_types.rs"]

@@ -15,9 +15,13 @@ impl ClientIo {
     /// Makes the socket send a TCP reset when the stream is dropped. After an orderly close, the kernel would keep the
     /// undelivered data, perhaps megabytes, until the client has read it or minutes have passed.
     pub fn reset_on_drop(&self) {
+        self.socket().reset_on_drop();
+    }
+
+    pub fn socket(&self) -> &Socket {
         match self {
-            ClientIo::Plain(socket) => socket.reset_on_drop(),
-            ClientIo::Tls(stream) => stream.get_ref().0.reset_on_drop(),
+            ClientIo::Plain(socket) => socket,
+            ClientIo::Tls(stream) => stream.get_ref().0,
         }
     }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod connection;
 mod flow_control;
+mod goaway;
 mod io;
 mod keep_alive;
 mod request_body;

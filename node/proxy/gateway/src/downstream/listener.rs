@@ -23,7 +23,7 @@ use troop_stdx::ListenAddr;
 ///
 /// In paired measurements on loopback with 64 MiB responses at 900 MB/s, this limit had no visible cost (1.07 and 1.00
 /// times the throughput without a limit), while a quarter of it cost 10 to 20 %. At 100 MB/s neither value had a cost.
-const UNSENT_MAX_BYTES: u32 = 512 * 1024;
+pub(super) const UNSENT_MAX_BYTES: u32 = 512 * 1024;
 
 /// The TCP keepalive settings for client connections. They detect clients that have vanished, such as phones with a
 /// WebSocket. They also keep load balancers from dropping idle connections, which Azure's does after four minutes and

@@ -5,16 +5,22 @@
 
 use crate::{downstream::stream_resets::ResetPace, proxy::client::Client};
 use std::{
-    cell::Cell,
+    cell::{Cell, RefCell},
     pin::Pin,
     rc::{Rc, Weak},
-    task::{Context, Poll},
+    task::{Context, Poll, Waker},
     time::Duration,
 };
 use troop_http::ConnectionState;
 
-/// How long a client may take to close after `GOAWAY`.
+/// How long a client may take to close after `GOAWAY`, once it has had the time to read its responses.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The speed of the slowest line for which a closing connection waits although the client is silent, which is 16 KB/s.
+const SLOWEST_BYTES_PER_MS: u64 = 16;
+/// How much can wait in the buffers of a client. This is the largest receive buffer of Linux, and the largest stream
+/// window of Chromium and quic-go.
+const UNREAD_MAX_BYTES: u64 = 6 << 20;
 
 /// The codec itself rejects request heads that exceed the configured limit by this factor. A head between the two
 /// limits is rejected like any other invalid request, with an error status and a log entry.
@@ -29,9 +35,16 @@ pub(super) struct MultiplexedConnection {
     last_progress_ms: Cell<u64>,
     /// The total number of bytes that streams have sent after being blocked by the client.
     contended_bytes: Cell<u64>,
+    /// When a client on the slowest line will have read all that the streams have sent.
+    read_at_ms: Cell<u64>,
+    /// The idle timeout, if it is not the configured one.
+    short_idle_timeout: Cell<Option<Duration>>,
     /// Whether a stalled stream was reset while no other stream of this connection made progress.
     stalled: Cell<bool>,
-    /// Whether `GOAWAY` has been sent.
+    is_paused: Cell<bool>,
+    /// The tasks of the streams that were woken during a pause.
+    paused: RefCell<Vec<Waker>>,
+    /// Whether the connection has begun to close.
     closing: Cell<bool>,
 }
 
@@ -64,7 +77,11 @@ impl MultiplexedConnection {
             resets: ResetPace::new(&client.worker.options.limits),
             last_progress_ms: Cell::new(client.timer.running_ms()),
             contended_bytes: Cell::new(0),
+            read_at_ms: Cell::new(0),
+            short_idle_timeout: Cell::new(None),
             stalled: Cell::new(false),
+            is_paused: Cell::new(false),
+            paused: RefCell::default(),
             closing: Cell::new(false),
             client,
         })
@@ -87,14 +104,61 @@ impl MultiplexedConnection {
         begins
     }
 
+    pub fn open_streams(&self) -> u64 {
+        self.open.get()
+    }
+
+    /// Stops all streams until [`resume`](Self::resume) is called.
+    pub fn pause(&self) {
+        self.is_paused.set(true);
+    }
+
+    pub fn resume(&self) {
+        self.is_paused.set(false);
+        self.paused.take().into_iter().for_each(Waker::wake);
+    }
+
+    #[cold]
+    fn wake_after_pause(&self, waker: &Waker) {
+        let mut paused = self.paused.borrow_mut();
+        if !paused.iter().any(|known| known.will_wake(waker)) {
+            paused.push(waker.clone());
+        }
+    }
+
+    /// Sends `GOAWAY` as soon as the connection has had no stream for `timeout`.
+    pub fn close_when_idle_for(&self, timeout: Duration) {
+        self.short_idle_timeout.set(Some(timeout));
+        self.set_idle_timeout();
+    }
+
+    /// Returns how long a slow client may still need to read what it has been sent. Neither protocol tells that: data
+    /// that has been acknowledged may still wait in a load balancer or in the client, and is lost if the connection ends.
+    pub fn unread_time(&self) -> Duration {
+        Duration::from_millis(self.read_at_ms.get().saturating_sub(self.client.timer.now_ms()))
+    }
+
+    /// Returns how long ago a slow client that never paused finished reading, or `None` if it had nothing to read.
+    pub fn time_since_read(&self) -> Option<Duration> {
+        let since_ms = self.client.timer.now_ms().saturating_sub(self.read_at_ms.get());
+        (self.client.requests.get() > 0).then(|| Duration::from_millis(since_ms))
+    }
+
+    fn count_sent(&self, bytes: u64) {
+        let now_ms = self.client.timer.now_ms();
+        let read_at_ms = self.read_at_ms.get().max(now_ms) + bytes / SLOWEST_BYTES_PER_MS;
+        self.read_at_ms
+            .set(read_at_ms.min(now_ms + UNREAD_MAX_BYTES / SLOWEST_BYTES_PER_MS));
+    }
+
     /// Starts the idle timeout if no stream is open.
     fn set_idle_timeout(&self) {
-        let timeout = if self.closing.get() {
-            CLOSE_TIMEOUT
-        } else {
-            self.client.worker.options.limits.idle_timeout
-        };
         if self.open.get() == 0 {
+            let configured = self.client.worker.options.limits.idle_timeout;
+            let timeout = match self.closing.get() {
+                true => CLOSE_TIMEOUT + self.unread_time(),
+                false => self.short_idle_timeout.get().unwrap_or(configured),
+            };
             self.client.timer.wait(ConnectionState::Idle, timeout);
         }
     }
@@ -136,8 +200,12 @@ impl MultiplexedConnection {
             tracing::debug!(client = %self.client.address_text, "client resets too many streams (rapid reset)");
             return true;
         }
-        // Abort if the socket accepts no data, or if the client has not closed in time after `GOAWAY`.
-        self.client.timer.is_stalled() || (self.closing.get() && self.is_overdue())
+        self.client.timer.is_stalled()
+    }
+
+    /// Whether the last stream has ended, and the client has not closed in time after `GOAWAY`.
+    pub fn has_waited_for_close(&self) -> bool {
+        self.closing.get() && self.is_overdue()
     }
 }
 
@@ -170,6 +238,7 @@ impl<F> StreamFuture<F> {
     /// this stream was not waiting for the client.
     fn take_sibling_bytes(&mut self) -> u64 {
         let (contended, sent_bytes) = (&self.hold.0.contended_bytes, self.stream.newly_sent_bytes.take());
+        self.hold.0.count_sent(sent_bytes);
         let since = self.waits_since.take();
         since.map_or(0, |since| contended.replace(contended.get() + sent_bytes) - since)
     }
@@ -202,6 +271,10 @@ impl<F: Future> Future for StreamFuture<F> {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        if self.hold.0.is_paused.get() {
+            self.hold.0.wake_after_pause(cx.waker());
+            return Poll::Pending;
+        }
         self.stream.timer.register_waker(cx);
         let polled = self.task.as_mut().poll(cx);
         let sibling_bytes = self.take_sibling_bytes();

@@ -376,8 +376,7 @@ impl Client {
         self.set_counted_state(CountedState::Writing);
     }
 
-    /// Ends the current request and starts the idle timeout. Over HTTP/2, a part of the response may still be in the
-    /// codec's buffer.
+    /// Ends the current request and starts the idle timeout. A part of the response may still wait for the socket.
     pub fn response_ended(&self) {
         self.end_wait();
         self.share.take();

@@ -272,7 +272,13 @@ async fn a_graceful_stop_finishes_open_requests_and_refuses_new_connections() {
     assert!(matches!(refused, Ok(Err(ConnectionError::ConnectionClosed(_)))));
     upload.send_data(Bytes::from("b")).await.unwrap();
     upload.finish().await.unwrap();
-    let (response, cut) = tokio::join!(receive(&mut upload), harness.drain_and_close());
+    let finishing = async {
+        let response = receive(&mut upload).await;
+        // The gateway cannot tell when the client has read the response, until the client closes.
+        busy.quic.close(0x100_u32.into(), b"");
+        response
+    };
+    let (response, cut) = tokio::join!(finishing, harness.drain_and_close());
     assert_eq!(
         (response.unwrap().body.len(), cut, origin.hits()),
         (1 << 20, 0, 2)

@@ -5,10 +5,13 @@ use crate::{
     downstream::{
         client_io::ClientIo,
         http1::{
-            close_reason::CloseReason, connection::Http1Connection, io::Http1Io, response::set_length,
+            close_reason::CloseReason,
+            connection::Http1Connection,
+            io::Http1Io,
+            response::{is_small, set_length},
             response_head::write_head,
         },
-        lingering::linger,
+        lingering::{self, LastInput},
         tunnel,
     },
     proxy::{
@@ -19,7 +22,7 @@ use crate::{
 };
 use futures_util::future::LocalBoxFuture;
 use std::{future::poll_fn, rc::Rc, time::Duration};
-use tokio::io::AsyncWriteExt;
+use tokio::{io::AsyncWriteExt, time::timeout};
 use troop_http::{AcceptedFormat, ProxyError};
 
 /// How long a client may take to read the last response.
@@ -57,20 +60,22 @@ async fn shut_down(client: Rc<Client>, mut io: Http1Io, reason: CloseReason, has
         write_error(&client, &mut io, error);
     }
     let may_be_sending = error.is_some() || has_unread_body || !io.input.is_empty();
-    // For a plain TCP client that has stopped sending, closing the socket has the same effect as a shutdown.
-    let needs_shutdown = may_be_sending || matches!(io.stream, ClientIo::Tls(_));
-    let closing = async {
-        poll_fn(|cx| io.poll_flush(&client, cx)).await?;
-        if needs_shutdown {
-            io.stream.shutdown().await
-        } else {
-            Ok(())
-        }
-    };
     // Errors are ignored: the connection ends in any case.
-    let closed = tokio::time::timeout(CLOSE_TIMEOUT, closing).await;
-    if matches!(closed, Ok(Ok(()))) && may_be_sending {
-        linger(&client.worker, &mut io.stream).await;
+    let flushed = timeout(CLOSE_TIMEOUT, poll_fn(|cx| io.poll_flush(&client, cx))).await;
+    if !matches!(flushed, Ok(Ok(()))) {
+        return;
+    }
+    if may_be_sending || !is_small(&client) {
+        let expected = match may_be_sending {
+            true => LastInput::Expected {
+                unread: Duration::ZERO,
+            },
+            false => LastInput::Unexpected,
+        };
+        Box::pin(lingering::close(&client.worker, &mut io.stream, expected)).await;
+    } else if let ClientIo::Tls(stream) = &mut io.stream {
+        // Without TLS, closing the socket has the same effect as a shutdown.
+        _ = timeout(CLOSE_TIMEOUT, stream.shutdown()).await;
     }
 }
 

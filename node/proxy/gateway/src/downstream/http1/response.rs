@@ -8,6 +8,7 @@ use crate::{
         connection::Http1Connection,
         response_head::{write_head, write_interim},
     },
+    proxy::client::Client,
     proxy::respond::{
         client_response::ClientResponse, response_body::ResponseBody, response_headers::AfterResponse,
     },
@@ -29,6 +30,12 @@ const COLLECTED_MAX_BYTES: usize = 16 * 1024;
 
 /// If less than this is left of a body, it is copied instead of spliced, because `splice` gains little on so few pages.
 const SPLICE_MIN_BYTES: u64 = 32 * 1024;
+
+/// Whether so little of the current response has been written that the kernel sends it at once, which is about as much
+/// as TCP's initial congestion window.
+pub(super) fn is_small(client: &Client) -> bool {
+    client.min_rate.bytes() <= 16 * 1024
+}
 
 /// Appends the response head, preceded by any pending interim responses, to the output buffer.
 fn queue_head(connection: &Http1Connection, response: &mut ClientResponse) {
@@ -165,7 +172,7 @@ impl ResponseSender {
         if self.is_last && !self.is_broken {
             self.is_last = false;
             let mut io = connection.io();
-            if io.has_output() {
+            if io.has_output() && is_small(connection.client()) {
                 io.write_last(connection.client());
             }
         }

@@ -6,7 +6,8 @@
 use crate::{
     downstream::{
         client_io::ClientIo,
-        http2::{io::Http2Io, keep_alive::KeepAlive, stream},
+        http2::{goaway::GoAway, io::Http2Io, keep_alive::KeepAlive, stream},
+        lingering::{self, LastInput},
         multiplexed::{HEAD_FACTOR, MultiplexedConnection},
     },
     proxy::{
@@ -56,44 +57,94 @@ pub(crate) fn serve_connection(mut client: Client, stream: ClientIo) -> impl Fut
         flushed,
     };
     async move {
-        if let Err(error) = connection.serve().await {
-            let client = &connection.streams.client;
-            tracing::debug!(client = %client.address_text, %error, "client connection failed");
-            // The codec has ended the connection because it could not read what the client sent.
-            if error.is_go_away() && error.is_library() {
-                log_unreadable_request(client, Version::HTTP_2);
-            }
-        }
+        let ending = connection
+            .serve()
+            .await
+            .unwrap_or_else(|error| connection.failed(&error));
+        Box::pin(connection.close(ending)).await;
     }
 }
 
+/// The state in which the codec has left the connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ending {
+    /// The codec has written its last frame.
+    Flushed,
+    /// The codec has written its last frame, to a client that did not acknowledge a PING.
+    Unresponsive,
+    /// The socket has failed, or the client has exceeded a limit.
+    Aborted,
+}
+
 impl Http2Connection {
-    async fn serve(&self) -> Result<(), h2::Error> {
+    async fn serve(&self) -> Result<Ending, h2::Error> {
         let mut is_to_close = false;
         let handshake = {
             let mut handshake = Box::pin(self.builder().handshake(self.io.clone()));
             poll_fn(|cx| {
                 is_to_close |= self.streams.begins_to_close();
+                if self.streams.has_waited_for_close() {
+                    return Poll::Ready(None);
+                }
                 let polled = Pin::new(&mut handshake).poll(cx);
                 self.after_codec(polled, cx)
             })
             .await
         };
         let Some(mut codec) = handshake.transpose()? else {
-            return Ok(());
+            return Ok(Ending::Aborted);
         };
         let mut keep_alive = KeepAlive::new(codec.ping_pong(), &self.streams.client);
+        let (mut ending, mut goaway) = (Ending::Flushed, GoAway::default());
         let ended = poll_fn(|cx| {
-            if std::mem::take(&mut is_to_close) || self.streams.begins_to_close() {
+            let has_expired = keep_alive.has_just_expired(&self.streams, &self.io, cx);
+            if std::mem::take(&mut is_to_close) || goaway.is_due(&self.streams, &self.io, &mut keep_alive, cx)
+            {
                 codec.graceful_shutdown();
             }
-            if keep_alive.has_just_expired(&self.streams.client, &self.io, cx) {
+            if has_expired {
+                ending = Ending::Unresponsive;
+                codec.abrupt_shutdown(Reason::NO_ERROR);
+            } else if self.streams.has_waited_for_close() && !self.flushed.is_blocked() {
+                // This last `GOAWAY` tells the client that it may retry the requests that it has sent meanwhile.
                 codec.abrupt_shutdown(Reason::NO_ERROR);
             }
             let polled = self.poll_streams(&mut codec, cx);
             self.after_codec(polled, cx)
         });
-        ended.await.unwrap_or(Ok(()))
+        Ok(ended.await.transpose()?.map_or(Ending::Aborted, |()| ending))
+    }
+
+    fn failed(&self, error: &h2::Error) -> Ending {
+        let client = &self.streams.client;
+        tracing::debug!(client = %client.address_text, %error, "client connection failed");
+        // The codec has ended the connection because it could not read what the client sent.
+        if error.is_go_away() && error.is_library() {
+            log_unreadable_request(client, Version::HTTP_2);
+        }
+        if error.is_io() {
+            Ending::Aborted
+        } else {
+            Ending::Flushed
+        }
+    }
+
+    async fn close(self, ending: Ending) {
+        // Streams that still pause must notice that their connection has ended.
+        self.streams.resume();
+        let (client, Some(mut stream)) = (&self.streams.client, self.io.into_stream()) else {
+            return;
+        };
+        let expected = match ending {
+            Ending::Aborted if client.timer.is_stalled() => return stream.reset_on_drop(),
+            Ending::Aborted => return,
+            Ending::Unresponsive => LastInput::Unexpected,
+            // A client returns window for as long as it reads.
+            Ending::Flushed => LastInput::Expected {
+                unread: self.streams.unread_time(),
+            },
+        };
+        lingering::close(&client.worker, &mut stream, expected).await;
     }
 
     fn poll_streams(

@@ -73,6 +73,15 @@ impl Http2Io {
         self.0.borrow().last_read_ms
     }
 
+    pub fn is_blocked(&self) -> bool {
+        self.0.borrow().flushed.is_blocked()
+    }
+
+    /// Returns the socket, unless the codec still exists.
+    pub fn into_stream(self) -> Option<ClientIo> {
+        Some(Rc::into_inner(self.0)?.into_inner().stream)
+    }
+
     /// Writes and flushes the batched bytes. Call this after each poll of the codec.
     pub fn poll_send(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut socket = self.0.borrow_mut();
@@ -192,17 +201,9 @@ impl AsyncWrite for Http2Io {
         socket.poll_flush(cx)
     }
 
+    /// Only flushes, because the socket is closed after the codec has ended, when the client has received everything.
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        ready!(self.poll_send(cx))?;
-        Pin::new(&mut self.0.borrow_mut().stream).poll_shutdown(cx)
-    }
-}
-
-impl Drop for Http2Socket {
-    fn drop(&mut self) {
-        if self.client.timer.is_stalled() {
-            self.stream.reset_on_drop();
-        }
+        self.poll_send(cx)
     }
 }
 

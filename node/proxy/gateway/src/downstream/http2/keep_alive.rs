@@ -1,7 +1,11 @@
 //! Detects dead clients on idle HTTP/2 connections. A gRPC call may be silent for hours, so silence alone never closes
-//! a connection, but an unacknowledged PING does.
+//! a connection, but an unacknowledged PING does. A PING waits behind the responses that were sent before it, so its
+//! timeout begins only when a slow client can have read those.
 
-use crate::{downstream::http2::io::Http2Io, proxy::client::Client};
+use crate::{
+    downstream::{http2::io::Http2Io, multiplexed::MultiplexedConnection},
+    proxy::client::Client,
+};
 use h2::{Ping, PingPong};
 use std::{pin::Pin, task::Context, time::Duration};
 use tokio::time::{Instant, Sleep, sleep};
@@ -22,32 +26,58 @@ impl KeepAlive {
         }
     }
 
+    pub fn awaits_pong(&self) -> bool {
+        self.awaits_pong
+    }
+
+    /// Sends a PING, unless the last one has not been acknowledged yet.
+    pub fn ping_now(&mut self, streams: &MultiplexedConnection) {
+        if let Some(pings) = self.pings.as_mut().filter(|_| !self.awaits_pong) {
+            // Sending fails only if the connection has ended, which the codec reports anyway.
+            _ = pings.send_ping(Ping::opaque());
+            self.awaits_pong = true;
+            self.wait_for_pong(streams);
+        }
+    }
+
+    fn wait_for_pong(&mut self, streams: &MultiplexedConnection) {
+        let timeout = streams.client.worker.options.limits.http2_ping_timeout;
+        self.timer
+            .as_mut()
+            .reset(Instant::now() + timeout + streams.unread_time());
+    }
+
     /// Sends a PING when one is due, and returns true once when its acknowledgement is overdue. Call this before each
     /// poll of the codec.
-    pub fn has_just_expired(&mut self, client: &Client, io: &Http2Io, cx: &mut Context<'_>) -> bool {
+    pub fn has_just_expired(
+        &mut self,
+        streams: &MultiplexedConnection,
+        io: &Http2Io,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        let client = &streams.client;
         let limits = &client.worker.options.limits;
+        let quiet = || Duration::from_millis(client.timer.now_ms().saturating_sub(io.last_read_ms()));
         while let Some(pings) = &mut self.pings {
-            let wait = if self.awaits_pong && pings.poll_pong(cx).is_ready() {
+            if self.awaits_pong && pings.poll_pong(cx).is_ready() {
                 self.awaits_pong = false;
-                limits.http2_ping_interval
+                self.timer
+                    .as_mut()
+                    .reset(Instant::now() + limits.http2_ping_interval);
             } else if self.timer.as_mut().poll(cx).is_pending() {
                 break;
-            } else if self.awaits_pong {
+            } else if !self.awaits_pong {
+                match limits.http2_ping_interval.saturating_sub(quiet()) {
+                    Duration::ZERO => self.ping_now(streams),
+                    left => self.timer.as_mut().reset(Instant::now() + left),
+                }
+            } else if io.is_blocked() || quiet() < limits.http2_ping_timeout {
+                // While the socket is blocked, the limits on slow clients apply instead.
+                self.wait_for_pong(streams);
+            } else {
                 self.pings = None;
                 return true;
-            } else {
-                let quiet = Duration::from_millis(client.timer.now_ms().saturating_sub(io.last_read_ms()));
-                self.awaits_pong = quiet >= limits.http2_ping_interval;
-                match self.awaits_pong {
-                    false => limits.http2_ping_interval - quiet,
-                    true => {
-                        // Sending fails only if the connection has ended, which the codec reports anyway.
-                        _ = pings.send_ping(Ping::opaque());
-                        limits.http2_ping_timeout
-                    }
-                }
-            };
-            self.timer.as_mut().reset(Instant::now() + wait);
+            }
         }
         false
     }

@@ -127,14 +127,19 @@ async fn send_body(client: &Client, mut sender: SendStream<Bytes>, mut body: Str
             Poll::Pending => sender.poll_reset(cx).map(|_| Err(Gone)),
         });
         let sent = match next.await?.map(|frame| frame.map(http_body::Frame::into_data)) {
-            Some(Ok(Ok(data))) => {
-                // The codec would buffer any amount of data, so wait until the flow-control window has room for at
-                // least one byte.
-                if !data.is_empty() {
-                    sender.reserve_capacity(1);
-                    poll_fn(|cx| poll_room(&mut sender, cx)).await.ok_or(Gone)?;
+            Some(Ok(Ok(mut data))) => {
+                let bytes = data.len();
+                // The codec would buffer any amount of data. It gets only what fits into the flow-control window, so that
+                // the stream stays open, and keeps its connection open, while the client withholds window.
+                while !data.is_empty() {
+                    sender.reserve_capacity(data.len());
+                    let room = poll_fn(|cx| poll_room(&mut sender, cx)).await.ok_or(Gone)?;
+                    if room >= data.len() {
+                        break;
+                    }
+                    sender.send_data(data.split_to(room), false).map_err(|_| Gone)?;
                 }
-                client.count_sent(data.len());
+                client.count_sent(bytes);
                 sender.send_data(data, body.is_end_stream()).map_err(|_| Gone)?;
                 continue;
             }

@@ -11,16 +11,31 @@ use crate::{
             stream,
             transport::Transport,
         },
+        lingering::PAUSE_MAX,
         multiplexed::{HEAD_FACTOR, MultiplexedConnection, StreamFuture},
     },
     in_place::boxed,
-    proxy::{client::Client, log::refused_head::log_unreadable_request},
+    proxy::{
+        client::{Client, DRAIN_GRACE, body_budget::Http3Memory},
+        log::refused_head::log_unreadable_request,
+    },
 };
 use futures_util::FutureExt;
 use http::Version;
-use quinn::{RecvStream, SendStream};
-use std::{future::poll_fn, pin::pin, rc::Rc, task::Poll};
-use tokio::{task::spawn_local, time::timeout};
+use quinn::{RecvStream, SendStream, VarInt};
+use std::{future::poll_fn, pin::pin, rc::Rc, task::Poll, time::Duration};
+use tokio::{
+    task::spawn_local,
+    time::{sleep, timeout},
+};
+
+/// How many requests a client may have queued because it has no streams left. Chromium lets a page have 2,700 requests
+/// open. It retries the streams that a `GOAWAY` rejects, but fails the requests that have no stream yet.
+const QUEUED_MAX: u32 = 3_000;
+/// The memory that the QUIC library needs to allow [`QUEUED_MAX`] more streams.
+const QUEUED_STREAMS_BYTES: usize = 192 * 1024;
+/// The time that a client is given to act on a frame, in addition to the time of its way.
+const REACTION_TIME: Duration = Duration::from_millis(50);
 
 enum Event {
     Accepted(SendStream, RecvStream),
@@ -71,7 +86,8 @@ async fn serve_streams(
 ) {
     let connection = MultiplexedConnection::new(Rc::clone(client));
     let mut port_closed = pin!(port_closed.map(|()| client.cache.requests_max.set(0)).fuse());
-    let mut rejected_from = u64::MAX;
+    let (mut rejected_from, mut is_limit_raised) = (u64::MAX, false);
+    let mut queued_streams = Http3Memory::new(&client.worker.body_budget);
     loop {
         match next_event(&connection, transport, &mut port_closed).await {
             Event::Accepted(mut send, mut receive) if send.id().index() >= rejected_from => {
@@ -82,6 +98,16 @@ async fn serve_streams(
                 let (stream_client, hold) = connection.open_stream();
                 let task = boxed(|| stream::serve(Rc::clone(&stream_client), send, receive, transport));
                 spawn_local(StreamFuture::new(task, stream_client, hold));
+                let requests_max = &client.cache.requests_max;
+                if client.requests.get() == requests_max.get()
+                    && !is_limit_raised
+                    && may_queue(&connection, transport)
+                {
+                    // Clients retry a request only a few times, so let this one finish its burst.
+                    is_limit_raised = true;
+                    requests_max.update(|max| max + u64::from(QUEUED_MAX));
+                    connection.close_when_idle_for(DRAIN_GRACE);
+                }
             }
             Event::Close => {
                 // Leave room for requests that are already in flight, so that they are still served. Streams are
@@ -91,6 +117,12 @@ async fn serve_streams(
                     0 => 0,
                     accepted => accepted + u64::from(limits.http2_streams_max),
                 };
+                let is_busy = connection.open_streams() > 0 || was_blocked(transport);
+                if is_busy && queued_streams.resize_required(QUEUED_STREAMS_BYTES) {
+                    // This reaches the client ahead of the `GOAWAY`, and turns its queued requests into streams.
+                    let count = VarInt::from_u32(limits.http2_streams_max.saturating_add(QUEUED_MAX));
+                    transport.connection.set_max_concurrent_bi_streams(count);
+                }
                 let sent = timeout(limits.send_timeout, control.send_goaway(rejected_from)).await;
                 if !matches!(sent, Ok(Some(()))) {
                     return;
@@ -104,6 +136,30 @@ async fn serve_streams(
             Event::End => return,
         }
     }
+}
+
+/// Whether the client has had the time to read its last responses. Unlike TCP, QUIC lets a client discard what it has
+/// received but not read when the connection is closed. Only a node that stops has a reason to hurry.
+fn has_had_time_to_read(connection: &MultiplexedConnection) -> bool {
+    let client = &connection.client;
+    let pause_max = match client.worker.stops_accepting() || client.timer.is_draining() {
+        true => PAUSE_MAX,
+        false => client.worker.options.limits.send_timeout,
+    };
+    connection.time_since_read().is_none_or(|time| time >= pause_max)
+}
+
+/// Whether the client has ever reported that it had no streams left.
+fn was_blocked(transport: &Transport) -> bool {
+    transport.connection.stats().frame_rx.streams_blocked_bidi > 0
+}
+
+/// Whether the client sends so many requests at once that more of them may be waiting for a stream.
+fn may_queue(connection: &MultiplexedConnection, transport: &Transport) -> bool {
+    let client = &connection.client;
+    let streams_max = u64::from(client.worker.options.limits.http2_streams_max);
+    let many = (streams_max.min(client.requests.get()) / 2).max(2);
+    connection.open_streams() >= many || was_blocked(transport)
 }
 
 async fn next_event(
@@ -122,7 +178,9 @@ async fn next_event(
             }
         } else if connection.begins_to_close() {
             return Poll::Ready(Event::Close);
-        } else if connection.should_abort() {
+        } else if connection.should_abort()
+            || (connection.has_waited_for_close() && has_had_time_to_read(connection))
+        {
             return Poll::Ready(Event::End);
         }
         let accepted = accepting.as_mut().poll(cx);

@@ -1,8 +1,7 @@
 //! Tracks when everything that was passed to the HTTP/2 codec has been written to the socket.
 //!
 //! When the codec gets a body error, it drops unsent data such as the response head. So the error is delayed until the
-//! next flush, for as long as the client may take to read. Only data that the client has no flow-control window for can
-//! be lost, which is at most one frame per stream.
+//! next flush, for as long as the client may take to read.
 
 use std::{
     cell::{Cell, RefCell},
@@ -24,6 +23,10 @@ impl FlushTracker {
     /// Records whether the socket is blocked. Call this after each write and each flush.
     pub fn record_write(&self, blocked: bool) {
         self.blocked.set(blocked);
+    }
+
+    pub fn is_blocked(&self) -> bool {
+        self.blocked.get()
     }
 
     /// Counts a complete flush and wakes the waiting streams, unless the socket is blocked. Call this after each poll

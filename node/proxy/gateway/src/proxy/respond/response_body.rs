@@ -511,15 +511,13 @@ impl Drop for ResponseBody {
 }
 
 /// The size into which chunks are split, which is HTTP/2's default frame size. One frame per longest allowed client
-/// pause (60 s) is only slightly above the minimum rate, so neither limit undercuts the other. Each stream can hold
-/// this much of its last chunk untracked until the connection is idle, which is 2 MB for 128 streams.
+/// pause (60 s) is only slightly above the minimum rate, so neither limit undercuts the other.
 const FRAME_MAX_BYTES: usize = 16 * 1024;
 
 /// Splits chunks into frames, so that the gateway can measure how fast the client reads.
 ///
-/// The HTTP/2 codec accepts a chunk as soon as the window has room for its first byte, buffers the rest, and asks for
-/// the next chunk only when the rest fits too. It could thus buffer most of a large chunk for a long time, and after
-/// the last chunk it never asks again. The codec would split chunks into frames anyway.
+/// Progress is recorded only when the sender asks for more, which could take long with a large chunk. The codec would split
+/// chunks into frames anyway.
 #[derive(Default)]
 pub(crate) struct FrameSplitter {
     frame_bytes: usize,
@@ -527,8 +525,7 @@ pub(crate) struct FrameSplitter {
 }
 
 impl FrameSplitter {
-    /// Returns the size of the previous frame, once. Call this when the codec asks for more data, which means that it
-    /// has sent everything except less than one frame.
+    /// Returns the size of the previous frame, once. Call this when the sender asks for more data.
     pub fn take_written(&mut self) -> usize {
         std::mem::take(&mut self.frame_bytes)
     }
