@@ -32,6 +32,10 @@ pub(crate) async fn serve_connection(client: Rc<Client>, stream: ClientIo) {
     let connection = Rc::new(Http1Connection::new(client, stream));
     let reason = loop {
         match poll_fn(|cx| connection.poll_request(cx)).await {
+            // Clients retry after a silent close only if they have used the connection before. Others get a 421.
+            Ok(_) if connection.client().is_port_closed() && connection.client().requests.get() > 0 => {
+                break CloseReason::Done;
+            }
             Ok(request) => match Exchange::start(&connection, request).await {
                 Ok(AfterResponse::KeepAlive) => {}
                 Ok(_) => break CloseReason::Done,

@@ -403,6 +403,14 @@ impl Client {
         }
     }
 
+    /// Whether the connection's port has been closed. A request that was on its way then has no routes, so it is refused
+    /// in the way that lets the client retry it elsewhere.
+    #[inline]
+    pub fn is_port_closed(&self) -> bool {
+        let port = self.cache.port.as_ref();
+        port.is_some_and(|port| port.is_closed(&self.worker.config_of(self.number).listeners.ports))
+    }
+
     pub fn closes_after_request(&self) -> bool {
         self.worker.stops_accepting()
             || self.timer.is_draining()

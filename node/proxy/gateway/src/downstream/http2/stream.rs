@@ -32,6 +32,9 @@ pub(super) fn spawn(
     request: Request<RecvStream>,
     mut respond: SendResponse<Bytes>,
 ) {
+    if connection.client.is_port_closed() {
+        return respond.send_reset(Reason::REFUSED_STREAM);
+    }
     let is_first = connection.client.requests.get() == 0;
     let (client, hold) = connection.open_stream();
     // The codec's request head is freed immediately, so that the next request reuses its memory while it is still in

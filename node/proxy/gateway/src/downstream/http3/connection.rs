@@ -90,7 +90,13 @@ async fn serve_streams(
     let mut queued_streams = Http3Memory::new(&client.worker.body_budget);
     loop {
         match next_event(&connection, transport, &mut port_closed).await {
-            Event::Accepted(mut send, mut receive) if send.id().index() >= rejected_from => {
+            Event::Accepted(mut send, mut receive)
+                if send.id().index() >= rejected_from || client.is_port_closed() =>
+            {
+                if send.id().index() == rejected_from {
+                    // A reset could overtake the `GOAWAY`, and Chromium retries a request only if the `GOAWAY` ends it.
+                    sleep(2 * transport.connection.rtt() + REACTION_TIME).await;
+                }
                 // Resetting and stopping fail only if the stream has already ended.
                 _ = (send.reset(REQUEST_REJECTED), receive.stop(REQUEST_REJECTED));
             }

@@ -19,6 +19,8 @@ pub(crate) struct PortConnection {
 /// Why a request has no listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NoListener {
+    /// The port has been closed since the client connected.
+    ClosedPort,
     /// No listener on this port serves the request's host.
     UnknownHost,
     /// The SNI of the handshake belongs to a different listener than the request's host.
@@ -32,7 +34,9 @@ impl From<NoListener> for ProxyError {
         match reason {
             NoListener::UnknownHost => ProxyError::NoRoute,
             // After a 421, clients retry the request on a new connection (RFC 9110 §15.5.20).
-            NoListener::OtherServerName | NoListener::Unverified => ProxyError::Misdirected,
+            NoListener::ClosedPort | NoListener::OtherServerName | NoListener::Unverified => {
+                ProxyError::Misdirected
+            }
         }
     }
 }
@@ -48,6 +52,10 @@ impl PortConnection {
         }
     }
 
+    pub fn is_closed(&self, ports: &Ports) -> bool {
+        ports.get(self.port).is_none()
+    }
+
     /// Returns the listener for a request to `host`, which must be in lower case and without a port.
     pub fn listener<'p>(
         &self,
@@ -55,7 +63,7 @@ impl PortConnection {
         host: &str,
         tls: Option<&TlsInfo>,
     ) -> Result<&'p Listener, NoListener> {
-        let port = ports.get(self.port).ok_or(NoListener::UnknownHost)?;
+        let port = ports.get(self.port).ok_or(NoListener::ClosedPort)?;
         let listener = port.find(host).ok_or(NoListener::UnknownHost)?;
         let is_of_handshake = || {
             let of_handshake = port.find(&self.server_name);
