@@ -47,6 +47,7 @@ mod edges;
 mod edges_after_recovery;
 mod edges_after_restore;
 mod encryption;
+mod ended_streams;
 mod entity_commands;
 mod exit_transformer;
 mod expiry;

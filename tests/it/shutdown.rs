@@ -80,6 +80,7 @@ fn a_single_node_serves_new_clients_until_its_old_ones_are_gone() {
     let (mut tunnel, mut request) = (websocket(&node), held_request(&node, &origin));
     drop(old);
     wait_refused(&node);
+    assert_eq!(tunnel.read(4).expect("a close frame"), b"\x88\x02\x03\xe9");
     assert!(tunnel.is_closed(), "a new WebSocket does not delay the exit");
     origin.release();
     request.receive("GET").expect("a response").expecting(200);

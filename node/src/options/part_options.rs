@@ -206,6 +206,7 @@ fn reloaded_limits(settings: &Settings, others: &gateway::Limits) -> gateway::Li
         body_pause_timeout: settings.client_body_timeout,
         body_deadline: some(settings.client_body_deadline),
         send_timeout: settings.client_send_timeout,
+        drain_timeout: settings.drain_timeout,
         rate_min_bytes: settings.client_min_rate.limit().unwrap_or(0),
         rate_grace: settings.client_min_rate_grace,
         idle_timeout: settings.client_keepalive_timeout,

@@ -15,6 +15,7 @@ mod changes;
 mod client_certificates;
 pub mod compile;
 mod config;
+mod deletions;
 mod first_reads;
 mod listener_tls;
 mod listeners;
@@ -46,6 +47,7 @@ pub use changes::Touched;
 pub use client_certificates::AnyCertificate;
 pub use compile::{Route, RouteEntry, RouteProtocols, Service, ServiceHost};
 pub use config::CompiledConfig;
+pub use deletions::{Deletions, RecentDeletions};
 pub use listener_tls::ListenerTls;
 pub use listeners::{
     listener::{Listener, Protocol, PublicScheme},

@@ -9,6 +9,7 @@ pub mod pending;
 pub mod record_writer;
 
 use crate::{
+    deletions::is_credential,
     lookup::{
         cache::{CACHED_RECORDS, CERTIFICATE_NAMES, CachedEntity, Expiry, GROUPS, LookupCache, LookupKey},
         pending::PendingRecords,
@@ -111,6 +112,24 @@ impl ConsumerLookup {
         let found = Arc::clone(&self.store_reader).record(entity, id);
         let what = "a record";
         async move { found.await.map_err(|reason| LookupError { what, reason }) }
+    }
+
+    /// Returns whether the store has a credential of any type with this id.
+    pub async fn has_credential(&self, id: Uuid) -> Result<bool, String> {
+        StoreReader::run(Arc::clone(&self.store_reader), move |reader| {
+            for entity in reader
+                .catalog
+                .registry()
+                .entities()
+                .filter(|entity| is_credential(entity))
+            {
+                if reader.find(entity.name(), &Selector::Id(id))?.is_some() {
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        })
+        .await
     }
 
     fn consumer_by(&self, key: LookupKey<'_>, selector: impl FnOnce() -> Selector) -> LookupFuture<Consumer> {

@@ -9,6 +9,7 @@ mod serving;
 use crate::{
     builder::ConfigBuilder,
     config::CompiledConfig,
+    deletions::Deletions,
     first_reads::{FirstReads, may_need_a_read},
     load_guard::{LoadGuard, Step},
     lookup::{cache::LookupCache, record_writer::plugin_of_channel},
@@ -44,7 +45,7 @@ use troop_backends::{
 use troop_balancer::HealthOverride;
 use troop_impact::{Change, Routing};
 use troop_model::{ENTITIES, Model, Snapshot, Subject};
-use troop_runtime::TaskSet;
+use troop_runtime::{TaskSet, coarse_ms};
 use troop_stdx::{Backoff, LargeChange, clock::now_s};
 use troop_store::{
     ChangeNote, Event, EventBody, EventPage, EventsError, Key, Operation, Revision, Store, Subscription,
@@ -101,6 +102,7 @@ pub struct ConfigWatcher {
     pub rollouts: OnceLock<RolloutContext>,
     attempt: Mutex<Option<Attempt>>,
     pub lookup_cache: Arc<LookupCache>,
+    pub deletions: Arc<Deletions>,
     pub resolver: Arc<Resolver>,
     pub served: watch::Sender<Revision>,
     pub broadcasts: broadcast::Sender<Broadcast>,
@@ -141,6 +143,7 @@ impl ConfigWatcher {
             rollouts: OnceLock::new(),
             attempt: Mutex::default(),
             lookup_cache: cache,
+            deletions: Arc::default(),
             resolver,
             served,
             broadcasts: broadcast::Sender::new(BROADCASTS_MAX),
@@ -253,6 +256,7 @@ impl ConfigWatcher {
                 }
             };
             let next = self.rotating_secrets(&mut secrets, next).await;
+            let mut has_gap = false;
             let step = match next {
                 None => Step::Reload,
                 Some(Ok(Some(page))) => {
@@ -261,11 +265,13 @@ impl ConfigWatcher {
                 }
                 Some(Err(_)) if subscription.generation() != generation => {
                     self.forget_revisions();
+                    has_gap = true;
                     Step::Reload
                 }
                 Some(Ok(None)) => return self.leave_rollout(),
                 Some(Err(EventsError::Compacted { after, floor })) => {
                     tracing::warn!(%after, %floor, "events compacted; rebuilding the configuration");
+                    has_gap = true;
                     Step::Reload
                 }
                 Some(Err(EventsError::View(error))) => {
@@ -276,7 +282,11 @@ impl ConfigWatcher {
             };
             if step == Step::Reload {
                 self.leave_rollout();
-                subscription.skip_to(self.reload(&mut backoff).await);
+                let (seen, loaded) = (subscription.position(), self.reload(&mut backoff).await);
+                if has_gap || loaded != seen {
+                    self.deletions.record_gap();
+                }
+                subscription.skip_to(loaded);
             }
         }
     }
@@ -292,6 +302,9 @@ impl ConfigWatcher {
 
     async fn take_events(self: &Arc<Self>, page: EventPage) -> Step {
         let _large = (page.events.len() >= LARGE_PAGE_EVENTS).then(LargeChange::begin);
+        let catalog = self.plugins.catalog().load();
+        self.deletions
+            .record(catalog.registry(), &page.events, coarse_ms());
         let step = self.guard.step(&page);
         if step == Step::Compile {
             let reads = FirstReads::of_events(&self.committed.load().vaults, &page);

@@ -16,3 +16,4 @@ mod stream_resets;
 mod stream_response;
 pub(crate) mod tls;
 pub(crate) mod tunnel;
+mod websocket_frames;

@@ -308,6 +308,7 @@ impl Gateway {
                 config: Arc::clone(&self.config_watcher.config),
                 resolver: Arc::clone(&self.config_watcher.resolver),
                 lookup: self.lookup.clone().with_upstreams(Arc::clone(&upstreams)),
+                deletions: Arc::clone(&self.config_watcher.deletions),
                 default_tls: Arc::clone(&shared.default_tls),
                 metrics: Arc::clone(worker_metrics),
                 tallies: Some(shared.tallies.clone()),

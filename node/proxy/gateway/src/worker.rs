@@ -3,6 +3,7 @@
 mod accept;
 pub(crate) mod control;
 pub(crate) mod listeners;
+mod open_streams;
 mod quic;
 
 use crate::{
@@ -48,6 +49,7 @@ pub(crate) fn run(
         tokio::task::spawn_local(start_later(plugins, started));
         let worker = Worker::new(parts);
         subrequests::enable(&worker);
+        tokio::task::spawn_local(open_streams::review(Rc::clone(&worker)));
         if let Some(messages) = sockets.messages {
             tokio::task::spawn_local(control::serve(Rc::clone(&worker), messages));
         }
@@ -94,9 +96,11 @@ pub(crate) fn run(
         let _ = ready.send(());
         worker.run_ticks().await;
         drop(watched);
+        let cut = worker.metrics.open();
+        worker.end_connections().await;
         let plugins = Arc::clone(&latest_plugins.borrow());
         join_all(plugins.iter().map(|plugin| plugin.stop_worker())).await;
-        Ok::<_, std::io::Error>(worker.metrics.open())
+        Ok::<_, std::io::Error>(cut)
     })?;
     drop(local);
     runtime.shutdown_background();

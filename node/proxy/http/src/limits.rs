@@ -39,6 +39,8 @@ pub struct Limits {
     pub rate_min_bytes: u64,
     /// How long a client may go without reading any part of its response.
     pub send_timeout: Duration,
+    /// How long the streams of a deleted service may go on.
+    pub drain_timeout: Duration,
     /// The number of requests after which a connection is closed, so that connections are rebalanced across workers.
     /// Kong: the default is 10,000.
     pub requests_per_connection_max: u64,
@@ -130,6 +132,7 @@ impl Default for Limits {
             http2_ping_interval: Duration::from_secs(60),
             http2_ping_timeout: Duration::from_secs(20),
             send_timeout: Duration::from_secs(60),
+            drain_timeout: Duration::from_secs(30),
             requests_per_connection_max: 10_000,
             connections_per_worker_max: 16_384,
             upstream_connections_per_worker_max: u64::MAX,

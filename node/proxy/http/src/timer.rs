@@ -53,19 +53,35 @@ pub struct ConnectionTimer {
     is_connection: Cell<bool>,
     is_draining: Cell<bool>,
     ends_with_tunnels: Cell<bool>,
-    /// The client address and consumer of the tunnel, session or streamed response that is currently open.
+    /// Who has opened the current tunnel, session or stream.
     caller: Cell<Option<OpenCaller>>,
-    is_aborted: Cell<bool>,
+    ending: Cell<Option<Ending>>,
     waker: RefCell<Option<Waker>>,
     clock: Rc<TickClock>,
     /// The index of this timer in [`Timers::timers`].
     index: Cell<usize>,
 }
 
-#[derive(Clone, Copy, Debug)]
+/// The client of an exchange that may last forever, and the entities that permit the exchange.
+#[derive(Clone, Copy, Debug, Default)]
 pub struct OpenCaller {
     pub address: Option<IpAddr>,
     pub consumer: Option<Uuid>,
+    pub credential: Option<Uuid>,
+    /// Whether the credential is an entity, as opposed to one that a plugin has made up.
+    pub is_credential_stored: bool,
+    /// The id of the service, or nil if the route has none.
+    pub service: Uuid,
+    /// When the worker noticed that the service had been deleted, on the clock of the timers.
+    pub service_deleted_ms: Option<u64>,
+}
+
+/// How the gateway ends a tunnel, session or stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending {
+    Abort,
+    /// A WebSocket gets a close frame. Everything else is aborted.
+    GoAway,
 }
 
 /// A coarse clock that counts milliseconds since the worker started and is updated at every tick.
@@ -132,7 +148,7 @@ impl ConnectionTimer {
     #[inline]
     pub fn is_stalled(&self) -> bool {
         self.write_deadline.get() <= self.clock.now.get()
-            || self.is_aborted.get()
+            || self.is_aborted()
             || (self.ends_with_tunnels.get() && self.clock.ends_tunnels.get())
     }
 
@@ -142,14 +158,14 @@ impl ConnectionTimer {
         self.ends_with_tunnels.set(ends);
     }
 
-    /// Sets the client address and consumer that [`Timers::abort_callers`] matches against.
+    /// Sets the caller that [`Timers::review_callers`] examines.
     #[inline]
     pub fn set_caller(&self, caller: Option<OpenCaller>) {
         self.caller.set(caller);
     }
 
     pub fn is_aborted(&self) -> bool {
-        self.is_aborted.get()
+        self.ending.get().is_some()
     }
 
     /// Moves the deadline to `timeout` from now unless it is earlier already.
@@ -168,8 +184,11 @@ impl ConnectionTimer {
         self.is_draining.get()
     }
 
-    pub fn is_tunnel_over(&self) -> bool {
-        self.is_overdue() || self.is_aborted() || self.clock.ends_tunnels.get()
+    /// Whether a tunnel must end although its client has done nothing wrong.
+    pub fn is_going_away(&self) -> bool {
+        self.ending
+            .get()
+            .map_or(self.clock.ends_tunnels.get(), |ending| ending == Ending::GoAway)
     }
 
     #[inline]
@@ -289,7 +308,7 @@ impl Timers {
             is_draining: Cell::new(false),
             ends_with_tunnels: Cell::new(false),
             caller: Cell::new(None),
-            is_aborted: Cell::new(false),
+            ending: Cell::new(None),
             waker: RefCell::default(),
             clock: Rc::clone(&self.clock),
             index: Cell::new(timers.len()),
@@ -386,16 +405,20 @@ impl Timers {
         self.wake_all();
     }
 
-    /// Aborts the tunnels, sessions and streamed responses of the clients that `is_meant` selects. An idle connection
-    /// stays open, because behind a proxy its next request may come from another client.
-    pub fn abort_callers(&self, is_meant: impl Fn(OpenCaller) -> bool) {
+    /// Lets `review` update the caller of each open tunnel, session and stream, and ends those for which it returns an
+    /// ending. An idle connection stays open, because behind a proxy its next request may come from another client.
+    pub fn review_callers(&self, mut review: impl FnMut(&mut OpenCaller) -> Option<Ending>) {
         for timer in self.timers.borrow().iter() {
             let is_open = matches!(
                 timer.state(),
                 ConnectionState::Exchange | ConnectionState::Response
             );
-            if is_open && timer.caller.get().is_some_and(&is_meant) {
-                timer.is_aborted.set(true);
+            let Some(mut caller) = timer.caller.get().filter(|_| is_open && !timer.is_aborted()) else {
+                continue;
+            };
+            timer.ending.set(review(&mut caller));
+            timer.caller.set(Some(caller));
+            if timer.is_aborted() {
                 timer.wake();
             }
         }

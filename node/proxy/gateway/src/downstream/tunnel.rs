@@ -2,10 +2,13 @@
 //! A fast sender gets larger reads, or `splice` if neither side uses TLS.
 //!
 //! The tunnel may be idle for the service's read timeout. A half-close is passed on, and if one side fails, the other
-//! still gets everything that it had sent. A WebSocket counts as one exchange and is logged when it ends.
+//! still gets everything that it had sent. A WebSocket counts as one exchange, and gets a close frame if the gateway ends it.
 
 use crate::{
-    downstream::lingering::linger,
+    downstream::{
+        lingering::linger,
+        websocket_frames::{FramePosition, GOING_AWAY},
+    },
     proxy::{
         client::{Client, Tunnel},
         log::exchange_log::ExchangeLog,
@@ -29,6 +32,9 @@ use troop_runtime::{PlainTcp, splice};
 
 /// The normal read size, which fits one TLS record or one HTTP/2 frame.
 const READ_BYTES: usize = 16 * 1024;
+
+/// How long a WebSocket that the gateway ends has to finish its frame, and to answer the close frame.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One end of a tunnel.
 pub(crate) trait TunnelStream: AsyncRead + AsyncWrite + PlainTcp + Unpin {}
@@ -55,13 +61,20 @@ struct Side<'a, S> {
     has_ended: bool,
     /// Whether all data from this side has been delivered, or dropped because the other side is broken.
     is_delivered: bool,
+    /// The position in the frames from this side. Only the upstream of a WebSocket has one.
+    frames: Option<FramePosition>,
+    /// Whether this side's data ends with a close frame as soon as its current frame is complete.
+    is_going_away: bool,
 }
 
-/// The bytes that each side sent before the tunnel started.
-#[derive(Default)]
-pub(crate) struct EarlyBytes {
-    pub from_client: Bytes,
-    pub from_upstream: Bytes,
+/// The protocol of a tunnel.
+pub(crate) enum Content {
+    Opaque,
+    /// A WebSocket, with the bytes that each side sent before the tunnel started.
+    WebSocket {
+        from_client: Bytes,
+        from_upstream: Bytes,
+    },
 }
 
 /// The number of bytes read from each side of a tunnel.
@@ -108,7 +121,8 @@ pub(crate) async fn run<S: TunnelStream>(client: Rc<Client>, stream: S, early: B
         _active_request: tunnel.active_request,
         read_bytes: TunnelBytes::default(),
     };
-    let early = EarlyBytes {
+    let _open = client.worker.open_websocket();
+    let content = Content::WebSocket {
         from_client: early,
         from_upstream: tunnel.early,
     };
@@ -118,28 +132,29 @@ pub(crate) async fn run<S: TunnelStream>(client: Rc<Client>, stream: S, early: B
         stream,
         tunnel.stream,
         tunnel.idle_timeout,
-        early,
+        content,
         &exchange.read_bytes,
     )
     .await;
     // The tunnel has ended. Dropping the exchange logs it before the lingering close.
     drop((exchange, tunnel.share));
     if let Some(mut stream) = still_sending {
+        client.response_ended();
         // The future is boxed, so that an open tunnel does not reserve memory for the lingering timers.
         Box::pin(linger(&client.worker, &mut stream)).await;
     }
 }
 
-/// Copies bytes in both directions until the tunnel ends. Returns the client's stream if the upstream failed while the
-/// client may still be sending. The caller must then close that stream with [`linger`], or the client may lose the last
-/// bytes.
+/// Copies bytes in both directions until the tunnel ends. Returns the client's stream if the upstream failed, or the
+/// gateway ended a WebSocket, while the client may still be sending. The caller must then close that stream with
+/// [`linger`], or the client may lose the last bytes.
 pub(crate) async fn copy_both_ways<N, F>(
     timer: &ConnectionTimer,
     memory: &dyn MemorySource,
     downstream: N,
     upstream: F,
     idle_timeout: Duration,
-    early: EarlyBytes,
+    content: Content,
     read_bytes: &TunnelBytes,
 ) -> Option<N>
 where
@@ -147,16 +162,33 @@ where
     F: TunnelStream,
 {
     timer.wait(ConnectionState::Response, idle_timeout);
-    let mut client = Side::new(downstream, early.from_client, &read_bytes.from_client);
-    let mut upstream = Side::new(upstream, early.from_upstream, &read_bytes.from_upstream);
+    let (from_client, from_upstream, frames) = match content {
+        Content::Opaque => (Bytes::new(), Bytes::new(), None),
+        Content::WebSocket {
+            from_client,
+            from_upstream,
+        } => (from_client, from_upstream, Some(FramePosition::default())),
+    };
+    let mut client = Side::new(downstream, from_client, &read_bytes.from_client, None);
+    let mut upstream = Side::new(upstream, from_upstream, &read_bytes.from_upstream, frames);
     poll_fn(|cx| {
         timer.register_waker(cx);
-        let extend = || timer.extend(idle_timeout);
+        if upstream.frames.is_some() && !upstream.is_going_away && timer.is_going_away() {
+            upstream.is_going_away = true;
+            timer.extend(CLOSE_TIMEOUT);
+        }
+        let is_going_away = upstream.is_going_away;
+        let extend = || {
+            if !is_going_away {
+                timer.extend(idle_timeout);
+            }
+        };
         let is_downloaded = upstream.poll_copy(&mut client, memory, extend, cx).is_ready();
         let is_uploaded = client.poll_copy(&mut upstream, memory, extend, cx).is_ready();
         let is_over =
             (is_downloaded && (is_uploaded || upstream.is_broken)) || (is_uploaded && client.is_broken);
-        if is_over || timer.is_tunnel_over() {
+        let is_cut = !is_going_away && (timer.is_aborted() || timer.is_going_away());
+        if is_over || is_cut || timer.is_overdue() {
             return Poll::Ready(());
         }
         Poll::Pending
@@ -166,11 +198,13 @@ where
     // Lingering is pointless if the client was sent no data. An immediate close tells it sooner that its input is not
     // being read.
     let has_bytes_to_read = upstream.is_delivered && read_bytes.from_upstream.get() > 0;
-    (upstream.is_broken && may_be_sending && has_bytes_to_read).then_some(client.stream)
+    let is_ended_here = upstream.is_broken || upstream.is_going_away;
+    (is_ended_here && may_be_sending && has_bytes_to_read).then_some(client.stream)
 }
 
 impl<'a, S: TunnelStream> Side<'a, S> {
-    fn new(stream: S, early: Bytes, read_bytes: &'a Cell<u64>) -> Self {
+    fn new(stream: S, early: Bytes, read_bytes: &'a Cell<u64>, mut frames: Option<FramePosition>) -> Self {
+        frames.iter_mut().for_each(|frames| frames.advance(&early));
         read_bytes.set(read_bytes.get() + early.len() as u64);
         Side {
             stream,
@@ -182,6 +216,8 @@ impl<'a, S: TunnelStream> Side<'a, S> {
             is_broken: false,
             has_ended: false,
             is_delivered: false,
+            frames,
+            is_going_away: false,
         }
     }
 
@@ -206,22 +242,34 @@ impl<'a, S: TunnelStream> Side<'a, S> {
                 // The tunnel is over.
                 return Poll::Pending;
             }
+            let Some(max_bytes) = self.readable_bytes() else {
+                continue;
+            };
             if self.is_fast && self.large_reads.is_none() {
                 self.large_reads = LargeReads::request(memory);
             }
-            if self.large_reads.is_some() && !to.is_broken && self.splice_to(to, cx) {
+            let unseen_bytes = self
+                .frames
+                .as_ref()
+                .map_or(usize::MAX, FramePosition::payload_left);
+            let may_splice = unseen_bytes >= READ_BYTES && to.stream.plain_tcp().is_some();
+            if self.large_reads.is_some()
+                && may_splice
+                && !to.is_broken
+                && self.splice_to(to, unseen_bytes, cx)
+            {
                 extend_deadline();
                 continue;
             }
-            // Between two plain sockets the small buffer is enough, because this read only finds out why `splice` moved
-            // nothing.
-            let buffer = if self.large_reads.is_some() && to.stream.plain_tcp().is_none() {
+            // Where `splice` applies, the small buffer is enough, because this read only finds out why it moved nothing.
+            let buffer = if self.large_reads.is_some() && !may_splice {
                 large.reserve(LARGE_READ_BYTES);
                 large.spare_capacity_mut()
             } else {
                 &mut small
             };
-            let mut input = ReadBuf::uninit(buffer);
+            let length = buffer.len().min(max_bytes);
+            let mut input = ReadBuf::uninit(&mut buffer[..length]);
             let Poll::Ready(read) = Pin::new(&mut self.stream).poll_read(cx, &mut input) else {
                 self.large_reads = None;
                 ready!(to.poll_flush(cx));
@@ -230,6 +278,7 @@ impl<'a, S: TunnelStream> Side<'a, S> {
             let mut data = input.filled();
             // A read from TLS or HTTP/2 returns only one record or frame, so a larger buffer helps only with plain TCP.
             self.is_fast = data.len() >= READ_BYTES && self.stream.plain_tcp().is_some();
+            self.frames.iter_mut().for_each(|frames| frames.advance(data));
             self.is_broken |= read.is_err();
             self.has_ended = data.is_empty();
             self.read_bytes.set(self.read_bytes.get() + data.len() as u64);
@@ -250,17 +299,39 @@ impl<'a, S: TunnelStream> Side<'a, S> {
         Poll::Ready(())
     }
 
-    /// Moves the available data to `to` with `splice`. Returns false if this side has to be read in the usual way.
-    fn splice_to<T: TunnelStream>(&mut self, to: &Side<'_, T>, cx: &mut Context<'_>) -> bool {
+    /// Returns how much may be read next. A side that is going away reads only to the end of its frame. It then queues
+    /// the close frame as its last data, and returns `None`.
+    fn readable_bytes(&mut self) -> Option<usize> {
+        let Some(frames) = self.frames.as_ref().filter(|_| self.is_going_away) else {
+            return Some(usize::MAX);
+        };
+        if frames.frame_left() > 0 {
+            return Some(frames.frame_left());
+        }
+        if !frames.has_closed {
+            self.backlog = Bytes::from_static(GOING_AWAY);
+        }
+        self.has_ended = true;
+        None
+    }
+
+    /// Moves up to `max_bytes` to `to` with `splice`. Returns false if this side has to be read in the usual way.
+    fn splice_to<T: TunnelStream>(
+        &mut self,
+        to: &Side<'_, T>,
+        max_bytes: usize,
+        cx: &mut Context<'_>,
+    ) -> bool {
         let Some(sockets) = self.stream.plain_tcp().zip(to.stream.plain_tcp()) else {
             return false;
         };
         let mut rest = BytesMut::new();
-        match splice(sockets, LARGE_READ_BYTES, &mut rest, cx) {
+        match splice(sockets, LARGE_READ_BYTES.min(max_bytes), &mut rest, cx) {
             Ok(None) => return false,
             Ok(Some(accepted)) => {
                 let taken = accepted + rest.len();
                 self.read_bytes.update(|sum| sum + taken as u64);
+                self.frames.iter_mut().for_each(|frames| frames.skip(taken));
                 self.is_fast = taken >= READ_BYTES;
                 self.backlog = rest.freeze();
             }
@@ -352,7 +423,7 @@ mod tests {
     async fn read_beside(breaks: Breaks, accepted_bytes: usize, sent: &str, ends: bool) -> Vec<u8> {
         let (timer, memory) = (Timers::default().register(), memory());
         let read_bytes = TunnelBytes::default();
-        let early = EarlyBytes::default();
+        let early = Content::Opaque;
         let timeout = Duration::from_secs(60);
         let broken = BreakingStream(&FINAL_DATA);
         let (near, mut far) = duplex(accepted_bytes);
@@ -401,7 +472,7 @@ mod tests {
         let buffer = Bytes::from(vec![0; 1024]);
         let mut used = buffer.clone();
         used.advance(1024);
-        let early = EarlyBytes {
+        let early = Content::WebSocket {
             from_client: buffer.slice(..5),
             from_upstream: used,
         };
@@ -424,7 +495,7 @@ mod tests {
     async fn early_bytes_come_first_and_are_counted() {
         let (timer, memory) = (Timers::default().register(), memory());
         let read_bytes = TunnelBytes::default();
-        let early = EarlyBytes {
+        let early = Content::WebSocket {
             from_client: Bytes::from_static(b"early"),
             from_upstream: Bytes::from_static(b"hello "),
         };

@@ -58,6 +58,10 @@ impl RequestState<'_> {
         service: &Service,
         body: &mut OptionalBody,
     ) -> Result<bool, ProxyError> {
+        if body.length().is_none() {
+            // A streaming call of gRPC may send for hours before its response begins.
+            self.register_open_caller();
+        }
         let route = routed.found.payload;
         if self.edits.upstream.is_some()
             || route.settings.record.full_request_buffering == Some(true)

@@ -32,11 +32,11 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
-    time::{Instant, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 use tokio::{sync::watch, time::MissedTickBehavior};
 use troop_backends::{DefaultTls, Resolver};
-use troop_compiled::{CompiledConfig, ConsumerLookup};
+use troop_compiled::{CompiledConfig, ConsumerLookup, Deletions};
 use troop_endpoints::Removals;
 use troop_http::{
     BodyFiles, Compressors, ConnectionTimer, InterimResponses, Refusal, RequestIdGenerator, SlowBodies,
@@ -48,9 +48,8 @@ use troop_stdx::{ClientAddr, budget::Budget, clock::now_us, descriptors};
 
 /// The length of an HTTP date such as `Sun, 06 Nov 1994 08:49:37 GMT`.
 const DATE_LENGTH: usize = 29;
-/// The number of ticks between checks of open connections against the blocked addresses and consumers. This is one
-/// second, because the check costs a lookup per connection.
-const BLOCK_CHECK_TICKS: u64 = 10;
+/// How long a worker that ends waits for its WebSockets to answer their close frames.
+const CLOSE_FRAMES_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum WorkerCommand {
@@ -67,6 +66,7 @@ pub(crate) struct WorkerParts {
     pub config: Arc<ArcSwap<CompiledConfig>>,
     pub resolver: Arc<Resolver>,
     pub lookup: ConsumerLookup,
+    pub deletions: Arc<Deletions>,
     pub metrics: Arc<WorkerMetrics>,
     /// The channel for traffic counts, or `None` if this worker's requests are not client traffic, as with test
     /// requests.
@@ -100,6 +100,7 @@ pub(crate) struct Worker {
     pub http2_pool: Rc<Http2Pool>,
     pub resolver: Arc<Resolver>,
     pub lookup: ConsumerLookup,
+    pub deletions: Arc<Deletions>,
     pub request_ids: RequestIdGenerator,
     pub metrics: Arc<WorkerMetrics>,
     pub traffic: TrafficTable,
@@ -135,6 +136,9 @@ pub(crate) struct Worker {
     commands: watch::Receiver<WorkerCommand>,
     command: Cell<WorkerCommand>,
     stops_accepting: Cell<bool>,
+    is_ending: watch::Sender<bool>,
+    /// A counter of the open WebSockets, each of which holds a clone.
+    websockets: Rc<()>,
     /// Converts an `Instant` to the time of day.
     pub clock: WallClock,
     date: Cell<[u8; DATE_LENGTH]>,
@@ -179,6 +183,7 @@ impl Worker {
             admission: Admission::new(&parts.options, &parts.metrics, parts.memory),
             resolver: parts.resolver,
             lookup: parts.lookup,
+            deletions: parts.deletions,
             request_ids: RequestIdGenerator::new(parts.seed),
             metrics: parts.metrics,
             traffic: TrafficTable::new(parts.tallies),
@@ -206,6 +211,8 @@ impl Worker {
             command: Cell::new(command),
             stops_accepting: Cell::new(command != WorkerCommand::Serve),
             commands: parts.commands,
+            is_ending: watch::Sender::new(false),
+            websockets: Rc::default(),
             clock: WallClock::new(now_us()),
             date: Cell::new(formatted_date()),
             options: parts.options,
@@ -219,6 +226,7 @@ impl Worker {
             config: Arc::new(ArcSwap::from_pointee(config)),
             resolver: Arc::clone(&self.resolver),
             lookup: self.lookup.clone(),
+            deletions: Arc::clone(&self.deletions),
             metrics: Arc::clone(&self.metrics),
             tallies: None,
             default_tls: Arc::clone(&self.default_tls),
@@ -354,11 +362,29 @@ impl Worker {
         self.stops_accepting.set(true);
     }
 
-    /// Waits until the worker is told to stop. This returns up to one tick before the worker closes its connections.
-    pub async fn until_stopping(&self) {
-        let mut commands = self.commands.clone();
-        // A closed channel also counts as a command to stop.
-        let _ = commands.wait_for(|command| *command == WorkerCommand::Stop).await;
+    /// Waits until [`Worker::end_connections`] is called.
+    pub async fn until_ending(&self) {
+        // Waiting cannot fail, because the worker holds the sender.
+        _ = self.is_ending.subscribe().wait_for(|is_ending| *is_ending).await;
+    }
+
+    /// Tells the clients that are still connected that the worker ends. The kernel does that for TCP, but a client of
+    /// QUIC would wait for its timeout, and a WebSocket would report an error.
+    pub async fn end_connections(&self) {
+        self.is_ending.send_replace(true);
+        self.timers.end_tunnels();
+        let deadline = Instant::now() + CLOSE_FRAMES_TIMEOUT;
+        while self.metrics.open() > 0 {
+            tokio::time::sleep(TICK).await;
+            if Rc::strong_count(&self.websockets) == 1 || Instant::now() >= deadline {
+                break;
+            }
+        }
+    }
+
+    /// Returns a guard that counts a WebSocket as open until it is dropped.
+    pub fn open_websocket(&self) -> Rc<()> {
+        Rc::clone(&self.websockets)
     }
 
     /// Whether the worker is about to stop accepting connections, so that responses must announce that their connection
@@ -392,20 +418,6 @@ impl Worker {
         }
     }
 
-    /// Aborts the tunnels, sessions and streamed responses whose client address or consumer was blocked after they had
-    /// begun.
-    fn abort_blocked_callers(&self) {
-        let blocks = &self.config().blocks;
-        if !blocks.is_empty() {
-            self.timers.abort_callers(|caller| {
-                let of_address = caller.address.and_then(|address| blocks.of_address(address));
-                of_address
-                    .or_else(|| blocks.of_consumer(caller.consumer?))
-                    .is_some()
-            });
-        }
-    }
-
     /// Runs timeouts, prunes idle connections and flushes logs, once per tick. Returns when the worker has
     /// stopped or has finished draining.
     pub async fn run_ticks(&self) {
@@ -414,7 +426,7 @@ impl Worker {
         let mut removals = self.resolver.endpoints.removals();
         let (time, metrics) = (WorkerTime::of_thread(), Arc::clone(&self.metrics));
         tokio::task::spawn_local(Rc::clone(&time).run(move || metrics.requests.get()));
-        for tick in 0_u64.. {
+        loop {
             if ticks.tick().await.elapsed() > TICK {
                 // When a suspended process resumes, its timers fire before it has polled its sockets. Yield so that
                 // data which arrived meanwhile is read first, and no response is mistaken for a timeout.
@@ -424,9 +436,6 @@ impl Worker {
             let throttled_time = time.tick(is_enforced, self.admission.has_several_services(), coarse_ms());
             self.overload.tick(Instant::now(), throttled_time);
             self.timers.tick();
-            if tick.is_multiple_of(BLOCK_CHECK_TICKS) {
-                self.abort_blocked_callers();
-            }
             self.sampler.tick(Instant::now());
             self.is_tailed.set(self.tail.tick(Instant::now()));
             let has_log = self.access_loggers.borrow().requests.is_some();

@@ -204,8 +204,12 @@ impl StreamSession {
         config: &CompiledConfig,
         routed: &RoutedSession,
     ) -> Result<Arc<Service>, StreamError> {
-        let (address, consumer) = (self.client.ip(), None);
-        self.timer.set_caller(Some(OpenCaller { address, consumer }));
+        let (address, service) = (self.client.ip(), routed.routing(config).service);
+        self.timer.set_caller(Some(OpenCaller {
+            address,
+            service,
+            ..OpenCaller::default()
+        }));
         let admitted = match address.and_then(|address| config.blocks.of_address(address)) {
             Some(_) => Err(StreamError::Blocked),
             None => self.run_plugins(routed).await,

@@ -10,11 +10,11 @@ use crate::{
         client_source::wait_for_first_byte,
         lingering::linger,
         tls::TlsAcceptor,
-        tunnel::{self, EarlyBytes, TunnelBytes},
+        tunnel::{self, Content, TunnelBytes},
     },
     proxy::{
         client::{ClientSource, certificate_phase, tls::TlsInfo},
-        worker::Worker,
+        worker::{ConfigHandle, Worker},
     },
     stream::session::{
         OF_INGRESS, RoutedSession, SessionBytes, SessionEnd, StreamError, StreamSession, Transport,
@@ -36,7 +36,7 @@ use std::{
 };
 use tokio::io::AsyncWriteExt as _;
 use troop_api_types::signals::Signal;
-use troop_compiled::{CompiledConfig, Listener, Protocol, Service};
+use troop_compiled::{Listener, Protocol, Service};
 use troop_http::{ConnectionState, ConnectionTimer};
 use troop_plugin_api::{ReplyBody, Scope};
 use troop_router::{ConnectionInfo, Protocols, UNSPECIFIED_ADDRESS};
@@ -164,7 +164,7 @@ async fn run_session(
     let mut answered = None;
     let outcome = match &routed {
         Ok(routed) => match session.run_preread(&config, routed).await {
-            Ok(service) => relay(&session, &config, routed, &service, stream, tls, &mut session_end).await,
+            Ok(service) => relay(&session, config, routed, &service, stream, tls, &mut session_end).await,
             Err(reason) => {
                 let tls = tls.filter(|_| routed.protocols.tls);
                 answered = Box::pin(send_reply(&session, &reason, stream, tls, &mut session_end)).await;
@@ -175,6 +175,9 @@ async fn run_session(
     };
     count_end(&session, &session_end, outcome.as_ref().err());
     session.log_end(routed.as_ref().ok(), &session_end, outcome.as_ref().err());
+    if outcome.is_ok() {
+        session.slot.request_ended();
+    }
     if let Some(mut client) = outcome.unwrap_or(answered) {
         linger(&session.worker, &mut client).await;
     }
@@ -219,7 +222,7 @@ fn client_address(worker: &Worker, source: &ClientSource) -> ClientAddr {
 /// Forwards bytes in both directions. Returns the client's stream if it is to be closed with [`linger`].
 async fn relay(
     session: &StreamSession,
-    config: &CompiledConfig,
+    config: Rc<ConfigHandle>,
     routed: &RoutedSession,
     service: &Service,
     stream: Socket,
@@ -260,8 +263,10 @@ async fn relay(
         connect_stream(&key, protocol.as_deref(), &session.timer, service.timeouts).await
     };
     let (backend, _occupied) = session
-        .connect(config, service, &mut session_end.attempt_log, connect_to)
+        .connect(&config, service, &mut session_end.attempt_log, connect_to)
         .await?;
+    // A session may last for months, in which the configuration is replaced many times.
+    drop(config);
     session.worker.metrics.upstream_connects.increment();
     share.answered();
     count(session, Signal::Session);
@@ -273,7 +278,7 @@ async fn relay(
         stream,
         backend,
         service.timeouts.read,
-        EarlyBytes::default(),
+        Content::Opaque,
         &read_bytes,
     )
     .await;

@@ -8,7 +8,7 @@
 use crate::{
     downstream::client_hello::ClientHello,
     protections::admission::{Holder, udp_sessions::UdpActivity},
-    proxy::worker::Worker,
+    proxy::worker::{ConfigHandle, Worker},
     stream::{
         session::{RoutedSession, SessionEnd, StreamError, StreamSession, Transport},
         udp_listener::{DATAGRAM_MAX_BYTES, Endpoints, UdpListener},
@@ -35,7 +35,7 @@ use tokio::{
     net::UdpSocket,
     sync::mpsc::{self, Receiver, Sender},
 };
-use troop_compiled::{CompiledConfig, PortNumber};
+use troop_compiled::PortNumber;
 use troop_http::{ConnectionState, ConnectionTimer};
 use troop_router::Protocols;
 use troop_telemetry::incident::{self, IncidentKind};
@@ -191,7 +191,7 @@ async fn run_session(
         Ok(routed) => {
             relay(
                 &session,
-                &config,
+                config,
                 routed,
                 (endpoints, listener),
                 datagrams,
@@ -206,13 +206,16 @@ async fn run_session(
 
 async fn relay(
     session: &StreamSession,
-    config: &CompiledConfig,
+    config: Rc<ConfigHandle>,
     routed: &RoutedSession,
     (endpoints, listener): (Endpoints, &UdpListener),
     mut datagrams: Receiver<Bytes>,
     session_end: &mut SessionEnd,
 ) -> Result<(), StreamError> {
-    let service = session.run_preread(config, routed).await?;
+    let service = session.run_preread(&config, routed).await?;
+    // A session may last for months, so it asks for the current configuration whenever it needs one.
+    drop(config);
+    let config = || session.worker.config_of(session.number);
     let worker = &*session.worker;
     make_room(worker, || worker.admission.has_room_for(Holder::of(&service))).await;
     let mut share = session.admit(&service).await?;
@@ -231,7 +234,7 @@ async fn relay(
     let mut unsent = None;
     loop {
         let (upstream, _occupied) = session
-            .connect(config, &service, &mut session_end.attempt_log, connect_to)
+            .connect(&config(), &service, &mut session_end.attempt_log, connect_to)
             .await?;
         share.answered();
         session_end.connected_at.get_or_insert_with(Instant::now);
@@ -240,7 +243,7 @@ async fn relay(
             &session.worker.resolver,
         );
         let has_left =
-            || backend.is_some_and(|backend| has_left_endpoints(config, &service, resolver, backend));
+            || backend.is_some_and(|backend| has_left_endpoints(&config(), &service, resolver, backend));
         let mut datagram_relay = DatagramRelay {
             endpoints,
             listener,

@@ -93,7 +93,7 @@ impl QuicPort {
     pub async fn serve(self: Rc<Self>, closed: impl Future<Output = ()> + 'static) {
         let closed = closed.shared();
         let mut unused = pin!(closed.clone().then(|()| self.endpoint.wait_idle()));
-        let mut stopping = pin!(self.worker.until_stopping());
+        let mut stopping = pin!(self.worker.until_ending());
         let mut releases = tokio::time::interval(RELEASE_INTERVAL);
         loop {
             tokio::select! {

@@ -2,15 +2,16 @@
 //! sessions.
 
 use crate::{
+    address_filter::{AddressFilter, Records},
     harness::{TestGateway, options},
     raw_client::{TIMEOUT, until},
     stream_proxying::{route, service, stream_gateway, udp_echo},
 };
 use serde_json::json;
-use std::net::SocketAddr;
+use std::{net::SocketAddr, sync::Arc};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpSocket, UdpSocket},
+    net::{TcpListener, TcpSocket, TcpStream, UdpSocket},
 };
 use troop_gateway::{GatewayOptions, Limits};
 
@@ -129,5 +130,60 @@ async fn udp_conversations_leave_half_of_the_connections_to_others_and_the_short
     })
     .await;
     drop(clients);
+    harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn open_sessions_do_not_keep_the_configuration_that_routed_them() {
+    let records = Records::default();
+    let harness = stream_gateway(vec![Arc::new(AddressFilter(Arc::clone(&records)))]).await;
+    let (listener, datagrams) = (
+        TcpListener::bind("127.0.0.1:0").await.expect("a port"),
+        harness.gateway.datagram_addresses()[0],
+    );
+    let tcp = service(
+        &harness,
+        "tcp",
+        listener.local_addr().expect("an address"),
+        json!({}),
+    )
+    .await;
+    route(
+        &harness,
+        &["tcp"],
+        tcp,
+        json!({"destinations": [{"port": harness.address().port()}]}),
+    )
+    .await;
+    let udp = service(&harness, "udp", udp_echo("a").await, json!({})).await;
+    route(
+        &harness,
+        &["udp"],
+        udp,
+        json!({"destinations": [{"port": datagrams.port()}]}),
+    )
+    .await;
+    // Each instance of the plugin holds the records, so their count shows whether a configuration with it still exists.
+    let (without_plugin, other) = (
+        Arc::strong_count(&records),
+        route(&harness, &["tcp"], tcp, json!({"destinations": [{"port": 1}]})).await,
+    );
+    let filter = json!({"name": "address-filter", "route": {"id": other}, "protocols": ["tcp"], "config": {"address": "9.9.9.9"}});
+    let plugin = harness.insert("plugins", filter).await;
+    assert!(Arc::strong_count(&records) > without_plugin);
+
+    let session = (
+        TcpStream::connect(harness.address()).await.expect("a connection"),
+        listener.accept().await,
+    );
+    let client = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
+    client.send_to(b"x", datagrams).await.expect("sent");
+    client.recv(&mut [0; 8]).await.expect("an echo");
+    harness.delete("plugins", plugin).await;
+    until("the old configuration is freed", async || {
+        Arc::strong_count(&records) == without_plugin
+    })
+    .await;
+    drop(session);
     harness.close().await;
 }

@@ -47,12 +47,21 @@ impl RequestState<'_> {
         block.map_or(Ok(()), |block| Err(ProxyError::Blocked(block)))
     }
 
-    /// Registers the client's address and consumer with the connection's timer, so that a block added later can end
-    /// this exchange, which might otherwise run forever.
+    /// Registers the caller with the connection's timer, so that a later block or deletion can end this exchange, which
+    /// might otherwise run forever.
     pub fn register_open_caller(&self) {
-        let (address, consumer) = (self.address.ip(), self.consumer());
-        self.client
-            .timer
-            .set_caller(Some(OpenCaller { address, consumer }));
+        let credential = self
+            .identity
+            .as_ref()
+            .and_then(|identity| identity.credential.as_deref());
+        self.client.timer.set_caller(Some(OpenCaller {
+            address: self.address.ip(),
+            consumer: self.consumer(),
+            credential: credential.map(|credential| credential.id),
+            is_credential_stored: credential
+                .is_some_and(|credential| credential.record().contains_key("consumer")),
+            service: self.routing.service,
+            service_deleted_ms: None,
+        }));
     }
 }
