@@ -38,6 +38,9 @@ provide() { # NAME
         'pebble and BIND') PATH=$PATH:/usr/sbin && provide pebble && need_command named bind9 && need_command dig bind9-dnsutils ;;
         'pebble, BIND and moto') provide 'pebble and BIND' && provide moto ;;
         'the Go programs') install_go_programs ;;
+        'the clients in Go') install_go_clients ;;
+        'the clients in Go and Chromium') provide Chromium && install_go_clients ;;
+        'the clients in Go, Python and Chromium') provide 'the clients in Go and Chromium' && install_clients ;;
         'pebble and the Go programs') provide pebble && install_go_programs ;;
         'pebble, Knot and the Go programs')
             PATH=$PATH:/usr/sbin && need_command knotd knot && provide 'pebble and the Go programs'
@@ -211,6 +214,13 @@ install_go_programs() {
     mkdir -p "$TROOP_GO_PROGRAMS"
     GOBIN=$TROOP_GO_PROGRAMS go -C tests/clients/go install tool >&2 ||
         missing "the Go programs" "they need Go 1.26 or newer"
+}
+
+# Clients with net/http and quic-go, and the slow line that they use.
+install_go_clients() {
+    command -v go >/dev/null || missing Go "put Go 1.26 or newer on the PATH" || return
+    export TROOP_GO_PROGRAMS=$cache/go
+    go -C tests/clients/lines build -o "$TROOP_GO_PROGRAMS/lines" . >&2
 }
 
 # podman runs containers with runc, publishes ports with iptables, and gives containers names with aardvark-dns.

@@ -51,7 +51,7 @@ fn run(command: Command) -> Finished {
 }
 
 /// The Python interpreter that has the clients.
-fn python() -> Command {
+pub fn python() -> Command {
     python_of("TROOP_CLIENTS_PYTHON", "clients")
 }
 

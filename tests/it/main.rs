@@ -28,6 +28,7 @@ mod command_line;
 mod concurrent_writes;
 mod config_memory;
 mod confirmations;
+mod connection_ends;
 mod consistency;
 mod console;
 mod console_in_a_browser;

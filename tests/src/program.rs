@@ -100,7 +100,7 @@ pub fn command_of(program: &Path) -> Command {
     command
 }
 
-/// A program that `./ci test --before-release` builds from `tests/clients/go`.
+/// A program that `./ci test` builds from `tests/clients/go` or `tests/clients/lines`.
 pub fn of_go(name: &str) -> PathBuf {
     let usual = || Path::new(&env::var_os("HOME").unwrap_or_default()).join(".cache/troop/go");
     env::var_os("TROOP_GO_PROGRAMS")
