@@ -312,7 +312,7 @@ settings! {
         ready_max_staleness: StalenessLimit = "0";
         /// How long a stopping node waits for open requests before aborting them. The node of a single-node cluster
         /// can wait up to twice this time. It keeps accepting connections while it waits for the open ones, and
-        /// then waits again for the new ones.
+        /// then waits again for the new ones. The streams of a deleted service also end after this time.
         drain_timeout: Duration = "30s", reloaded true;
         /// How long a stopping node still accepts new connections while `/status/ready` answers 503, so that load
         /// balancers can take it out of rotation. The node skips this delay if `/status/ready` was not requested in
