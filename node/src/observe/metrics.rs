@@ -76,14 +76,21 @@ impl Metrics {
 
     fn write_services(&self, verdict: &Verdict, text: &mut Exposition) {
         let traffic = &self.gateway.traffic;
+        let services = traffic.responses_by_service();
         text.metric(metric::SERVICE_RESPONSES_TOTAL);
-        for (service, counts) in traffic.responses_by_service() {
+        for (service, counts) in &services {
             for (status, count) in [
                 ("ok", counts.successes),
                 ("4xx", counts.status_4xx),
                 ("5xx", counts.status_5xx),
             ] {
-                text.sample(&[("service", &service), ("status", status)], count);
+                text.sample(&[("service", service), ("status", status)], count);
+            }
+        }
+        text.metric(metric::SERVICE_LATE_ERRORS_TOTAL);
+        for (service, counts) in &services {
+            for (cause, count) in &counts.late {
+                text.sample(&[("service", service), ("cause", cause.as_str())], *count);
             }
         }
         text.metric(metric::SERVICE_FAILING);

@@ -93,6 +93,15 @@ Every 4xx and 5xx, and every response that troop makes itself, has one of these 
 responsible. Scripts should read `cause` and `reason`, not `message`.
 
 {causes}
+## Late errors
+
+A status says only how a response began. An exchange that fails afterwards, a failed TCP session, and a client that gives up
+waiting are *late errors*. Reports list them in `late_errors`, each with the status that it would have had. The access log
+has the cause in `$outcome`, and `troop tail` prints a second line for the request.
+
+A client that closes a stream or leaves a download causes no error. The health verdict ignores `idle_timeout` and `cut`,
+and counts `client_gave_up` only if at least a quarter of a service's clients give up.
+
 ## Reasons
 
 When a bundled plugin that authenticates, authorizes or limits refuses a request, it gives one of these reasons. The

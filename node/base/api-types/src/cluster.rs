@@ -381,8 +381,8 @@ reason_codes! {
     /// The [Kubernetes controller](../kubernetes/troubleshooting.md#changes-are-not-applied) has been unable to apply
     /// changes for 10 seconds, or the leader does not run the controller.
     KubernetesNotSynced = "kubernetes_not_synced": Error,
-    /// More than 1 % of a service's requests got a 5xx, with a minimum of 5 errors, in the last 15 seconds or, for a
-    /// quiet service, in up to two minutes. Each node reports at most 10 such services.
+    /// More than 1 % of a service's requests got a 5xx or a [late error](causes.md#late-errors), with a minimum of 5 errors,
+    /// in the last 15 seconds or, for a quiet service, in up to two minutes. Each node reports at most 10 such services.
     ServiceFailing = "service_failing": Error,
     /// The node is stopping. The probe `/status/ready` fails.
     Draining = "draining": Warning,

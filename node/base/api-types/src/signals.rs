@@ -10,6 +10,9 @@ use std::collections::BTreeMap;
 pub const LATE_MS: [u32; 10] = [
     500, 1_000, 1_500, 2_000, 3_000, 4_000, 6_000, 8_000, 16_000, 32_000,
 ];
+/// The thresholds by which the times of finished responses are compared, in milliseconds. Each is twice the one before,
+/// except that the first one is passed by every response.
+pub const SLOW_MS: [u32; 10] = [0, 25, 50, 100, 200, 400, 800, 1_600, 3_200, 6_400];
 /// The number of buckets in which TLS handshakes are counted by server name, because clients can send arbitrary names.
 /// Bucket 0 is for handshakes without a name.
 pub const NAME_GROUPS: u8 = 128;
@@ -40,6 +43,13 @@ pub enum Signal {
     CorsRefused,
     /// An active health check has marked a target as unhealthy.
     MarkedUnhealthy,
+    /// The service ended a WebSocket without a close frame, or reset a TCP session.
+    BrokenTunnel,
+    /// A WebSocket or a TCP session was silent for the service's `read_timeout`.
+    IdleTunnel,
+    /// A response took at least the time with this index in [`SLOW_MS`]. Nodes derive this from their histograms, and do
+    /// not exchange it.
+    Slow(u8),
     /// A request is still open after the threshold with this index in [`LATE_MS`].
     Late(u8),
     /// A TLS handshake, with the bucket of its server name (see `NAME_GROUPS`).
@@ -70,6 +80,9 @@ impl Signal {
             Signal::UpgradeRefused => 10,
             Signal::CorsRefused => 11,
             Signal::MarkedUnhealthy => 12,
+            Signal::BrokenTunnel => 13,
+            Signal::IdleTunnel => 14,
+            Signal::Slow(step) => 0x80 + u16::from(step),
             Signal::Late(step) => 0x100 + u16::from(step),
             Signal::Handshake(group) => 0x200 + u16::from(group),
             Signal::HandshakeFailed(group) => 0x300 + u16::from(group),
@@ -83,7 +96,13 @@ pub struct Signals(BTreeMap<u16, u64>);
 
 impl Signals {
     pub fn count(&mut self, signal: Signal) {
-        *self.0.entry(signal.number()).or_default() += 1;
+        self.add(signal, 1);
+    }
+
+    pub fn add(&mut self, signal: Signal, count: u64) {
+        if count > 0 {
+            *self.0.entry(signal.number()).or_default() += count;
+        }
     }
 
     pub fn add_all(&mut self, other: &Signals) {

@@ -146,6 +146,9 @@ pub struct TailedRequest {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub entity: Option<Uuid>,
     pub message: Option<String>,
+    /// Whether this is the second line of a request, which says that the exchange failed after its response had begun.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_late: bool,
 }
 
 #[cfg(test)]

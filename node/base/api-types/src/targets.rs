@@ -97,6 +97,9 @@ pub struct TargetOnNodes {
     pub id: Uuid,
     /// The target's state on each node where it is down or partly down, keyed by node id.
     pub conditions: BTreeMap<String, TargetCondition>,
+    /// A service of the target's upstream that the verdict reports as failing. The two reasons are then one problem.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failing_service: Option<Uuid>,
 }
 
 /// One target in the response to `/upstreams/{upstream}/health`. The server adds the health fields to the target

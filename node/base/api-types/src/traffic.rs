@@ -1,9 +1,13 @@
 //! The reports of `/troop/traffic/services`, `/routes`, `/targets`, `/consumers` and `/clients`: cluster-wide request
-//! statistics for up to the last hour. A request is counted once its response headers are known.
+//! statistics for up to the last hour. A request is counted once its response headers are known, and a
+//! failure that no status shows is counted when the exchange ends.
 
 use crate::{cluster::NodeId, signals::Signals};
 use serde::{Deserialize, Serialize};
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    cmp::Reverse,
+    net::{IpAddr, SocketAddr},
+};
 use troop_reason::Reason;
 use troop_stdx::Network;
 use uuid::Uuid;
@@ -147,11 +151,23 @@ pub struct TrafficRow {
     pub consumer: Option<TrafficEntity>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client: Option<IpAddr>,
+    /// The IPv6 network whose addresses count as this one client. `client` is then its first address.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub network: Option<Network>,
     /// In a row for a consumer or a client, the reason why one of its most recent requests was refused.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_refusal: Option<String>,
     #[serde(flatten)]
     pub stats: TrafficStats,
+}
+
+impl TrafficRow {
+    /// Returns the address or the network of a row for a client.
+    pub fn client_text(&self) -> Option<String> {
+        self.network
+            .map(String::from)
+            .or(self.client.map(|address| address.to_string()))
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -168,6 +184,12 @@ pub struct TrafficStats {
     pub requests: u64,
     pub status_4xx: u64,
     pub status_5xx: u64,
+    /// The number of TCP sessions, which are not part of `requests`.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub sessions: u64,
+    /// The number of requests and sessions that failed although they got no 5xx, such as responses that broke off.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub failed_late: u64,
     /// The number of requests that troop or a plugin has refused. Only reports of consumers and clients have it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refused: Option<u64>,
@@ -178,10 +200,38 @@ pub struct TrafficStats {
     /// time series.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub errors: Vec<TrafficError>,
+    /// The exchanges that ended badly although their status does not show it, grouped like `errors`. Each has the status
+    /// that it would have got before its response began, and `failed_late` counts those with a 5xx.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub late_errors: Vec<TrafficError>,
     /// The counts of events other than response statuses, kept per route and for traffic without a route. The Admin API
     /// does not expose them.
     #[serde(skip)]
     pub signals: Signals,
+}
+
+impl TrafficStats {
+    /// Returns the number of requests and sessions.
+    pub fn exchanges(&self) -> u64 {
+        self.requests + self.sessions
+    }
+
+    /// Returns the number of exchanges that failed, with a 5xx or later.
+    pub fn failed(&self) -> u64 {
+        self.status_5xx + self.failed_late
+    }
+
+    /// Returns the errors of both lists, with failures first and then by frequency. Each comes with whether it is late.
+    pub fn all_errors(&self) -> Vec<(&TrafficError, bool)> {
+        let late = self.late_errors.iter().map(|error| (error, true));
+        let mut all = Vec::from_iter(self.errors.iter().map(|error| (error, false)).chain(late));
+        all.sort_by_key(|(error, _)| Reverse((error.status >= 500, error.count)));
+        all
+    }
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -275,8 +325,7 @@ pub struct MissingNode {
     pub reason: String,
 }
 
-/// A service that returned 5xx responses in the last seconds. A node reports it to its peers for the cluster's health
-/// verdict.
+/// A service whose exchanges failed in the last seconds. A node reports it to its peers for the cluster's health verdict.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct FailingService {
@@ -285,6 +334,10 @@ pub struct FailingService {
     pub name: Option<String>,
     pub requests: u64,
     pub errors: u64,
+    /// How many of the `errors` no status shows.
+    pub late_errors: u64,
+    /// The name of the service's upstream, if it has one.
+    pub upstream: Option<String>,
     /// The HTTP status of the errors, or `None` if they have different statuses.
     pub status: Option<u16>,
     /// A description of the most frequent error, such as "its only target, 10.0.0.7:80, refuses connections".

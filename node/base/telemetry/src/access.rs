@@ -61,6 +61,7 @@ mod tests {
             cause: None,
             plugin: None,
             reason: None,
+            outcome: "complete",
         }
     }
 
@@ -114,7 +115,7 @@ mod tests {
             bare(),
             "{\"time\":\"2025-11-22T02:30:00.042+00:00\",\"request_id\":\"0123abcd\",\"remote_addr\":\"10.1.2.3\",\
              \"scheme\":\"https\",\"host\":\"a.test\",\"method\":\"GET\",\"target\":\"/a?b=c\",\"protocol\":\"HTTP/1.1\",\
-             \"status\":200,\"body_bytes\":128,\"request_body_bytes\":5,\"request_ms\":1012}",
+             \"outcome\":\"complete\",\"status\":200,\"body_bytes\":128,\"request_body_bytes\":5,\"request_ms\":1012}",
         );
     }
 

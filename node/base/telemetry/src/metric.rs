@@ -160,6 +160,8 @@ metrics! {
     SERVER_ERRORS_TOTAL: Counter = "troop_server_errors_total";
     /// Responses for each of the first 1,000 services that get a request.
     SERVICE_RESPONSES_TOTAL: Counter = "troop_service_responses_total" ["service": "the name or id of a service", "status": "`ok`, `4xx`, `5xx`"];
+    /// [Late errors](causes.md#late-errors) of the same services, which `troop_service_responses_total` counts by their status.
+    SERVICE_LATE_ERRORS_TOTAL: Counter = "troop_service_late_errors_total" ["service": "the name or id of a service", "cause": "a [cause](causes.md)"];
     /// 1 for each service for which this node reports `service_failing`.
     SERVICE_FAILING: Gauge = "troop_service_failing" ["service": "the name or id of a service, or `none` for requests without one"];
     /// Time from receiving the request headers until the response headers are ready.

@@ -12,7 +12,19 @@ use troop_api_types::{
 /// counted.
 const NAMED_MAX: usize = 3;
 
-pub(crate) fn reasons(seen: &Observations) -> Vec<Reason> {
+/// `others` are the reasons so far, which include the failing services.
+pub(crate) fn reasons(seen: &Observations, others: &[Reason]) -> Vec<Reason> {
+    let failing_service = |upstream: &str| {
+        let mut services = seen
+            .reports()
+            .flat_map(|(_, report)| &report.self_report.failing_services);
+        let is_reported = |id| others.iter().any(|reason| reason.service == Some(id));
+        Some(
+            services
+                .find(|service| service.upstream.as_deref() == Some(upstream) && is_reported(service.id))?
+                .id,
+        )
+    };
     let mut by_target: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (node, report) in seen.reports() {
         for down in &report.self_report.down_targets.listed {
@@ -33,6 +45,7 @@ pub(crate) fn reasons(seen: &Observations) -> Vec<Reason> {
                 target: Some(TargetOnNodes {
                     id,
                     conditions: by_id.collect(),
+                    failing_service: failing_service(upstream),
                 }),
                 ..reason(ReasonCode::TargetDown, message, fix)
             })

@@ -1,4 +1,4 @@
-//! Checks whether too many requests get a 5xx response. A failing service appears in the verdict, but fails no check:
+//! Checks whether too many requests fail, with a 5xx or later. A failing service appears in the verdict, but fails no check:
 //! the node itself works, and taking it out of service would not help.
 
 use crate::{observations::Observations, reason::reason};
@@ -57,12 +57,14 @@ fn failing(nodes: &[(&str, &FailingService)], all_nodes: usize) -> Option<Reason
         parts().max_by_key(|part| part.for_s)?,
     );
     let service = Some(worst.id).filter(|id| !id.is_nil());
+    let is_late = parts().any(|part| part.late_errors > 0);
+    let verb = if is_late { "fails" } else { "answers" };
     let what = match service {
         Some(id) => {
             let name = worst.name.clone().unwrap_or_else(|| id.to_string());
-            format!("service {name} answers {percent:.0} % of its requests")
+            format!("service {name} {verb} {percent:.0} % of its requests")
         }
-        None => format!("the proxy answers {percent:.0} % of the requests without a service"),
+        None => format!("the proxy {verb} {percent:.0} % of the requests without a service"),
     };
     let names: Vec<&str> = nodes.iter().map(|(name, _)| *name).collect();
     let place = match names.len() {
@@ -73,7 +75,11 @@ fn failing(nodes: &[(&str, &FailingService)], all_nodes: usize) -> Option<Reason
     let status = worst
         .status
         .filter(|_| parts().all(|part| part.status == worst.status));
-    let status = status.map_or_else(|| "a 5xx".to_owned(), |status| status.to_string());
+    let status = match status {
+        _ if is_late => String::new(),
+        Some(status) => format!(" with {status}"),
+        None => " with a 5xx".to_owned(),
+    };
     let revision = first.revision;
     let (since, fix) = if first.follows_change {
         (
@@ -87,7 +93,7 @@ fn failing(nodes: &[(&str, &FailingService)], all_nodes: usize) -> Option<Reason
         );
         (since, "`troop top --by targets` shows the errors of each target")
     };
-    let message = format!("{what}{place} with {status} {since}: {}", worst.cause);
+    let message = format!("{what}{place}{status} {since}: {}", worst.cause);
     Some(Reason {
         service,
         ..reason(ReasonCode::ServiceFailing, message, fix)

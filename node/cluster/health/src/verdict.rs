@@ -27,7 +27,7 @@ pub fn verdict(seen: &Observations) -> Verdict {
     reasons.extend(clocks::reasons(seen));
     reasons.extend(agreement::reasons(seen));
     reasons.extend(traffic::reasons(seen));
-    reasons.extend(targets::reasons(seen));
+    reasons.extend(targets::reasons(seen, &reasons));
     reasons.extend(seen.expiring_certificates.as_deref().map(self_report::expiring));
     reasons.sort_by_key(|reason| (reason.severity, reason.code));
     let passes = |check| reasons.iter().all(|reason| !reason.fails.contains(&check));

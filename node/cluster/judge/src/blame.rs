@@ -14,7 +14,8 @@ use troop_traffic::{Cause, Cause::*};
 /// apart from a hang.
 pub(crate) const HANG_MS: u32 = 8_000;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// How a change can have caused a failure, from the most direct way to the least direct one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Blame {
     /// A changed entity has failed. For example, a script threw an error, a new address is unreachable, or a shortened
     /// timeout fired.
@@ -53,6 +54,10 @@ impl Blame {
                     Signal::Redirect => when(SideEffect, &[Backend]).or(of_other_rule),
                     Late(step) if LATE_MS[usize::from(*step)] >= HANG_MS => of_time,
                     Late(1..) => of_time.and(Some(SideEffect)),
+                    // Nobody notices a response time below the third step, whatever it was before.
+                    Slow(3..) => of_time.and(Some(SideEffect)),
+                    IdleTunnel => of_timeout.or(of_backend.and(Some(SideEffect))),
+                    BrokenTunnel => of_backend,
                     BrokenBody => of_timeout.or(of_backend).or(when(SideEffect, &[Response])),
                     GrpcError | UpgradeRefused => of_backend,
                     SessionRefused => of_plugin(Refusal),
@@ -84,6 +89,9 @@ impl Blame {
             BadRequest | ClientTimeout => when(SideRefusal, &[Rules, Unknown]),
             ClientClosed => of_time.and(Some(SideEffect)),
             Overloaded | ConnectionsShort | MemoryShort | BodyLost | Other => of_anything,
+            // These are only causes of late errors, which are judged by their signals.
+            ClientGaveUp | ResponseBroken | BodyTimeout | GrpcStatus | IdleTimeout | Cut | Revoked
+            | SlowClient => None,
             // A guarded change cannot block a caller, and redirects are counted as `Signal::Redirect` instead.
             Blocked | Cause::Redirect => None,
         }

@@ -72,7 +72,9 @@ impl Answer {
                 point.add(&sum);
             }
         }
-        rows.retain(|_, counts| query.with_signals || counts.requests > 0);
+        rows.retain(|_, counts| {
+            query.with_signals || counts.requests + counts.sessions() > 0 || !counts.late.is_empty()
+        });
         answer.set_rows(rows);
         answer
     }
@@ -124,6 +126,7 @@ fn report_of_entities(question: &Question, answers: &[Answer]) -> TrafficReport 
         at,
         stats: TrafficStats {
             errors: Vec::new(),
+            late_errors: Vec::new(),
             ..sum(&|answer| answer.series.get(index))
         },
     };

@@ -1,5 +1,5 @@
-//! The cause of an error response, or of a response that troop generates itself: which component decided, and why.
-//! Traffic reports, `tail`, traces and the access log all use this one value.
+//! The cause of an error response, of a response that troop generates itself, or of an exchange that ends badly: which
+//! component decided, and why. Traffic reports, `tail`, traces and the access log all use this one value.
 
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -63,6 +63,9 @@ causes! {
     WrongProtocol = "wrong_protocol": Client, false, "the route needs another protocol",
     /// The client disconnected before the response, which counts as status 499.
     ClientClosed = "client_closed": Client, false, "the client left before the response",
+    /// The client disconnected after it had waited at least 200 ms for the target, or at the deadline of its gRPC call.
+    /// This is a [late error](#late-errors), beside the 499.
+    ClientGaveUp = "client_gave_up": Upstream, true, "does not respond before its clients give up",
     /// A plugin sent the response itself, or changed the status of the response.
     PluginResponse = "plugin_response": Plugin, false, "responds",
     /// A plugin failed, or a server that the plugin calls failed. `message` has the error of one affected request.
@@ -83,6 +86,13 @@ causes! {
     InvalidResponse = "invalid_response": Upstream, true, "sends invalid responses",
     /// The target exceeded the service's `write_timeout` or `read_timeout`.
     ResponseTimeout = "response_timeout": Upstream, true, "does not respond in time",
+    /// The target broke off a response that had begun, ended a WebSocket without a close frame, or reset a TCP session.
+    ResponseBroken = "response_broken": Upstream, true, "breaks off its responses",
+    /// The target was silent for the service's `read_timeout` in the middle of a response, or a timeout of the route ended
+    /// that response.
+    BodyTimeout = "body_timeout": Upstream, true, "does not finish its responses in time",
+    /// A gRPC call ended with a status that blames the server: 2, 4, 12, 13, 14 or 15.
+    GrpcStatus = "grpc_status": Upstream, true, "fails gRPC calls",
     /// The host of the service cannot be resolved.
     NoAddress = "no_address": Upstream, false, "the host of the service cannot be resolved",
     /// The upstream has no healthy target.
@@ -112,8 +122,17 @@ causes! {
     /// The request failed and was not retried. Most attempts at the service fail, so troop [limits its
     /// retries](balancing.md#retry-budget).
     RetryBudget = "retry_budget": Troop, false, "attempts fail, and the service has too many retries",
-    /// A buffered request body cannot be read from disk.
-    BodyLost = "body_lost": Troop, false, "a buffered request body cannot be read from disk",
+    /// Neither side of a WebSocket or a TCP session sent anything for the service's `read_timeout`.
+    IdleTimeout = "idle_timeout": Troop, false, "a WebSocket or a session was idle for too long",
+    /// troop ended an exchange because the node stopped, or because [its service was
+    /// deleted](http.md#streams-that-lose-their-permission).
+    Cut = "cut": Troop, false, "a stop or the deletion of the service ended the exchange",
+    /// troop ended a stream because its caller was blocked, or its credential or consumer was deleted.
+    Revoked = "revoked": Troop, false, "the caller has lost its permission",
+    /// The client read its response [too slowly](limits.md#requests).
+    SlowClient = "slow_client": Client, false, "the client reads its response too slowly",
+    /// A buffered body cannot be read from disk.
+    BodyLost = "body_lost": Troop, false, "a buffered body cannot be read from disk",
     /// The node cannot use the TLS client certificate that it should present to the service.
     NoClientCertificate = "no_client_certificate": Troop, false, "the client certificate for the service cannot be used",
 }
@@ -221,7 +240,7 @@ impl ErrorKind {
         self.reason.is_some() || (is_gateway_decision && (400..500).contains(&self.status))
     }
 
-    pub(crate) fn is_server_error(&self) -> bool {
+    pub fn is_server_error(&self) -> bool {
         self.status >= 500
     }
 
@@ -252,6 +271,7 @@ impl ErrorKind {
         match (&self.plugin, &self.detail) {
             (Some(plugin), Some(detail)) => format!("the plugin {plugin} {text}: {detail}"),
             (Some(plugin), None) => format!("the plugin {plugin} {text}"),
+            (None, Some(detail)) if self.cause == Cause::PluginFailed => detail.to_string(),
             (None, Some(detail)) if self.is_about_target() => format!("{target} {text}: {detail}"),
             (None, Some(detail)) => format!("{text}: {detail}"),
             (None, _) if self.is_about_target() => format!("{target} {text}"),

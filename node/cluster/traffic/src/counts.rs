@@ -6,7 +6,10 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
-use troop_api_types::{signals::Signals, traffic::TrafficStats};
+use troop_api_types::{
+    signals::{SLOW_MS, Signal, Signals},
+    traffic::{TrafficError, TrafficStats},
+};
 
 /// How many kinds of 4xx errors are counted separately, and likewise of 5xx errors. Further kinds count as
 /// [`Cause::Other`].
@@ -18,6 +21,9 @@ pub(crate) struct Counts {
     pub requests: u64,
     pub latencies: Latencies,
     pub errors: Errors,
+    /// The failures that no status shows. Earlier releases do not know this field, so it cannot distort their 5xx.
+    #[serde(skip_serializing_if = "Errors::is_empty")]
+    pub late: Errors,
     #[serde(skip_serializing_if = "Signals::is_empty")]
     pub signals: Signals,
 }
@@ -30,36 +36,47 @@ impl Counts {
         self.requests += other.requests;
         self.latencies.add(&other.latencies);
         self.errors.add_all(&other.errors);
+        self.late.add_all(&other.late);
         self.signals.add_all(&other.signals);
     }
 
-    /// Returns the sort key of a row: most 5xx errors first, then most requests. Rows are listed in this order, and the
+    /// Returns the sort key of a row: most failures first, then most requests. Rows are listed in this order, and the
     /// last ones are dropped at a limit.
     pub fn rank(&self) -> Reverse<(u64, u64)> {
-        Reverse((self.errors.server_errors(), self.requests))
+        Reverse((
+            self.errors.server_errors() + self.late.server_errors(),
+            self.requests,
+        ))
     }
 
     pub fn heap_bytes(&self) -> usize {
-        let texts: usize = self.errors.0.iter().map(|(kind, _)| kind.text_bytes()).sum();
         self.latencies.heap_bytes()
-            + self.errors.0.capacity() * size_of::<(ErrorKind, u64)>()
-            + texts
+            + self.errors.heap_bytes()
+            + self.late.heap_bytes()
             + self.signals.heap_bytes()
     }
 
+    pub fn sessions(&self) -> u64 {
+        self.signals.get(Signal::Session)
+    }
+
     pub fn shown(&self) -> TrafficStats {
-        let mut errors: Vec<_> = self.errors.0.iter().map(|(kind, n)| kind.shown(*n)).collect();
-        errors.sort_by_key(|error| Reverse((error.status >= 500, error.count)));
-        let status_5xx = self.errors.server_errors();
+        let (status_5xx, mut signals) = (self.errors.server_errors(), self.signals.clone());
+        for (step, ms) in (0..).zip(SLOW_MS) {
+            signals.add(Signal::Slow(step), self.latencies.at_least(u64::from(ms) * 1_000));
+        }
         TrafficStats {
             requests: self.requests,
             status_4xx: self.errors.total() - status_5xx,
             status_5xx,
+            sessions: self.sessions(),
+            failed_late: self.late.server_errors(),
             refused: None,
             p50_ms: self.latencies.quantile_ms(0.5),
             p99_ms: self.latencies.quantile_ms(0.99),
-            errors,
-            signals: self.signals.clone(),
+            errors: self.errors.shown(),
+            late_errors: self.late.shown(),
+            signals,
         }
     }
 }
@@ -91,6 +108,25 @@ impl Errors {
         for (kind, count) in &other.0 {
             self.add(kind, *count);
         }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn kinds(&self) -> impl Iterator<Item = &(ErrorKind, u64)> + Clone {
+        self.0.iter()
+    }
+
+    fn heap_bytes(&self) -> usize {
+        let texts: usize = self.0.iter().map(|(kind, _)| kind.text_bytes()).sum();
+        self.0.capacity() * size_of::<(ErrorKind, u64)>() + texts
+    }
+
+    fn shown(&self) -> Vec<TrafficError> {
+        let mut errors: Vec<_> = self.0.iter().map(|(kind, count)| kind.shown(*count)).collect();
+        errors.sort_by_key(|error| Reverse((error.status >= 500, error.count)));
+        errors
     }
 
     pub fn total(&self) -> u64 {

@@ -1,5 +1,6 @@
-//! Tracks the services that have recently responded with a 5xx on this node: how often, why, and since when. A service
-//! is tracked from its first 5xx on. The health verdict decides, across all nodes, whether the errors are too many.
+//! Tracks the services whose exchanges have recently failed on this node, with a 5xx or later: how often, why, and since
+//! when. A service is tracked from its first failure on. The health verdict decides, across all nodes, whether the
+//! failures are too many.
 
 use crate::{
     cause::{Cause, ErrorKind},
@@ -28,6 +29,8 @@ const PAUSE_INTERVALS: u64 = 20;
 /// Up to this many errors raise no alarm. They are remembered even after a gap, because they may come from a failing
 /// service with very little traffic.
 const STRAY_ERRORS_MAX: u64 = 4;
+/// Clients that give up count only if at least one in this many does. Fewer may just have changed their minds.
+const GIVING_UP_ONE_IN: u64 = 4;
 /// The most services that are tracked at once. If more fail, a shared cause still shows in the tracked ones.
 const WATCHED_MAX: usize = 1_000;
 /// The most failing services that a node includes in its health report, which it sends every second.
@@ -40,6 +43,7 @@ const BACKENDS_MAX: usize = 16;
 pub struct ServiceFacts {
     pub name: Option<String>,
     pub has_one_target: bool,
+    pub upstream: Option<String>,
     /// The revision that has just changed the service, if any. Errors that begin now are reported as following that
     /// change.
     pub changed_by: Option<u64>,
@@ -60,7 +64,9 @@ struct Watched {
 struct Second {
     at: u64,
     requests: u64,
+    /// The 5xx responses and the late errors together.
     errors: Errors,
+    late_errors: u64,
     /// The errors that each backend has caused, including attempts that were then retried.
     backends: BTreeMap<SocketAddr, Errors>,
 }
@@ -84,7 +90,7 @@ impl Failures {
                 .errors
                 .worst()
                 .is_some_and(|kind| kind.cause != Cause::BadRequest);
-            if fails && self.services.len() < WATCHED_MAX {
+            if (fails || !late_failures(tally).is_empty()) && self.services.len() < WATCHED_MAX {
                 self.services.entry(tally.routing.service).or_default();
             }
         }
@@ -93,16 +99,19 @@ impl Failures {
                 continue;
             };
             let (second, counts) = (watched.second(now_s), tally.responses());
-            second.requests += counts.requests;
-            second.errors.add_all(&counts.errors);
-            let has_errors = counts.errors.server_errors() + tally.failed_attempts.total() > 0;
+            let (late, mut errors) = (late_failures(tally), counts.errors.clone());
+            errors.add_all(&late);
+            second.requests += counts.requests + counts.sessions();
+            second.errors.add_all(&errors);
+            second.late_errors += late.total();
+            let has_errors = errors.server_errors() + tally.failed_attempts.total() > 0;
             if let Some(backend) = tally
                 .backend
                 .filter(|_| has_errors && second.backends.len() < BACKENDS_MAX)
             {
-                let errors = second.backends.entry(backend).or_default();
-                errors.add_all(&counts.errors);
-                errors.add_all(&tally.failed_attempts);
+                let of_backend = second.backends.entry(backend).or_default();
+                of_backend.add_all(&errors);
+                of_backend.add_all(&tally.failed_attempts);
             }
         }
     }
@@ -119,9 +128,9 @@ impl Failures {
         let has_room = self.services.len() < WATCHED_MAX / 2;
         self.services.retain(|id, watched| {
             watched.fit_window(now_s);
-            let (requests, errors) = watched.sum();
+            let (requests, errors, late_errors) = watched.sum();
             let Some(kind) = errors.worst() else {
-                return false;
+                return watched.seconds.iter().any(|second| second.late_errors > 0);
             };
             if watched.has_paused(now_s, errors.server_errors()) {
                 watched.onset = None;
@@ -147,9 +156,11 @@ impl Failures {
                 id: *id,
                 requests,
                 errors: errors.server_errors(),
-                status: errors.only_server_status(),
+                late_errors,
+                status: errors.only_server_status().filter(|_| late_errors == 0),
                 cause: watched.cause(kind, &facts),
                 name: facts.name,
+                upstream: facts.upstream,
                 for_s: now_s.saturating_sub(onset.at),
                 revision: onset.revision,
                 follows_change: onset.follows_change,
@@ -211,12 +222,27 @@ impl Watched {
         now_s.abs_diff(last) >= pause_s.max(WINDOW_MIN_S)
     }
 
-    fn sum(&self) -> (u64, Errors) {
+    /// Returns the exchanges of the window, their errors, and how many of those errors were late.
+    fn sum(&self) -> (u64, Errors, u64) {
+        let exchanges = self.seconds.iter().map(|second| second.requests).sum();
+        let all = self.seconds.iter().flat_map(|second| second.errors.kinds());
+        let is_giving_up = |kind: &ErrorKind| kind.cause == Cause::ClientGaveUp;
+        let given_up: u64 = all
+            .clone()
+            .filter(|(kind, _)| is_giving_up(kind))
+            .map(|(_, count)| count)
+            .sum();
+        let ignored = if given_up * GIVING_UP_ONE_IN < exchanges {
+            given_up
+        } else {
+            0
+        };
         let mut errors = Errors::default();
-        self.seconds
-            .iter()
-            .for_each(|second| errors.add_all(&second.errors));
-        (self.seconds.iter().map(|second| second.requests).sum(), errors)
+        for (kind, count) in all.filter(|(kind, _)| ignored == 0 || !is_giving_up(kind)) {
+            errors.add(kind, *count);
+        }
+        let late_errors: u64 = self.seconds.iter().map(|second| second.late_errors).sum();
+        (exchanges, errors, late_errors.saturating_sub(ignored))
     }
 
     fn cause(&self, kind: &ErrorKind, facts: &ServiceFacts) -> String {
@@ -230,6 +256,18 @@ impl Watched {
             (Some(first), count) => kind.message(&format!("its target {first}, like {} more,", count - 1)),
         }
     }
+}
+
+/// Returns the late errors that say something about the service. The end of an idle tunnel is what its timeout is for, and
+/// a cut follows from what the operator did.
+fn late_failures(tally: &Tally) -> Errors {
+    let mut failures = Errors::default();
+    for (kind, count) in tally.late.kinds() {
+        if kind.is_server_error() && !matches!(kind.cause, Cause::IdleTimeout | Cause::Cut) {
+            failures.add(kind, *count);
+        }
+    }
+    failures
 }
 
 #[cfg(test)]
@@ -261,6 +299,7 @@ mod tests {
         failures.judge(now_s, revision, |_| ServiceFacts {
             name: Some("orders".into()),
             has_one_target: true,
+            upstream: None,
             changed_by: (now_s == 101).then_some(357),
         })
     }
@@ -275,6 +314,8 @@ mod tests {
             name: Some("orders".into()),
             requests: 10,
             errors: 6,
+            late_errors: 0,
+            upstream: None,
             status: Some(502),
             cause: "its only target, 10.0.0.7:80, refuses connections".into(),
             for_s: 9,
@@ -284,6 +325,27 @@ mod tests {
         assert_eq!(run(&mut failures, 110, 358, 3), [expected]);
         assert_eq!(run(&mut failures, 110 + WINDOW_MAX_S, 358, 0), []);
         assert!(failures.services.is_empty());
+    }
+
+    #[test]
+    fn late_errors_count_unless_they_say_nothing_about_the_service() {
+        for (cause, count, expected) in [
+            (Cause::ResponseBroken, 5, 5),
+            (Cause::ClientGaveUp, 24, 0),
+            (Cause::ClientGaveUp, 25, 25),
+            (Cause::IdleTimeout, 100, 0),
+            (Cause::Cut, 100, 0),
+        ] {
+            let (mut failures, mut tally) = (Failures::default(), Tally::new(Routing::default(), None));
+            (0..100).for_each(|_| tally.count_response(40));
+            (0..count).for_each(|_| tally.count_late_error(&ErrorKind::new(504, cause)));
+            failures.add(&[tally], 100);
+            let failing = failures.judge(100, 1, |_| ServiceFacts::default());
+            let found = failing
+                .first()
+                .map_or((0, 0, None), |one| (one.errors, one.late_errors, one.status));
+            assert_eq!(found, (expected, expected, None), "{cause:?}");
+        }
     }
 
     #[test]

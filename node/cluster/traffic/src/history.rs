@@ -42,14 +42,15 @@ impl History {
             let (service, revision) = (tally.routing.service, tally.routing.revision);
             let slice = self.slice_for(now_s, (revision, revision), tally.routing.rollout);
             let (subject, mut counts) = (Subject::of_route(&tally.routing), tally.responses());
-            if subject != Subject::Unrouted && counts.requests > 0 {
+            let has_exchanges = counts.requests + counts.sessions() > 0 || !counts.late.is_empty();
+            if subject != Subject::Unrouted && has_exchanges {
                 slice.add(Subject::Service(service), &counts);
             }
-            if subject == Subject::Unrouted || counts.requests > 0 || !counts.signals.is_empty() {
+            if subject == Subject::Unrouted || has_exchanges || !counts.signals.is_empty() {
                 slice.add(subject, &counts);
             }
             if let Some(address) = tally.backend {
-                counts.requests += tally.failed_attempts.total();
+                counts.requests += tally.failed_attempts.total() + u64::from(tally.copies);
                 counts.errors.add_all(&tally.failed_attempts);
                 slice.add(Subject::Target { service, address }, &counts);
             }

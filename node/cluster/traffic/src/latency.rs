@@ -56,6 +56,12 @@ impl Latencies {
         self.0.iter().map(|(_, count)| u64::from(*count)).sum()
     }
 
+    /// Returns the number of responses in the bucket of `us` and in all higher ones.
+    pub fn at_least(&self, us: u64) -> u64 {
+        let slow = self.0.iter().filter(|(own, _)| usize::from(*own) >= class(us));
+        slow.map(|(_, count)| u64::from(*count)).sum()
+    }
+
     /// Returns the quantile `share` (0 to 1) in milliseconds. It assumes that the times within a bucket are evenly
     /// spread.
     pub fn quantile_ms(&self, share: f64) -> Option<f64> {

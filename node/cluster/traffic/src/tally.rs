@@ -35,6 +35,10 @@ pub struct Tally {
     /// The attempts at this backend that failed. They count only for the backend, because their requests got a response
     /// from elsewhere.
     pub(crate) failed_attempts: Errors,
+    /// The copies of requests to which this backend has responded as a mirror. They too count only for the backend.
+    pub(crate) copies: u32,
+    /// The failures of exchanges that no status shows.
+    pub(crate) late: Errors,
 }
 
 impl Tally {
@@ -47,6 +51,8 @@ impl Tally {
             classes: [0; CLASSES],
             errors: Errors::default(),
             failed_attempts: Errors::default(),
+            copies: 0,
+            late: Errors::default(),
         }
     }
 
@@ -65,6 +71,15 @@ impl Tally {
         self.failed_attempts.add(kind, 1);
     }
 
+    pub fn count_copy(&mut self) {
+        self.copies += 1;
+    }
+
+    /// Counts that an exchange, which has been counted as a response or a session, has then ended badly.
+    pub fn count_late_error(&mut self, kind: &ErrorKind) {
+        self.late.add(kind, 1);
+    }
+
     pub(crate) fn requests(&self) -> u32 {
         self.classes.iter().sum()
     }
@@ -75,6 +90,7 @@ impl Tally {
             requests: latencies.responses(),
             latencies,
             errors: self.errors.clone(),
+            late: self.late.clone(),
             signals: self.signals.clone(),
         }
     }

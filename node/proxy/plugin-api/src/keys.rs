@@ -88,6 +88,8 @@ pub const USED_BACKEND: Key<u32> = Key::new("used backend");
 pub const SENT_REQUESTS: Key<Vec<SentRequest>> = Key::new("sent requests");
 /// The headers of the upstream's error response, available in `fail_over`.
 pub const FAILED_HEADERS: Key<HeaderMap> = Key::new("failed response headers");
+/// The gateway sets this if the upstream got the request, but did not respond in time. It may still be working on it.
+pub const RESPONSE_TIMED_OUT: Key<()> = Key::new("response timed out");
 /// A check that detects errors in the body of a 200 response. A handler that implements `fail_over` sets it.
 pub const BODY_CHECK: Key<BodyCheck> = Key::new("body check");
 /// A handler sets this to a consumer's id when it rejects a credential that provably belongs to that consumer, such as

@@ -31,6 +31,7 @@ pub(super) fn write(line: &AccessLine<'_>, out: &mut Vec<u8>) {
         ("cause", line.cause.map(str::as_bytes)),
         ("plugin", line.plugin.map(str::as_bytes)),
         ("reason", line.reason.map(str::as_bytes)),
+        ("outcome", Some(line.outcome.as_bytes())),
     ] {
         if let Some(value) = value {
             put(name, &String::from_utf8_lossy(value), out);

@@ -52,6 +52,8 @@ pub struct AccessLine<'a> {
     /// The plugin that generated the response. `reason` says why it rejected the request.
     pub plugin: Option<&'a str>,
     pub reason: Option<&'a str>,
+    /// How the exchange ended: `complete`, `client_left`, or the cause of a late error.
+    pub outcome: &'a str,
 }
 
 impl<'a> AccessLine<'a> {

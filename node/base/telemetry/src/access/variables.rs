@@ -128,6 +128,7 @@ pub(super) enum Variable {
     Cause,
     Plugin,
     Reason,
+    Outcome,
     Header(String),
 }
 
@@ -165,6 +166,7 @@ const NAMES: &[(&[&str], Variable, &str)] = &[
     (&["cause"], Variable::Cause, "The [cause](causes.md) of an error, or of a response that troop made itself."),
     (&["plugin"], Variable::Plugin, "The plugin that responded or failed."),
     (&["reason"], Variable::Reason, "The [reason](causes.md#reasons) for which the plugin refused the request."),
+    (&["outcome"], Variable::Outcome, "How the exchange ended: `complete`, `client_left`, or the cause of a [late error](causes.md#late-errors)."),
 ];
 
 /// Returns the names and the description of each variable in the log of HTTP requests.
@@ -234,6 +236,7 @@ impl Variable {
             Variable::Cause => text(line.cause, out),
             Variable::Plugin => text(line.plugin, out),
             Variable::Reason => text(line.reason, out),
+            Variable::Outcome => text(Some(line.outcome), out),
             Variable::Header(name) => escaped(line.shown_header(name), out),
         }
     }

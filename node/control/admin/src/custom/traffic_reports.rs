@@ -323,7 +323,7 @@ fn hide_global_data(report: &mut TrafficReport) {
         .iter_mut()
         .map(|row| &mut row.stats)
         .chain([&mut report.total]);
-    for error in all.flat_map(|stats| &mut stats.errors) {
+    for error in all.flat_map(|stats| stats.errors.iter_mut().chain(&mut stats.late_errors)) {
         let plugin = error.plugin.as_deref().unwrap_or_default();
         if let Some(message) = message_without_details(&error.cause, plugin, error.reason) {
             error.message = message;

@@ -156,20 +156,10 @@ struct SharedData {
 
 async fn page(request: &PageRequest, refusal: Refusal<'_>) -> PageResult {
     let upstreams = upstreams(request).await?;
-    // A role that is limited to some entities may not read the list of nodes.
-    let status = request.api.find("/troop/status").await?.unwrap_or_default();
-    let nodes: BTreeMap<String, String> = rows(&status, "members")
-        .iter()
-        .map(|member| (text(&member["id"]), text(&member["name"])))
-        .collect();
+    let nodes = node_names(request).await?;
     // These requests run concurrently, because each may wait for unresponsive nodes.
     let health = join_all(rows(&upstreams, "data").iter().map(async |upstream| {
-        let path = format!(
-            "/upstreams/{}/health?cluster=1&size={TARGETS_SHOWN}",
-            text(&upstream["id"])
-        );
-        let health = request.api.find(&path).await?;
-        let health: Option<TargetPage> = health.map(sorted).map(admin_api::typed).transpose()?;
+        let health = health_of(request, &text(&upstream["id"])).await?;
         Ok::<_, Refused>(health.map(|health| (upstream, health)))
     }));
     let (health, traffic) = join(
@@ -203,6 +193,46 @@ async fn page(request: &PageRequest, refusal: Refusal<'_>) -> PageResult {
         }
     };
     Ok(Page::new("Targets", content).into())
+}
+
+async fn node_names(request: &PageRequest) -> Result<BTreeMap<String, String>, Refused> {
+    // A role that is limited to some entities may not read the list of nodes.
+    let status = request.api.find("/troop/status").await?.unwrap_or_default();
+    let members = rows(&status, "members").iter();
+    Ok(members
+        .map(|member| (text(&member["id"]), text(&member["name"])))
+        .collect())
+}
+
+async fn health_of(request: &PageRequest, upstream: &str) -> Result<Option<TargetPage>, Refused> {
+    let path = format!("/upstreams/{upstream}/health?cluster=1&size={TARGETS_SHOWN}");
+    request
+        .api
+        .find(&path)
+        .await?
+        .map(sorted)
+        .map(admin_api::typed)
+        .transpose()
+}
+
+/// Renders the health of each target for the page of its upstream. Traffic cannot show a target that gets no requests.
+pub(super) async fn of_upstream(request: &PageRequest, upstream: &str) -> Result<Markup, Refused> {
+    let (nodes, page) = join(node_names(request), health_of(request, upstream)).await;
+    let (nodes, targets) = (nodes?, page?.unwrap_or_default().data);
+    Ok(
+        html! { section #health data-live data-every="5" { @if !targets.is_empty() {
+            h2 { "Health of its targets" }
+            div.scroll { table.cards {
+                thead { tr { th scope="col" { "Target" } th scope="col" { "Health" } th scope="col" { "As the nodes see it" } th scope="col" { "Cause" } } }
+                tbody { @for target in &targets { tr {
+                    th scope="row" { span.name { (target.target) } }
+                    td data-label="Health" { (health(Some(target.cluster.health.unwrap_or(target.health)))) }
+                    td data-label="As the nodes see it" { (views(&nodes, &target.cluster.nodes)) }
+                    td.long { @if let Some(cause) = target.cluster.conditions.values().find_map(|one| one.cause.as_ref()) { (cause) } }
+                } } }
+            } }
+        } } },
+    )
 }
 
 fn section(

@@ -10,7 +10,7 @@ use crate::{
         websocket_frames::{FramePosition, GOING_AWAY},
     },
     proxy::{
-        client::{Client, Tunnel},
+        client::{Client, Tunnel, outcome::Outcome},
         log::exchange_log::ExchangeLog,
     },
     upstream::large_reads::{LARGE_READ_BYTES, LargeReads},
@@ -26,9 +26,11 @@ use std::{
     time::Duration,
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use troop_api_types::signals::Signal;
 use troop_balancer::ActiveRequest;
 use troop_http::{ConnectionState, ConnectionTimer, MemorySource};
 use troop_runtime::{PlainTcp, splice};
+use troop_traffic::{Cause, ErrorKind};
 
 /// The normal read size, which fits one TLS record or one HTTP/2 frame.
 const READ_BYTES: usize = 16 * 1024;
@@ -61,7 +63,7 @@ struct Side<'a, S> {
     has_ended: bool,
     /// Whether all data from this side has been delivered, or dropped because the other side is broken.
     is_delivered: bool,
-    /// The position in the frames from this side. Only the upstream of a WebSocket has one.
+    /// The position in the frames from this side. Only a WebSocket has one.
     frames: Option<FramePosition>,
     /// Whether this side's data ends with a close frame as soon as its current frame is complete.
     is_going_away: bool,
@@ -77,9 +79,11 @@ pub(crate) enum Content {
     },
 }
 
-/// The number of bytes read from each side of a tunnel.
+/// The number of bytes read from each side of a tunnel, and how it has ended.
 #[derive(Default)]
-pub(crate) struct TunnelBytes {
+pub(crate) struct TunnelRecord {
+    /// It is set when the first side ends, because the other side's end only follows from that.
+    pub outcome: Cell<Option<Outcome>>,
     pub from_client: Cell<u64>,
     pub from_upstream: Cell<u64>,
 }
@@ -89,15 +93,21 @@ pub(crate) struct TunnelBytes {
 struct TunneledExchange<'a> {
     client: &'a Client,
     exchange_log: Option<Box<ExchangeLog>>,
-    read_bytes: TunnelBytes,
+    record: TunnelRecord,
     _active_request: Option<ActiveRequest>,
 }
 
 impl Drop for TunneledExchange<'_> {
     fn drop(&mut self) {
+        let outcome = self
+            .record
+            .outcome
+            .take()
+            .unwrap_or_else(|| Outcome::of_timer(&self.client.timer));
+        let outcome = self.client.end_exchange(outcome);
         if let Some(mut exchange_log) = self.exchange_log.take() {
-            exchange_log.request_body_bytes += self.read_bytes.from_client.get();
-            exchange_log.finish(&self.client.worker, self.read_bytes.from_upstream.get());
+            exchange_log.request_body_bytes += self.record.from_client.get();
+            exchange_log.finish(&self.client.worker, self.record.from_upstream.get(), &outcome);
         }
     }
 }
@@ -106,7 +116,7 @@ impl Tunnel {
     /// Logs the exchange of a tunnel that never started, for example because the client disconnected.
     pub fn give_up(self, client: &Client) {
         if let Some(exchange_log) = self.exchange_log {
-            exchange_log.finish(&client.worker, 0);
+            exchange_log.finish(&client.worker, 0, &Outcome::ClientLeft);
         }
     }
 }
@@ -119,7 +129,7 @@ pub(crate) async fn run<S: TunnelStream>(client: Rc<Client>, stream: S, early: B
         client: &client,
         exchange_log: tunnel.exchange_log,
         _active_request: tunnel.active_request,
-        read_bytes: TunnelBytes::default(),
+        record: TunnelRecord::default(),
     };
     let _open = client.worker.open_websocket();
     let content = Content::WebSocket {
@@ -133,7 +143,7 @@ pub(crate) async fn run<S: TunnelStream>(client: Rc<Client>, stream: S, early: B
         tunnel.stream,
         tunnel.idle_timeout,
         content,
-        &exchange.read_bytes,
+        &exchange.record,
     )
     .await;
     // The tunnel has ended. Dropping the exchange logs it before the lingering close.
@@ -155,25 +165,26 @@ pub(crate) async fn copy_both_ways<N, F>(
     upstream: F,
     idle_timeout: Duration,
     content: Content,
-    read_bytes: &TunnelBytes,
+    record: &TunnelRecord,
 ) -> Option<N>
 where
     N: TunnelStream,
     F: TunnelStream,
 {
     timer.wait(ConnectionState::Response, idle_timeout);
-    let (from_client, from_upstream, frames) = match content {
-        Content::Opaque => (Bytes::new(), Bytes::new(), None),
+    let (from_client, from_upstream, is_websocket) = match content {
+        Content::Opaque => (Bytes::new(), Bytes::new(), false),
         Content::WebSocket {
             from_client,
             from_upstream,
-        } => (from_client, from_upstream, Some(FramePosition::default())),
+        } => (from_client, from_upstream, true),
     };
-    let mut client = Side::new(downstream, from_client, &read_bytes.from_client, None);
-    let mut upstream = Side::new(upstream, from_upstream, &read_bytes.from_upstream, frames);
+    let frames = || is_websocket.then(FramePosition::default);
+    let mut client = Side::new(downstream, from_client, &record.from_client, frames());
+    let mut upstream = Side::new(upstream, from_upstream, &record.from_upstream, frames());
     poll_fn(|cx| {
         timer.register_waker(cx);
-        if upstream.frames.is_some() && !upstream.is_going_away && timer.is_going_away() {
+        if is_websocket && !upstream.is_going_away && timer.is_going_away() {
             upstream.is_going_away = true;
             timer.extend(CLOSE_TIMEOUT);
         }
@@ -187,6 +198,10 @@ where
         let is_uploaded = client.poll_copy(&mut upstream, memory, extend, cx).is_ready();
         let is_over =
             (is_downloaded && (is_uploaded || upstream.is_broken)) || (is_uploaded && client.is_broken);
+        let outcome = record.outcome.take();
+        record
+            .outcome
+            .set(outcome.or_else(|| outcome_of(timer, &client, &upstream)));
         let is_cut = !is_going_away && (timer.is_aborted() || timer.is_going_away());
         if is_over || is_cut || timer.is_overdue() {
             return Poll::Ready(());
@@ -197,9 +212,36 @@ where
     let may_be_sending = !client.has_ended && !client.is_broken;
     // Lingering is pointless if the client was sent no data. An immediate close tells it sooner that its input is not
     // being read.
-    let has_bytes_to_read = upstream.is_delivered && read_bytes.from_upstream.get() > 0;
+    let has_bytes_to_read = upstream.is_delivered && record.from_upstream.get() > 0;
     let is_ended_here = upstream.is_broken || upstream.is_going_away;
     (is_ended_here && may_be_sending && has_bytes_to_read).then_some(client.stream)
+}
+
+/// Returns how the tunnel ends, or `None` while both sides are open.
+fn outcome_of<N, F>(
+    timer: &ConnectionTimer,
+    client: &Side<'_, N>,
+    upstream: &Side<'_, F>,
+) -> Option<Outcome> {
+    let has_closed = |frames: &Option<FramePosition>| frames.as_ref().is_some_and(|frames| frames.has_closed);
+    let failed = |status, cause, signal| Some(Outcome::failed(ErrorKind::new(status, cause), signal));
+    if timer.is_going_away() || timer.is_aborted() {
+        Some(Outcome::of_timer(timer))
+    } else if has_closed(&client.frames) || has_closed(&upstream.frames) {
+        Some(Outcome::Complete)
+    } else if client.has_ended || client.is_broken {
+        Some(Outcome::ClientLeft)
+    } else if upstream.is_broken || (upstream.has_ended && upstream.frames.is_some()) {
+        failed(502, Cause::ResponseBroken, Some(Signal::BrokenTunnel))
+    } else if upstream.has_ended {
+        Some(Outcome::Complete)
+    } else if !timer.is_overdue() {
+        None
+    } else if !upstream.backlog.is_empty() {
+        failed(408, Cause::SlowClient, None)
+    } else {
+        failed(504, Cause::IdleTimeout, Some(Signal::IdleTunnel))
+    }
 }
 
 impl<'a, S: TunnelStream> Side<'a, S> {
@@ -422,7 +464,7 @@ mod tests {
     /// sends `sent`, and half-closes if `ends` is true.
     async fn read_beside(breaks: Breaks, accepted_bytes: usize, sent: &str, ends: bool) -> Vec<u8> {
         let (timer, memory) = (Timers::default().register(), memory());
-        let read_bytes = TunnelBytes::default();
+        let record = TunnelRecord::default();
         let early = Content::Opaque;
         let timeout = Duration::from_secs(60);
         let broken = BreakingStream(&FINAL_DATA);
@@ -430,10 +472,10 @@ mod tests {
         let copying = async {
             match breaks {
                 Breaks::Upstream => {
-                    _ = copy_both_ways(&timer, &memory, near, broken, timeout, early, &read_bytes).await;
+                    _ = copy_both_ways(&timer, &memory, near, broken, timeout, early, &record).await;
                 }
                 Breaks::Client => {
-                    _ = copy_both_ways(&timer, &memory, broken, near, timeout, early, &read_bytes).await;
+                    _ = copy_both_ways(&timer, &memory, broken, near, timeout, early, &record).await;
                 }
             }
         };
@@ -468,7 +510,7 @@ mod tests {
     #[tokio::test]
     async fn an_idle_tunnel_keeps_no_buffer_of_its_handshake() {
         let (timer, memory) = (Timers::default().register(), memory());
-        let read_bytes = TunnelBytes::default();
+        let record = TunnelRecord::default();
         let buffer = Bytes::from(vec![0; 1024]);
         let mut used = buffer.clone();
         used.advance(1024);
@@ -479,13 +521,7 @@ mod tests {
         let timeout = Duration::from_secs(60);
         let ((downstream, _client), (upstream, _backend)) = (duplex(64), duplex(64));
         let mut copying = pin!(copy_both_ways(
-            &timer,
-            &memory,
-            downstream,
-            upstream,
-            timeout,
-            early,
-            &read_bytes
+            &timer, &memory, downstream, upstream, timeout, early, &record
         ));
         assert!(futures_util::poll!(&mut copying).is_pending());
         assert!(buffer.is_unique());
@@ -494,14 +530,14 @@ mod tests {
     #[tokio::test]
     async fn early_bytes_come_first_and_are_counted() {
         let (timer, memory) = (Timers::default().register(), memory());
-        let read_bytes = TunnelBytes::default();
+        let record = TunnelRecord::default();
         let early = Content::WebSocket {
             from_client: Bytes::from_static(b"early"),
             from_upstream: Bytes::from_static(b"hello "),
         };
         let timeout = Duration::from_secs(60);
         let ((downstream, mut client), (upstream, mut backend)) = (duplex(64), duplex(64));
-        let copying = copy_both_ways(&timer, &memory, downstream, upstream, timeout, early, &read_bytes);
+        let copying = copy_both_ways(&timer, &memory, downstream, upstream, timeout, early, &record);
         let (mut sent, mut received) = (String::new(), String::new());
         let talking = async {
             client.write_all(b" and late").await?;
@@ -515,7 +551,7 @@ mod tests {
         talked.expect("text");
         assert!(still_sending.is_none());
         assert_eq!((&*sent, &*received), ("early and late", "hello client"));
-        let counted = (read_bytes.from_client.get(), read_bytes.from_upstream.get());
+        let counted = (record.from_client.get(), record.from_upstream.get());
         assert_eq!(counted, (14, 12));
     }
 }

@@ -7,6 +7,7 @@ pub(crate) mod connection_limit;
 pub(crate) mod flush_tracker;
 pub(crate) mod http3_hosts;
 mod min_rate;
+pub(crate) mod outcome;
 pub(crate) mod port_connection;
 pub(crate) mod tls;
 
@@ -15,8 +16,12 @@ use crate::{
     protections::admission::{connections::ConnectionSlot, shares::Share},
     proxy::{
         client::{
-            connection_limit::ConnectionPermit, flush_tracker::FlushTracker, min_rate::MinRate,
-            port_connection::PortConnection, tls::TlsInfo,
+            connection_limit::ConnectionPermit,
+            flush_tracker::FlushTracker,
+            min_rate::MinRate,
+            outcome::{OpenExchange, Outcome},
+            port_connection::PortConnection,
+            tls::TlsInfo,
         },
         log::exchange_log::ExchangeLog,
         worker::Worker,
@@ -102,6 +107,7 @@ pub(crate) struct Client {
     /// The response body of an HTTP/2 stream, if it may be buffered for a slow client.
     pub buffered_response: OnceCell<Weak<dyn BufferedResponse>>,
     pub interim: InterimResponses,
+    pub exchange: OpenExchange,
     /// The current request's part of its service's share of the worker. It is held until the response has been sent.
     pub share: RefCell<Option<Share>>,
     slot: Rc<ConnectionSlot>,
@@ -180,6 +186,7 @@ impl Client {
             newly_sent_bytes: Cell::new(0),
             buffered_response: OnceCell::new(),
             interim: InterimResponses::default(),
+            exchange: OpenExchange::default(),
             _permit: source.permit,
             slot: source.slot,
             share: RefCell::default(),
@@ -260,6 +267,7 @@ impl Client {
             newly_sent_bytes: Cell::new(0),
             buffered_response: OnceCell::new(),
             interim: InterimResponses::default(),
+            exchange: OpenExchange::default(),
             counted_state: Cell::new(CountedState::Waiting),
             _permit: None,
             slot: Rc::clone(&self.slot),
@@ -398,9 +406,18 @@ impl Client {
     }
 
     pub fn count_grpc_status(&self, status: Option<&[u8]>) {
-        if status.is_some_and(|status| status != b"0") {
+        if let Some(status) = status.filter(|status| *status != b"0") {
             self.signal(Signal::GrpcError);
+            if let Some(kind) = outcome::of_grpc_status(status) {
+                self.exchange.fail(kind, None);
+            }
         }
+    }
+
+    /// See [`OpenExchange::end`].
+    #[inline]
+    pub fn end_exchange(&self, otherwise: Outcome) -> Outcome {
+        self.exchange.end(&self.worker, &self.timer, otherwise)
     }
 
     /// Whether the connection's port has been closed. A request that was on its way then has no routes, so it is refused

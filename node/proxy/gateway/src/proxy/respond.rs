@@ -16,7 +16,7 @@ mod stored_response;
 use crate::{
     proxy::{
         ProxyOutcome, RequestState,
-        client::{Tunnel, http3_hosts},
+        client::{Tunnel, http3_hosts, outcome::Outcome},
         log::exchange_log::{ExchangeLog, LogPhase, millis_since},
         plugin_failed,
         respond::{
@@ -48,6 +48,7 @@ use troop_http::{
     MemorySource as _, ProxyError, compression, error, grpc, trailers,
 };
 use troop_plugin_api::{Phases, Reply, Response, ResponseEdits, Shared, Source, keys};
+use troop_traffic::Cause;
 
 impl RequestState<'_> {
     /// Builds the response, runs the header filters and prepares the end of the exchange. If the exchange will be
@@ -66,6 +67,9 @@ impl RequestState<'_> {
             Err(ProxyOutcome::Prepared(parts)) => *parts,
             Err(outcome) => self.parts_without_upstream(request, outcome),
         };
+        if is_error_page {
+            self.tell_plugins_of_timeout();
+        }
         if is_replaceable && self.replace_with_stored(request, &mut parts) {
             is_error_page = false;
         }
@@ -75,11 +79,7 @@ impl RequestState<'_> {
             self.report_internal_redirect(internal, request, &parts.headers);
         }
         if request.headers.contains(KnownHeader::Upgrade) {
-            self.count_upgrade(request, parts.status, parts.tunnel.is_some());
-            if self.client.is_stream && parts.tunnel.is_none() && parts.status.is_success() {
-                // Without a tunnel, a 2xx would wrongly tell the client that its WebSocket is open (RFC 8441 §5).
-                parts.status = StatusCode::BAD_GATEWAY;
-            }
+            self.settle_upgrade(request, &mut parts);
         }
         if request.headers.has_seen(&[KnownHeader::Origin]) {
             self.count_cors_refusal(request, parts.status, &parts.headers);
@@ -150,6 +150,27 @@ impl RequestState<'_> {
             framing,
             body,
             after,
+        }
+    }
+
+    #[cold]
+    fn tell_plugins_of_timeout(&mut self) {
+        if self
+            .cause
+            .as_ref()
+            .is_some_and(|kind| kind.cause == Cause::ResponseTimeout)
+        {
+            self.shared.set(keys::RESPONSE_TIMED_OUT, ());
+        }
+    }
+
+    /// Counts the result of a request for an upgrade, and corrects the status of one that was refused.
+    #[cold]
+    fn settle_upgrade(&self, request: &ClientRequest, parts: &mut ResponseParts) {
+        self.count_upgrade(request, parts.status, parts.tunnel.is_some());
+        if self.client.is_stream && parts.tunnel.is_none() && parts.status.is_success() {
+            // Without a tunnel, a 2xx would wrongly tell the client that its WebSocket is open (RFC 8441 §5).
+            parts.status = StatusCode::BAD_GATEWAY;
         }
     }
 
@@ -260,6 +281,8 @@ impl RequestState<'_> {
         let (bytes, after) = match body {
             UpstreamBody::Http2(response_body) => {
                 self.client.count_grpc_status(head.headers.first("grpc-status"));
+                let has_deadline = request.headers.first("grpc-timeout").is_some();
+                self.client.exchange.has_deadline.set(has_deadline);
                 if !self.client.is_stream {
                     announce_grpc_trailers(&mut head.headers, &request.headers);
                 }
@@ -572,6 +595,10 @@ impl RequestState<'_> {
     /// Logs a request whose response did not pass the header and body filters. `sent` is the size of the response body.
     pub fn log_without_filters(&mut self, request: &mut ClientRequest, status: StatusCode, sent: u64) {
         self.count_without_response(status);
+        let outcome = match status.as_u16() {
+            499 => self.client.end_exchange(self.outcome_of_abandoned(request)),
+            _ => Outcome::Complete,
+        };
         let parts = ResponseParts {
             status,
             reason_length: 0,
@@ -583,7 +610,7 @@ impl RequestState<'_> {
             tunnel: None,
         };
         if let Some(exchange_log) = self.exchange_log(request, &parts, Instant::now()) {
-            exchange_log.finish(&self.client.worker, sent);
+            exchange_log.finish(&self.client.worker, sent, &outcome);
         }
     }
 
@@ -612,16 +639,19 @@ impl RequestState<'_> {
                 (gateway_ms, None)
             }
         };
-        if self.client.worker.is_tailed.get() {
-            self.offer_to_tail(request, parts.status.as_u16(), upstream_ms);
-        }
+        let tailed = self
+            .client
+            .worker
+            .is_tailed
+            .get()
+            .then(|| self.offer_to_tail(request, parts.status.as_u16(), upstream_ms));
         let logs = self.chain.has(Phases::LOG);
         let is_logged = self.client.worker.should_log_next();
         let is_sampled = self
             .exchange_trace
             .as_ref()
             .is_some_and(|exchange_trace| exchange_trace.trace.sampled);
-        if !logs && !is_logged && !is_sampled {
+        if !logs && !is_logged && !is_sampled && tailed.is_none() {
             return None;
         }
         if self.cause.is_some() || !self.attempt_log.failures.is_empty() {
@@ -640,6 +670,7 @@ impl RequestState<'_> {
             started: self.started,
             started_at_ms: self.client.worker.unix_us_at(self.started) / 1_000,
             head_at,
+            tailed,
             request: std::mem::take(request),
             status: parts.status.as_u16(),
             source: parts.source,

@@ -6,7 +6,7 @@ use crate::{
     proxy::{access::plugins::PluginChain, client::tls::TlsInfo, worker::Worker},
     upstream::{
         attempt_log::AttemptLog,
-        http1::send::UpstreamError,
+        http1::send::{FailedAttempt, UpstreamError},
         picker::{PickedBackend, Picker},
         retry::{Allowance, Next},
     },
@@ -62,6 +62,26 @@ impl StreamError {
             self,
             StreamError::PluginFailed(_) | StreamError::NoBackend(_) | StreamError::ConnectFailed(_)
         )
+    }
+
+    /// Returns the cause of a session that found no backend, or `None` if the session failed for another reason.
+    pub fn kind(&self, log: &AttemptLog) -> Option<ErrorKind> {
+        let cause = match self {
+            StreamError::ConnectFailed(_) => return log.failures.last().map(|(_, kind)| kind.clone()),
+            StreamError::PluginFailed(_) => {
+                return Some(ErrorKind::new(500, Cause::PluginFailed).because("a plugin fails"));
+            }
+            StreamError::NoService => Cause::NoService,
+            StreamError::NoBackend(ProxyError::Refused(refusal)) => refusal.cause(),
+            StreamError::NoBackend(ProxyError::NoClientCertificate) => Cause::NoClientCertificate,
+            StreamError::NoBackend(ProxyError::NoBackend) => Cause::NoTarget,
+            StreamError::NoBackend(_) => Cause::NoAddress,
+            StreamError::NoRoute
+            | StreamError::Blocked
+            | StreamError::Rejected(_)
+            | StreamError::Handshake(_) => return None,
+        };
+        Some(ErrorKind::new(self.status(), cause))
     }
 
     /// Returns the status with which the failed session is logged. Kong: the statuses are the same as Kong's.
@@ -313,6 +333,11 @@ impl StreamSession {
                     picked.check_shortage(&error).map_err(StreamError::NoBackend)?;
                     picker.failed(&mut picked, &error);
                     attempt_log.record_failure(picked.address, &error, &self.worker.clock);
+                    let failed = FailedAttempt { error, sent: false };
+                    attempt_log
+                        .failures
+                        .extend(failed.kind().map(|kind| (picked.address, kind)));
+                    let error = failed.error;
                     tracing::debug!(peer = %picked.address, %error, "connecting to a backend failed");
                     let failure = match error {
                         UpstreamError::TimedOut => UpstreamFailure::Timeout { was_sent: false },

@@ -10,10 +10,14 @@ use crate::{
         client_source::wait_for_first_byte,
         lingering::linger,
         tls::TlsAcceptor,
-        tunnel::{self, Content, TunnelBytes},
+        tunnel::{self, Content, TunnelRecord},
     },
     proxy::{
-        client::{ClientSource, certificate_phase, tls::TlsInfo},
+        client::{
+            ClientSource, certificate_phase,
+            outcome::{LateError, Outcome},
+            tls::TlsInfo,
+        },
         worker::{ConfigHandle, Worker},
     },
     stream::session::{
@@ -198,6 +202,15 @@ fn count_end(session: &StreamSession, end: &SessionEnd, error: Option<&StreamErr
     if end.connected_at.is_none() {
         count(session, Signal::Session);
     }
+    let routing = session.timer.request.routing();
+    for (backend, kind) in &end.attempt_log.failures {
+        session.worker.traffic.count(&routing, &Some(*backend), |tally| {
+            tally.count_failed_attempt(kind)
+        });
+    }
+    if let Some(kind) = error.and_then(|error| error.kind(&end.attempt_log)) {
+        LateError { kind, signal: None }.count(&session.worker, &routing, None, None);
+    }
     let signal = match error {
         None if end.bytes.sent == 0 && session.started.elapsed() < UNANSWERED_MAX => {
             Signal::SessionUnanswered
@@ -269,9 +282,17 @@ async fn relay(
     drop(config);
     session.worker.metrics.upstream_connects.increment();
     share.answered();
-    count(session, Signal::Session);
+    let (routing, address) = (
+        session.timer.request.routing(),
+        session_end.attempt_log.current_backend(),
+    );
+    session.worker.traffic.end_wait(&session.timer.request);
+    session
+        .worker
+        .traffic
+        .count(&routing, &address, |tally| tally.signals.count(Signal::Session));
     session_end.connected_at = Some(Instant::now());
-    let read_bytes = TunnelBytes::default();
+    let record = TunnelRecord::default();
     let still_sending = tunnel::copy_both_ways(
         &session.timer,
         &session.worker.body_budget.charge(service.id.as_u128()),
@@ -279,13 +300,21 @@ async fn relay(
         backend,
         service.timeouts.read,
         Content::Opaque,
-        &read_bytes,
+        &record,
     )
     .await;
     session_end.bytes = SessionBytes {
-        received: read_bytes.from_client.get(),
-        sent: read_bytes.from_upstream.get(),
+        received: record.from_client.get(),
+        sent: record.from_upstream.get(),
     };
+    if let Some(Outcome::Failed(error)) = record.outcome.take() {
+        error.count(
+            &session.worker,
+            &session.timer.request.routing(),
+            session_end.attempt_log.current_backend(),
+            None,
+        );
+    }
     Ok(still_sending)
 }
 

@@ -12,10 +12,11 @@ use crate::args::{Target, TopRows};
 use crate::columns::{Column, render_within};
 use crate::error::CommandError;
 
-const FIGURES: [Column; 6] = [
+const FIGURES: [Column; 7] = [
     ("REQ/S", "rate"),
     ("4XX %", "4xx"),
     ("5XX %", "5xx"),
+    ("LATE %", "late"),
     ("P50 MS", "p50"),
     ("P99 MS", "p99"),
     ("MOST ERRORS", "error"),
@@ -103,7 +104,7 @@ impl Entities {
         let all = rows.len().saturating_add(report.more as usize);
         let shown = fitting(all, room - 3).min(rows.len());
         let figures = if is_of_callers(self.by) {
-            &CALLER_FIGURES
+            &CALLER_FIGURES[..]
         } else {
             &FIGURES
         };
@@ -149,22 +150,26 @@ impl Entities {
         cells["route"] = json!(row.route.as_ref().map(name));
         cells["address"] = json!(row.address);
         cells["consumer"] = json!(row.consumer.as_ref().map(name));
-        cells["client"] = json!(row.client);
+        cells["client"] = json!(row.client_text());
         cells["refusal"] = json!(row.last_refusal);
         cells
     }
 
     fn figures(&self, stats: &TrafficStats) -> Value {
-        let percent = |count: u64| rounded(100.0 * count as f64 / stats.requests.max(1) as f64);
+        let percent = |count: u64| rounded(100.0 * count as f64 / stats.exchanges().max(count).max(1) as f64);
         json!({
-            "rate": rounded(stats.requests as f64 / self.seconds() as f64),
+            "rate": rounded(stats.exchanges() as f64 / self.seconds() as f64),
             "share": rounded(100.0 * stats.requests as f64 / self.report.total.requests.max(1) as f64),
             "refused": stats.refused.map(percent),
             "4xx": percent(stats.status_4xx),
             "5xx": percent(stats.status_5xx),
+            "late": percent(stats.failed_late),
             "p50": stats.p50_ms.map(rounded),
             "p99": stats.p99_ms.map(rounded),
-            "error": stats.errors.first().map(|error| format!("{} {}", error.status, error.message)),
+            "error": stats.all_errors().first().map(|(error, is_late)| match is_late {
+                true => error.message.clone(),
+                false => format!("{} {}", error.status, error.message),
+            }),
         })
     }
 }
@@ -210,8 +215,8 @@ mod tests {
         let expected = [
             "",
             "services in the last 10 s, without node-3, which does not respond",
-            "SERVICE REQ/S 4XX % 5XX % P50 MS P99 MS MOST ERRORS",
-            "orders 20 0 53 1.23 - 502 the target refuses connections",
+            "SERVICE REQ/S 4XX % 5XX % LATE % P50 MS P99 MS MOST ERRORS",
+            "orders 20 0 53 0 1.23 - 502 the target refuses connections",
             "… and 6 more services",
         ];
         assert_eq!(text.lines().map(words).collect::<Vec<_>>(), expected);

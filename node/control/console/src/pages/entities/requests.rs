@@ -64,7 +64,8 @@ pub(super) async fn section(
 async fn of_upstream(request: &PageRequest, kinds: &Kinds, id: &str) -> Result<Markup, Refused> {
     let (api, window) = (&request.api, Window::of(request));
     let report = Report::with_series(api, "targets", window, &format!("upstream={id}")).await?;
-    Ok(html! { @if let Some(report) = &report {
+    let health = crate::pages::targets::of_upstream(request, id).await?;
+    Ok(html! { (health) @if let Some(report) = &report {
         div.title { h2 { "Traffic of its targets, with retries" } (window.switch(request)) }
         section #traffic data-live data-every="5" { (graphs::shown(api, report).await) (tables::rows(api, kinds, report).await) }
     } })

@@ -32,7 +32,7 @@ pub(crate) fn rows(api: &AdminApi, report: &Report) -> Markup {
 }
 
 fn line(api: &AdminApi, report: &Report, row: &TrafficRow) -> Markup {
-    let (caller, name, query) = match (&row.consumer, row.client) {
+    let (caller, name, query) = match (&row.consumer, row.client_text()) {
         (Some(consumer), _) => {
             let id = consumer.id.to_string();
             (
@@ -42,8 +42,8 @@ fn line(api: &AdminApi, report: &Report, row: &TrafficRow) -> Markup {
             )
         }
         (None, Some(address)) => (
-            Caller::Address(address.to_string()),
-            address.to_string(),
+            Caller::Address(address.clone()),
+            address.clone(),
             format!("client={address}"),
         ),
         (None, None) => return html! {},

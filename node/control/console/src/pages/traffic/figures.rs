@@ -3,10 +3,10 @@
 use super::report::Report;
 use crate::graph::number;
 use maud::{Markup, html};
-use troop_api_types::traffic::{FAILING_SHARE, TrafficError, TrafficStats};
+use troop_api_types::traffic::{FAILING_SHARE, TrafficStats};
 
 pub(crate) fn percent(part: u64, stats: &TrafficStats) -> Option<f64> {
-    (stats.requests > 0).then(|| part as f64 * 100.0 / stats.requests as f64)
+    (stats.exchanges() > 0).then(|| part as f64 * 100.0 / stats.exchanges() as f64)
 }
 
 /// Formats `part` as a percentage of all requests. A nonzero share is never rounded to 0 %, and an incomplete one never
@@ -17,14 +17,14 @@ pub(crate) fn share(part: u64, stats: &TrafficStats) -> String {
         Some(_) if part == 0 => "0 %".to_owned(),
         Some(percent) if percent < 0.1 => "< 0.1 %".to_owned(),
         Some(percent) if percent < 10.0 => format!("{percent:.1} %"),
-        Some(percent) if percent > 99.0 && part < stats.requests => "> 99 %".to_owned(),
+        Some(percent) if percent > 99.0 && part < stats.exchanges() => "> 99 %".to_owned(),
         Some(percent) => format!("{percent:.0} %"),
     }
 }
 
-/// Returns whether the share of 5xx responses is high enough to be shown in red. A lower share is shown as a warning.
+/// Returns whether the share of failures is high enough to be shown in red. A lower share is shown as a warning.
 pub(crate) fn is_failing(stats: &TrafficStats) -> bool {
-    percent(stats.status_5xx, stats).is_some_and(|percent| percent >= FAILING_SHARE * 100.0)
+    percent(stats.failed(), stats).is_some_and(|percent| percent >= FAILING_SHARE * 100.0)
 }
 
 pub(crate) fn milliseconds(value: Option<f64>) -> String {
@@ -32,8 +32,8 @@ pub(crate) fn milliseconds(value: Option<f64>) -> String {
 }
 
 pub(crate) fn failures(stats: &TrafficStats) -> Markup {
-    let share = share(stats.status_5xx, stats);
-    html! { @match stats.status_5xx {
+    let share = share(stats.failed(), stats);
+    html! { @match stats.failed() {
         0 => span.soft { (share) },
         _ => span.badge.bad[is_failing(stats)].warn[!is_failing(stats)] { (share) },
     } }
@@ -41,7 +41,7 @@ pub(crate) fn failures(stats: &TrafficStats) -> Markup {
 
 /// Renders the column headers for the table cells that [`cells`] renders.
 pub(crate) fn heads(report: &Report) -> Markup {
-    html! { @for name in ["Requests/s", "5xx", "p99"] {
+    html! { @for name in ["Requests/s", "Failed", "p99"] {
         th.number scope="col" title=(format!("In the last {}", report.window.title)) { (name) }
     } }
 }
@@ -51,7 +51,7 @@ pub(crate) fn cells(report: &Report, stats: Option<&TrafficStats>) -> Markup {
     let stats = stats.unwrap_or(&none);
     html! {
         td.number.soft[stats.requests == 0] data-label="Requests/s" { (number(report.per_second(stats.requests))) }
-        td.number data-label="5xx" { (failures(stats)) }
+        td.number data-label="Failed" { (failures(stats)) }
         td.number.soft[stats.requests == 0] data-label="p99" { (milliseconds(stats.p99_ms)) }
     }
 }
@@ -62,16 +62,17 @@ pub(crate) fn line(report: &Report, stats: Option<&TrafficStats>) -> Markup {
         None => "no requests",
         Some(stats) => {
             (number(report.per_second(stats.requests))) "/s" @if stats.p99_ms.is_some() { " · p99 " (milliseconds(stats.p99_ms)) }
-            @if stats.status_5xx > 0 {
-                div { (failures(stats)) @if let Some(error) = stats.errors.first() { " " (cause(error)) } }
+            @if stats.failed() > 0 {
+                div { (failures(stats)) " " (main_cause(stats)) }
             }
         },
     } } }
 }
 
-/// Renders the status and the cause of an error, as in `502: the target refuses connections`.
-pub(crate) fn cause(error: &TrafficError) -> Markup {
-    html! { (error.status) ": " (error.message) }
+/// Renders the most frequent error, as in `502: the target refuses connections`. No client has seen the status of a late
+/// error, so it is left out.
+pub(crate) fn main_cause(stats: &TrafficStats) -> Markup {
+    html! { @if let Some((error, is_late)) = stats.all_errors().first() { @if !is_late { (error.status) ": " } (error.message) } }
 }
 
 #[cfg(test)]

@@ -59,13 +59,13 @@ pub(crate) async fn shown(api: &AdminApi, report: &Report) -> Markup {
         line("all", "all", |stats, seconds| {
             Some(stats.requests as f64 / seconds)
         }),
-        line("5xx", "failed", |stats, seconds| {
-            Some(stats.status_5xx as f64 / seconds)
+        line("failed", "failed", |stats, seconds| {
+            Some(stats.failed() as f64 / seconds)
         }),
     ];
     let errors = vec![
         line("4xx", "refused", |stats, _| percent(stats.status_4xx, stats)),
-        line("5xx", "failed", |stats, _| percent(stats.status_5xx, stats)),
+        line("failed", "failed", |stats, _| percent(stats.failed(), stats)),
     ];
     let response_times = vec![
         line("p99", "slow", |stats, _| stats.p99_ms),
@@ -95,7 +95,7 @@ fn totals(report: &Report) -> Markup {
     let total = &report.counted.total;
     html! { dl.totals {
         div { dt { "Requests" } dd { (number(report.per_second(total.requests))) " /s" } }
-        div.bad[is_failing(total)] { dt { "Failed (5xx)" } dd { (share(total.status_5xx, total)) } }
+        div.bad[is_failing(total)] { dt { "Failed" } dd { (share(total.failed(), total)) } }
         div { dt { "Refused (4xx)" } dd { (share(total.status_4xx, total)) } }
         @if report.has_times() {
             div { dt { "Median response" } dd { (milliseconds(total.p50_ms)) } }

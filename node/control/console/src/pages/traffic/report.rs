@@ -123,6 +123,8 @@ impl Report {
                 requests: sum.requests + next.requests,
                 status_4xx: sum.status_4xx + next.status_4xx,
                 status_5xx: sum.status_5xx + next.status_5xx,
+                sessions: sum.sessions + next.sessions,
+                failed_late: sum.failed_late + next.failed_late,
                 ..sum
             })
     }

@@ -1,7 +1,7 @@
 //! The tables of the Traffic page: the rows of a traffic report, and the causes of its errors.
 
 use super::{
-    figures::{cause, failures, milliseconds, share},
+    figures::{failures, main_cause, milliseconds, share},
     report::Report,
 };
 use crate::{
@@ -28,7 +28,7 @@ pub(crate) async fn rows(api: &AdminApi, kinds: &Kinds, report: &Report) -> Mark
         @else { div.scroll { table.cards {
             thead { tr {
                 th scope="col" { "Name" } th.number scope="col" { "Requests/s" }
-                @for name in ["4xx", "5xx", "p50", "p99"] { th.number scope="col" { (name) } }
+                @for name in ["4xx", "Failed", "p50", "p99"] { th.number scope="col" { (name) } }
                 th scope="col" { "Main error" }
             } }
             tbody { @for row in rows { @let stats = &row.stats; tr {
@@ -37,10 +37,10 @@ pub(crate) async fn rows(api: &AdminApi, kinds: &Kinds, report: &Report) -> Mark
                     (number(report.per_second(stats.requests))) " " meter.bar max=(most) value=(stats.requests) aria-hidden="true" {}
                 }
                 td.number.soft[stats.status_4xx == 0] data-label="4xx" { (share(stats.status_4xx, stats)) }
-                td.number data-label="5xx" { (failures(stats)) }
+                td.number data-label="Failed" { (failures(stats)) }
                 td.number data-label="p50" { (milliseconds(stats.p50_ms)) }
                 td.number data-label="p99" { (milliseconds(stats.p99_ms)) }
-                td.long.soft[stats.status_5xx == 0] { @if let Some(error) = stats.errors.first() { (cause(error)) } }
+                td.long.soft[stats.failed() == 0] { (main_cause(stats)) }
             } } }
         } } }
     }
@@ -79,14 +79,15 @@ fn name(row: &TrafficRow, names: &Names) -> Markup {
 /// Renders the table of error causes, or nothing if there were no errors.
 pub(crate) fn causes(report: &Report) -> Markup {
     let total = &report.counted.total;
-    html! { @if !total.errors.is_empty() {
+    let errors = total.all_errors();
+    html! { @if !errors.is_empty() {
         h2 { "Causes of errors" }
         div #causes .scroll { table.cards {
             thead { tr {
                 th scope="col" { "Cause" } th scope="col" { "Caused by" } th.number scope="col" { "Requests" } th.number scope="col" { "Of all" }
             } }
-            tbody { @for error in total.errors.iter().take(CAUSES_SHOWN) { tr {
-                th.plain scope="row" { span.badge.bad[error.status >= 500].warn[error.status < 500] { (error.status) } " " (error.message) }
+            tbody { @for (error, is_late) in errors.iter().take(CAUSES_SHOWN) { tr {
+                th.plain scope="row" { span.badge.bad[error.status >= 500].warn[error.status < 500] { @if *is_late { "late" } @else { (error.status) } } " " (error.message) }
                 td data-label="Caused by" { (error.source.as_str()) @if let Some(plugin) = &error.plugin { " " (plugin) } }
                 td.number data-label="Requests" { (error.count) }
                 td.number data-label="Of all" { (share(error.count, total)) }

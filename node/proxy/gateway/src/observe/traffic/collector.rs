@@ -190,6 +190,10 @@ fn facts(config: &CompiledConfig, service: &Service) -> ServiceFacts {
     ServiceFacts {
         name: service.name.as_deref().map(str::to_owned),
         changed_by: None,
+        upstream: match &service.host {
+            ServiceHost::Name(name) if config.upstreams.contains_key(name) => Some(name.to_string()),
+            _ => None,
+        },
         has_one_target: match &service.host {
             ServiceHost::Address(_) => true,
             ServiceHost::Name(name) => {

@@ -1,7 +1,7 @@
 //! The `mirrors` filter sends copies of a request to other services. Each copy is sent once, by a separate task.
 //!
-//! The original request never waits for a copy, and a copy holds no part of the client's connection. Copies are neither
-//! counted nor logged as client traffic, and are dropped when the worker ends.
+//! The original request never waits for a copy, and a copy holds no part of the client's connection. Copies count only
+//! as attempts at their targets, are not logged as client traffic, and are dropped when the worker ends.
 
 use crate::{
     protections::admission::{Holder, shares::Share},
@@ -26,7 +26,7 @@ use crate::{
         pool::ClientPool,
     },
 };
-use http::{HeaderValue, Method};
+use http::{HeaderValue, Method, StatusCode};
 use std::{future::poll_fn, rc::Rc, sync::Arc, time::Duration};
 use tokio::{task::spawn_local, time::timeout};
 use troop_backends::HashInputs;
@@ -37,6 +37,7 @@ use troop_http::{
 };
 use troop_plugin_api::{Edits, UpstreamEdits};
 use troop_stdx::{ClientAddr, budget::Charge};
+use troop_traffic::{Cause, ErrorKind, Routing};
 
 /// How much of a mirror's response is read so that its connection can be reused. For a larger response, reuse is not
 /// worth the cost.
@@ -216,8 +217,10 @@ impl RequestCopy {
     async fn run(self: Rc<Self>, head: Rc<CopiedHead>, body: Option<Box<RequestBody>>) {
         let connection = Rc::clone(&self);
         let body = OptionalBody::new(body, connection);
+        let (mut log, mut status) = (AttemptLog::default(), None);
         let exchange = async {
-            let mut response = self.send(&head, body).await?;
+            let (answered, mut response) = self.send(&head, body, &mut log).await?;
+            status = Some(answered);
             let mut received = 0;
             while received <= RESPONSE_MAX_BYTES
                 && let Some(Ok(chunk)) = poll_fn(|cx| response.poll_chunk(cx)).await
@@ -230,13 +233,40 @@ impl RequestCopy {
         if let Ok(Err(error)) = timeout(COPY_TIME_MAX, self.timer.wake_on_timeout(exchange)).await {
             tracing::debug!(service = %self.service.id, ?error, "a request was not copied to a mirror");
         }
+        self.count(&log, status);
         if self.load.backlog.has_overflowed.take() {
             self.load
                 .warn(self.service.id, self.timer.now_ms(), "queued bodies");
         }
     }
 
-    async fn send(&self, head: &CopiedHead, mut body: OptionalBody) -> Result<ResponseSource, ProxyError> {
+    fn count(&self, log: &AttemptLog, status: Option<StatusCode>) {
+        let (traffic, routing) = (
+            &self.worker.traffic,
+            Routing {
+                service: self.service.id,
+                ..self.config.routing()
+            },
+        );
+        for (backend, kind) in &log.failures {
+            traffic.count(&routing, &Some(*backend), |tally| {
+                tally.count_failed_attempt(kind)
+            });
+        }
+        if let Some(status) = status {
+            traffic.count(&routing, &log.current_backend(), |tally| match status.as_u16() {
+                ..400 => tally.count_copy(),
+                status => tally.count_failed_attempt(&ErrorKind::new(status, Cause::UpstreamStatus)),
+            });
+        }
+    }
+
+    async fn send(
+        &self,
+        head: &CopiedHead,
+        mut body: OptionalBody,
+        log: &mut AttemptLog,
+    ) -> Result<(StatusCode, ResponseSource), ProxyError> {
         let (config, service, worker) = (&**self.config, &self.service, &self.worker);
         let headers = HeaderOverlay::new(&head.headers, &head.edits);
         let (scan, client_pool) = (HeaderScan::scan(headers), ClientPool::default());
@@ -263,8 +293,8 @@ impl RequestCopy {
                 captures: &Vec::new,
             },
         };
-        let (context, mut log) = (worker.upstream_context(&self.timer, None), AttemptLog::default());
-        let mut attempt = Attempt::new(config, service, &request, &context, &mut log);
+        let context = worker.upstream_context(&self.timer, None);
+        let mut attempt = Attempt::new(config, service, &request, &context, log);
         let error = |failed: Box<NoResponse>| {
             failed.log(service, head.id.as_str(), false);
             failed.error
@@ -277,9 +307,10 @@ impl RequestCopy {
             );
             let owner = BodyOwner::new(&body);
             let response = attempt.send_http2(&body).await.map_err(error)?;
-            return Ok(ResponseSource::Http2(Box::new(
-                response.body.with_request_body(owner),
-            )));
+            return Ok((
+                response.head.status,
+                ResponseSource::Http2(Box::new(response.body.with_request_body(owner))),
+            ));
         }
         if body.length().is_none() && head.buffers_body {
             body.buffer(true).await?;
@@ -292,15 +323,18 @@ impl RequestCopy {
             read: response.read_timeout,
             send: worker.options.limits.send_timeout,
         };
-        Ok(ResponseSource::Http1(Http1ResponseBody::new(
-            connection,
-            pool_guard,
-            response.head.framing,
-            response.head.reusable_for,
-            rest,
-            timeouts,
-            Rc::clone(&self.timer),
-        )))
+        Ok((
+            response.head.status,
+            ResponseSource::Http1(Http1ResponseBody::new(
+                connection,
+                pool_guard,
+                response.head.framing,
+                response.head.reusable_for,
+                rest,
+                timeouts,
+                Rc::clone(&self.timer),
+            )),
+        ))
     }
 }
 

@@ -1,14 +1,24 @@
 //! Counts a request for its service, route, backend, client address and consumer once its response head is known. A
 //! successful request costs one lookup and one addition each for the route, the address and the consumer.
 
-use crate::proxy::RequestState;
+use crate::proxy::{
+    RequestState,
+    client::outcome::{Begun, Outcome},
+};
 use http::StatusCode;
-use std::{net::IpAddr, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    time::{Duration, Instant},
+};
 use troop_api_types::signals::Signal;
 use troop_http::{ClientRequest, KnownHeader};
 use troop_plugin_api::keys;
 use troop_traffic::{CallerCounts, Cause, ErrorKind, Tally, latency};
 use uuid::Uuid;
+
+/// A client that leaves after it has waited this long for a backend has waited in vain. One that leaves sooner has more
+/// likely changed its mind, as a browser does when its user types on.
+const WAITED_IN_VAIN: Duration = Duration::from_millis(200);
 
 impl RequestState<'_> {
     #[inline]
@@ -22,6 +32,7 @@ impl RequestState<'_> {
             return self.count_with_errors(status, class);
         }
         let backend = self.attempt_log.current_backend();
+        self.begin_response(status, backend);
         let (place, callers) = ((&self.routing, &backend), self.callers(self.consumer()));
         worker.traffic.count_request(
             place,
@@ -29,6 +40,30 @@ impl RequestState<'_> {
             |tally| tally.count_response(class),
             CallerCounts::count_success,
         );
+    }
+
+    #[inline]
+    fn begin_response(&self, status: StatusCode, backend: Option<SocketAddr>) {
+        let may_fail_late = !status.is_server_error() && !self.routing.route.is_nil();
+        self.client
+            .exchange
+            .begun
+            .set(may_fail_late.then_some(Begun { id: self.id, backend }));
+    }
+
+    /// Returns how an exchange has ended whose client got no response.
+    pub fn outcome_of_abandoned(&self, request: &ClientRequest) -> Outcome {
+        let waited = self
+            .attempt_log
+            .picked_at
+            .filter(|_| self.attempt_log.current_backend().is_some());
+        let is_in_vain = |since: Instant| {
+            since.elapsed() >= WAITED_IN_VAIN || request.headers.first("grpc-timeout").is_some()
+        };
+        match Outcome::of_timer(&self.client.timer) {
+            Outcome::ClientLeft if waited.is_some_and(is_in_vain) => Outcome::gave_up(),
+            outcome => outcome,
+        }
     }
 
     #[inline]
@@ -101,6 +136,7 @@ impl RequestState<'_> {
             Cause::NoAddress | Cause::NoTarget | Cause::ConnectionsShort
         );
         let backend = self.attempt_log.current_backend().filter(|_| !has_none);
+        self.begin_response(StatusCode::from_u16(kind.status).unwrap_or(status), backend);
         let count = |tally: &mut Tally| match kind.status {
             ..300 | 304 => tally.count_response(class),
             300..400 => {

@@ -3,16 +3,22 @@
 
 use crate::{
     observe::access_log::loggers::RequestLogger,
-    proxy::{access::plugins::PluginChain, client::tls::TlsInfo, log::trace::ExchangeTrace, worker::Worker},
+    proxy::{
+        access::plugins::PluginChain,
+        client::{outcome::Outcome, tls::TlsInfo},
+        log::trace::ExchangeTrace,
+        worker::Worker,
+    },
 };
 use http::Version;
 use std::{rc::Rc, sync::Arc, time::Instant};
+use troop_api_types::tail::{OfferedRequest, TailedRequest};
 use troop_compiled::Route;
 use troop_http::{ClientRequest, HeaderTable, KnownHeader, RequestId};
 use troop_plugin_api::{
     Attempt, Edits, Head, Identity, LogRecord, Matched, Phases, Scheme, Shared, Source, Timing,
 };
-use troop_stdx::ClientAddr;
+use troop_stdx::{ClientAddr, clock::now_ms};
 use troop_telemetry::{AccessLine, trace::SentRequest};
 use troop_traffic::{Cause, ErrorKind};
 use uuid::Uuid;
@@ -23,6 +29,7 @@ pub(crate) struct ExchangeLog {
     pub started: Instant,
     pub started_at_ms: u64,
     pub head_at: Instant,
+    pub tailed: Option<Box<Tailed>>,
     pub status: u16,
     pub source: Source,
     /// Why the gateway or a plugin generated the response, or `None` if the response came from the upstream.
@@ -50,6 +57,12 @@ pub(crate) struct ExchangeLog {
     pub hidden: Vec<String>,
     /// The data for log plugins, or `None` if no plugin has a `log` phase.
     pub log_phase: Option<LogPhase>,
+}
+
+/// What `troop tail` was offered when the response began.
+pub(crate) struct Tailed {
+    pub offered: OfferedRequest,
+    pub line: TailedRequest,
 }
 
 /// The data that only plugins in the `log` phase read.
@@ -102,7 +115,10 @@ impl MatchedEntity {
 impl ExchangeLog {
     /// Writes the access log, runs the log phase and exports the spans. `sent` is the size of the response
     /// body.
-    pub fn finish(&self, worker: &Worker, sent: u64) {
+    pub fn finish(&self, worker: &Worker, sent: u64, outcome: &Outcome) {
+        if let (Outcome::Failed(error), Some(tailed)) = (outcome, &self.tailed) {
+            self.tail_late_error(worker, tailed, &error.kind);
+        }
         if let Some(logger) = worker
             .access_loggers
             .borrow()
@@ -110,7 +126,7 @@ impl ExchangeLog {
             .as_ref()
             .filter(|_| self.is_logged)
         {
-            self.write_line(logger, sent);
+            self.write_line(logger, sent, outcome);
         }
         if let Some(log_phase) = &self.log_phase {
             self.run_log_plugins(log_phase, sent);
@@ -120,7 +136,26 @@ impl ExchangeLog {
         }
     }
 
-    fn write_line(&self, logger: &RequestLogger, sent: u64) {
+    /// Offers a second line. A filter by status sees the status that the error would have had.
+    #[cold]
+    fn tail_late_error(&self, worker: &Worker, tailed: &Tailed, kind: &ErrorKind) {
+        let duration_ms = millis_since(self.started);
+        let offered = OfferedRequest {
+            status: kind.status,
+            duration_ms,
+            ..tailed.offered
+        };
+        worker.tail.offer(&offered, || TailedRequest {
+            at_ms: now_ms(),
+            duration_ms,
+            cause: Some(kind.cause.as_str().to_owned()),
+            message: Some(kind.message("the target")),
+            is_late: true,
+            ..tailed.line.clone()
+        });
+    }
+
+    fn write_line(&self, logger: &RequestLogger, sent: u64, outcome: &Outcome) {
         let headers = &self.request.headers;
         let username = self.identity.as_ref().and_then(|i| i.consumer.username.as_ref());
         let last = self.attempts.last();
@@ -162,6 +197,7 @@ impl ExchangeLog {
             cause: cause.map(|kind| kind.cause).or(of_upstream).map(Cause::as_str),
             plugin: cause.and_then(ErrorKind::plugin),
             reason: cause.and_then(|kind| Some(kind.reason?.as_str())),
+            outcome: outcome.as_str(),
         });
     }
 

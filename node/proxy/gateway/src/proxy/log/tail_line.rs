@@ -1,7 +1,10 @@
 //! Builds the line that `troop tail` shows for a request. The query, the headers and the body may contain credentials,
 //! so they are never copied.
 
-use crate::proxy::{RequestState, log::exchange_log::millis_since};
+use crate::proxy::{
+    RequestState,
+    log::exchange_log::{Tailed, millis_since},
+};
 use troop_api_types::{
     tail::{OfferedRequest, TailedRequest},
     traffic::TrafficEntity,
@@ -15,9 +18,15 @@ use uuid::Uuid;
 const TEXT_MAX_BYTES: usize = 200;
 
 impl RequestState<'_> {
+    /// Offers the request's line to the watches, and returns it for the case that the exchange fails later.
     #[cold]
     #[inline(never)]
-    pub fn offer_to_tail(&self, request: &ClientRequest, status: u16, upstream_ms: Option<u32>) {
+    pub fn offer_to_tail(
+        &self,
+        request: &ClientRequest,
+        status: u16,
+        upstream_ms: Option<u32>,
+    ) -> Box<Tailed> {
         let offered = OfferedRequest {
             route: self.routing.route,
             service: self.routing.service,
@@ -27,8 +36,9 @@ impl RequestState<'_> {
             client: self.address.ip(),
             duration_ms: millis_since(self.started),
         };
-        let line = || self.tail_line(request, &offered, upstream_ms);
-        self.client.worker.tail.offer(&offered, line);
+        let line = self.tail_line(request, &offered, upstream_ms);
+        self.client.worker.tail.offer(&offered, || line.clone());
+        Box::new(Tailed { offered, line })
     }
 
     fn tail_line(
@@ -75,6 +85,7 @@ impl RequestState<'_> {
             reason: error.as_ref().and_then(|error| error.reason),
             entity: error.as_ref().and_then(|error| error.entity),
             message: error.map(|error| error.message),
+            is_late: false,
         }
     }
 }

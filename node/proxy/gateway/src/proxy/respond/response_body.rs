@@ -5,7 +5,7 @@
 
 use crate::{
     proxy::{
-        client::Client,
+        client::{Client, outcome::Outcome},
         log::exchange_log::ExchangeLog,
         respond::{body_filters::BodyFilters, response_buffering::PaceCheck},
     },
@@ -352,7 +352,7 @@ impl ResponseBody {
     pub fn start_last_write(&self, error: &ResponseBodyError) {
         let client = &self.client;
         tracing::debug!(client = %client.address_text, %error, "response aborted");
-        client.signal(Signal::BrokenBody);
+        client.exchange.fail(error.kind(), Some(Signal::BrokenBody));
         client.timer.wait(
             ConnectionState::Response,
             client.worker.options.limits.send_timeout,
@@ -501,11 +501,31 @@ impl Body for ResponseBody {
     }
 }
 
+impl ResponseBody {
+    /// Returns why the sender has dropped the body before its end.
+    #[cold]
+    fn unfinished(&self) -> Outcome {
+        let waited_for_call = self.sent == 0 && self.client.exchange.has_deadline.take();
+        match Outcome::of_timer(&self.client.timer) {
+            Outcome::ClientLeft if waited_for_call => Outcome::gave_up(),
+            outcome => outcome,
+        }
+    }
+}
+
 impl Drop for ResponseBody {
     fn drop(&mut self) {
+        let is_whole = self.source.is_done()
+            && self.chunk.is_empty()
+            && self.splitter.as_ref().is_none_or(|splitter| splitter.is_empty());
+        let outcome = self.client.end_exchange(if is_whole {
+            Outcome::Complete
+        } else {
+            self.unfinished()
+        });
         self.client.response_ended();
         if let Some(exchange_log) = self.exchange_log.take() {
-            exchange_log.finish(&self.client.worker, self.sent);
+            exchange_log.finish(&self.client.worker, self.sent, &outcome);
         }
     }
 }

@@ -21,6 +21,7 @@ use troop_http::{
     ChunkedDecoder, ConnectionState, ConnectionTimer, Decoded, MemorySource, Trailers, TrailersError,
     chunked::take_bytes,
 };
+use troop_traffic::{Cause, ErrorKind};
 
 #[derive(Debug, Error)]
 pub(crate) enum ResponseBodyError {
@@ -40,6 +41,23 @@ pub(crate) enum ResponseBodyError {
     Filter,
     #[error("compression failed: {0}")]
     Compression(#[source] io::Error),
+}
+
+impl ResponseBodyError {
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Broken(error) => ErrorKind::new(502, Cause::ResponseBroken).because(&error.to_string()),
+            Self::Short => ErrorKind::new(502, Cause::ResponseBroken),
+            Self::Malformed | Self::Trailers(_) => {
+                ErrorKind::new(502, Cause::ResponseBroken).because("the body is malformed")
+            }
+            Self::TimedOut => ErrorKind::new(504, Cause::BodyTimeout),
+            Self::Lost => ErrorKind::new(500, Cause::BodyLost),
+            Self::Filter | Self::Compression(_) => {
+                ErrorKind::new(500, Cause::PluginFailed).because(&self.to_string())
+            }
+        }
+    }
 }
 
 enum Remaining {

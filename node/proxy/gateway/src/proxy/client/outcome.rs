@@ -1,0 +1,145 @@
+//! How an exchange ends. A status says only how its response began, so this is the one place that counts and logs what
+//! goes wrong later. The access log and `troop tail` get the same value.
+
+use crate::proxy::worker::Worker;
+use std::{cell::Cell, net::SocketAddr};
+use troop_api_types::signals::Signal;
+use troop_http::{ConnectionState, ConnectionTimer, RequestId};
+use troop_traffic::{Cause, ErrorKind, Routing};
+
+pub(crate) enum Outcome {
+    Complete,
+    /// The client closed a stream, or left a download, which is its right.
+    ClientLeft,
+    Failed(Box<LateError>),
+}
+
+pub(crate) struct LateError {
+    /// Its status is the one that the client would have got if the response had not begun.
+    pub kind: ErrorKind,
+    /// What the judge of guarded changes counts it as, unless the judge knows of it otherwise.
+    pub signal: Option<Signal>,
+}
+
+/// What the end of an exchange needs to know of its beginning.
+#[derive(Clone, Copy)]
+pub(crate) struct Begun {
+    pub id: RequestId,
+    pub backend: Option<SocketAddr>,
+}
+
+/// The current exchange of a client, from its response head on.
+#[derive(Default)]
+pub(crate) struct OpenExchange {
+    /// This is `None` if a failure is not to be counted, because the request had no route or has been counted as a 5xx.
+    pub begun: Cell<Option<Begun>>,
+    /// Whether this is a gRPC call with a deadline.
+    pub has_deadline: Cell<bool>,
+    error: Cell<Option<Box<LateError>>>,
+}
+
+impl Outcome {
+    #[cold]
+    pub fn failed(kind: ErrorKind, signal: Option<Signal>) -> Outcome {
+        Outcome::Failed(Box::new(LateError { kind, signal }))
+    }
+
+    /// Returns why an exchange ends early although its backend has not failed.
+    #[cold]
+    pub fn of_timer(timer: &ConnectionTimer) -> Outcome {
+        let (status, cause) = if timer.is_going_away() {
+            (503, Cause::Cut)
+        } else if timer.is_aborted() {
+            (403, Cause::Revoked)
+        } else if timer.is_stalled() || (timer.state() == ConnectionState::Response && timer.is_overdue()) {
+            (408, Cause::SlowClient)
+        } else {
+            return Outcome::ClientLeft;
+        };
+        Outcome::failed(ErrorKind::new(status, cause), None)
+    }
+
+    pub fn gave_up() -> Outcome {
+        Outcome::failed(ErrorKind::new(504, Cause::ClientGaveUp), None)
+    }
+
+    pub fn as_str(&self) -> &'static str {
+        match self {
+            Outcome::Complete => "complete",
+            Outcome::ClientLeft => "client_left",
+            Outcome::Failed(error) => error.kind.cause.as_str(),
+        }
+    }
+}
+
+impl OpenExchange {
+    /// Remembers the first error of the exchange until its end.
+    #[cold]
+    pub fn fail(&self, kind: ErrorKind, signal: Option<Signal>) {
+        let first = self.error.take();
+        self.error
+            .set(first.or_else(|| Some(Box::new(LateError { kind, signal }))));
+    }
+
+    /// Ends the exchange, and counts it if it has failed. Its outcome is `otherwise` unless [`fail`](Self::fail) was called.
+    #[inline]
+    pub fn end(&self, worker: &Worker, timer: &ConnectionTimer, otherwise: Outcome) -> Outcome {
+        let outcome = self.error.take().map_or(otherwise, Outcome::Failed);
+        if let Outcome::Failed(error) = &outcome
+            && let Some(Begun { id, backend }) = self.begun.take()
+        {
+            error.count(worker, &timer.request.routing(), backend, Some(id));
+        }
+        outcome
+    }
+}
+
+impl LateError {
+    /// Counts the error, and logs it if a backend has caused it. A TCP session has no `id`.
+    #[cold]
+    pub fn count(
+        &self,
+        worker: &Worker,
+        routing: &Routing,
+        backend: Option<SocketAddr>,
+        id: Option<RequestId>,
+    ) {
+        worker.traffic.count(routing, &backend, |tally| {
+            tally.count_late_error(&self.kind);
+            self.signal
+                .into_iter()
+                .for_each(|signal| tally.signals.count(signal));
+        });
+        if matches!(self.kind.cause, Cause::ResponseBroken | Cause::BodyTimeout) {
+            let (config, request) = (worker.config(), id.as_ref().map(RequestId::as_str));
+            let name = config
+                .service(routing.service)
+                .and_then(|service| service.name.as_deref());
+            let (peer, error) = (
+                backend.map(tracing::field::display),
+                self.kind.message("the target"),
+            );
+            tracing::error!(
+                request,
+                service = name,
+                peer,
+                error,
+                "upstream response broke off"
+            );
+        }
+    }
+}
+
+/// Returns the error for a `grpc-status` that blames the server. The list is that of OpenTelemetry's conventions for gRPC.
+pub(super) fn of_grpc_status(status: &[u8]) -> Option<ErrorKind> {
+    let (status, detail) = match status {
+        b"2" => (500, "UNKNOWN"),
+        b"4" => (504, "DEADLINE_EXCEEDED"),
+        b"12" => (501, "UNIMPLEMENTED"),
+        b"13" => (500, "INTERNAL"),
+        b"14" => (503, "UNAVAILABLE"),
+        b"15" => (500, "DATA_LOSS"),
+        _ => return None,
+    };
+    Some(ErrorKind::new(status, Cause::GrpcStatus).because(detail))
+}
