@@ -39,7 +39,7 @@ pub use crate::causes::with_causes;
 pub use crate::escape::{escaped, escaped_lines};
 pub use crate::large_change::LargeChange;
 pub use crate::masked_urls::{MASK, masked_url, url_without_credentials, with_masked_urls};
-pub use crate::network::Network;
+pub use crate::network::{CLIENT_PREFIX, Network};
 pub use crate::pem::PemSource;
 pub use crate::plural::counted;
 pub use crate::spelling::{distance, nearest};

@@ -12,7 +12,24 @@ const MAPPED_PREFIX: u8 = 96;
 #[serde(try_from = "String", into = "String")]
 pub struct Network(IpNet);
 
+/// The length of the IPv6 prefix that one customer usually gets as a whole, and in which it can pick any address.
+pub const CLIENT_PREFIX: u8 = 64;
+
 impl Network {
+    /// Returns the addresses that count as the same client as `address`, which is an IPv6 network of `prefix` bits. IPv4
+    /// addresses stand alone. So do loopback, link-local and NAT64 addresses, whose networks many clients share.
+    #[inline]
+    pub fn of_client(address: IpAddr, prefix: u8) -> Network {
+        let address = address.to_canonical();
+        let network = match address {
+            IpAddr::V6(v6) if v6.segments()[0] > 0xff && !v6.is_unicast_link_local() => {
+                IpNet::new(address, prefix).ok()
+            }
+            _ => None,
+        };
+        Network(network.map_or(address.into(), |network| network.trunc()))
+    }
+
     pub fn contains(self, address: IpAddr) -> bool {
         self.0.contains(&address.to_canonical())
     }

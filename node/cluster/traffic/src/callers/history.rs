@@ -16,6 +16,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 use troop_api_types::traffic::{
     TrafficEntity, TrafficGroup, TrafficPoint, TrafficQuery, TrafficReport, TrafficRow,
 };
+use troop_stdx::{CLIENT_PREFIX, Network};
 use uuid::Uuid;
 
 /// The most callers in the summary for all routes. A caller is then undercounted by at most 0.2 % of all requests.
@@ -129,7 +130,9 @@ impl CallerHistory {
 impl CallerAnswer {
     fn add(&mut self, summary: &Summary, query: &TrafficQuery, point: Option<usize>) {
         let is_wanted = |caller| match caller {
-            Caller::Client(address) => query.client.is_none_or(|network| network.contains(address)),
+            Caller::Client(address) => query.client.is_none_or(|wanted| {
+                wanted.contains(address) || Network::of_client(address, CLIENT_PREFIX).covers(wanted)
+            }),
             Caller::Consumer(id) => query.consumer.is_none_or(|wanted| wanted == id),
         };
         let part = (query.client.is_some() || query.consumer.is_some()).then(|| summary.filtered(is_wanted));
@@ -268,7 +271,14 @@ fn row((caller, counts): (Caller, &CallerCounts)) -> TrafficRow {
         ..TrafficRow::default()
     };
     match caller {
-        Caller::Client(address) => row.client = Some(address),
+        Caller::Client(address) => {
+            // An earlier release counts each address of a network by itself.
+            let is_whole = |network: &Network| matches!(network.bounds(), (first, last) if first == address && last != address);
+            (row.client, row.network) = (
+                Some(address),
+                Some(Network::of_client(address, CLIENT_PREFIX)).filter(is_whole),
+            );
+        }
         Caller::Consumer(id) => row.consumer = Some(TrafficEntity { id, name: None }),
     }
     row

@@ -13,6 +13,7 @@ use std::{
 };
 use tokio::sync::mpsc;
 use troop_api_types::signals::Signal;
+use troop_stdx::{CLIENT_PREFIX, Network};
 use troop_traffic::{Caller, CallerCounts, Routing, Tally, Wait};
 use uuid::Uuid;
 
@@ -46,7 +47,7 @@ struct Table {
     /// The counts per caller, keyed by tally index and caller. Each kind of caller has a separate map, because plain
     /// numbers are faster to hash.
     ipv4_clients: HashMap<(u16, u32), CallerCounts>,
-    ipv6_clients: HashMap<(u16, u128), CallerCounts>,
+    ipv6_clients: HashMap<(u16, IpAddr), CallerCounts>,
     consumers: HashMap<(u16, u128), CallerCounts>,
     ticks: u8,
     sender: Option<TallySender>,
@@ -87,9 +88,12 @@ impl TrafficTable {
             Some(IpAddr::V4(address)) => {
                 count_caller(table.ipv4_clients.entry((index, address.to_bits())).or_default())
             }
-            Some(IpAddr::V6(address)) => {
-                count_caller(table.ipv6_clients.entry((index, address.to_bits())).or_default())
-            }
+            Some(address @ IpAddr::V6(_)) => count_caller(
+                table
+                    .ipv6_clients
+                    .entry((index, first_of_client(address)))
+                    .or_default(),
+            ),
             None => {}
         }
         if let Some(id) = consumer {
@@ -157,8 +161,8 @@ impl Table {
         for ((index, bits), counts) in self.ipv4_clients.drain() {
             add(index, Caller::Client(IpAddr::V4(bits.into())), counts);
         }
-        for ((index, bits), counts) in self.ipv6_clients.drain() {
-            add(index, Caller::Client(IpAddr::V6(bits.into())), counts);
+        for ((index, address), counts) in self.ipv6_clients.drain() {
+            add(index, Caller::Client(address), counts);
         }
         for ((index, bits), counts) in self.consumers.drain() {
             add(index, Caller::Consumer(Uuid::from_u128(bits)), counts);
@@ -172,6 +176,12 @@ impl Table {
             sender.has_lost.store(true, Relaxed);
         }
     }
+}
+
+/// Returns the address under which a client is counted. An IPv6 client could otherwise hide behind ever new addresses.
+#[inline(never)]
+fn first_of_client(address: IpAddr) -> IpAddr {
+    Network::of_client(address, CLIENT_PREFIX).bounds().0
 }
 
 /// Returns the first slot to probe. It uses Fibonacci hashing, because hand-chosen ids and addresses often differ in
