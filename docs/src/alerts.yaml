@@ -124,8 +124,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is overloaded and refuses requests with 503"
           description: "Add nodes or processors, or look for a plugin that needs much time."
+      # One failing service is one problem, for which only TroopServiceFails fires.
       - alert: TroopServerErrors
-        expr: rate(troop_server_errors_total[5m]) / rate(troop_requests_total[5m]) > 0.05
+        expr: >-
+          rate(troop_server_errors_total[5m]) / rate(troop_requests_total[5m]) > 0.05
+          unless on (job) count by (job) (max by (job, service) (troop_service_failing) > 0) == 1
         for: 5m
         labels: { severity: critical }
         annotations:
@@ -136,11 +139,11 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The service {{ $labels.service }} behind {{ $labels.job }} answers more than 1 % of its requests with a 5xx"
+          summary: "The service {{ $labels.service }} behind {{ $labels.job }} fails more than 1 % of its requests"
           description: "`troop status` says why, and since which revision."
-      # Longer than the 5 minutes for which a node remembers a single failed request.
+      # Longer than the 5 minutes for which a node remembers a single failed request. If requests fail too, TroopServiceFails fires instead.
       - alert: TroopTargetDown
-        expr: max by (job) (troop_health_reasons{code="target_down"}) > 0
+        expr: max by (job) (troop_health_reasons{code="target_down"}) > 0 unless on (job) troop_service_failing > 0
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -153,14 +156,6 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} closes connections of clients that have too many"
           description: "If the client is a load balancer, raise `connections_per_ip`."
-      # Needs the plugin `prometheus` with `upstream_health_metrics`.
-      - alert: TroopTargetUnhealthy
-        expr: kong_upstream_target_health{state=~"unhealthy|dns_error"} == 1
-        for: 5m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.instance }} sends no requests to {{ $labels.target }} of {{ $labels.upstream }}"
-          description: "Its state is {{ $labels.state }}. Look at the target, or at its name in DNS."
       - alert: TroopRateLimitsIsolated
         expr: troop_rate_limit_isolated == 1
         for: 5m

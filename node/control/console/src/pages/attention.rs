@@ -17,7 +17,7 @@ const UPSTREAMS_MAX: usize = 20;
 const TARGETS_MAX: usize = 100;
 
 pub(super) async fn section(api: &AdminApi, status: &ClusterStatus) -> Result<Markup, Refused> {
-    let targets = unhealthy_targets(api).await?;
+    let targets = unhealthy_targets(api, status).await?;
     let mistakes = lint::notices(api).await;
     let reasons = status.verdict.iter().flat_map(|verdict| &verdict.reasons);
     let is_about_targets = reasons
@@ -40,7 +40,10 @@ pub(super) async fn section(api: &AdminApi, status: &ClusterStatus) -> Result<Ma
     })
 }
 
-async fn unhealthy_targets(api: &AdminApi) -> Result<Vec<Markup>, Refused> {
+/// Describes the unhealthy targets that the verdict does not name, such as those that were marked by hand.
+async fn unhealthy_targets(api: &AdminApi, status: &ClusterStatus) -> Result<Vec<Markup>, Refused> {
+    let reasons = status.verdict.iter().flat_map(|verdict| &verdict.reasons);
+    let named = Vec::from_iter(reasons.filter_map(|reason| Some(reason.target.as_ref()?.id.to_string())));
     let upstreams = api.find(&format!("/upstreams?size={UPSTREAMS_MAX}")).await?;
     let upstreams = upstreams.unwrap_or_default();
     let upstreams = rows(&upstreams, "data");
@@ -54,7 +57,7 @@ async fn unhealthy_targets(api: &AdminApi) -> Result<Vec<Markup>, Refused> {
         let health = health.unwrap_or_default();
         let used = rows(&health, "data")
             .iter()
-            .filter(|target| target["weight"] != 0);
+            .filter(|target| target["weight"] != 0 && !named.contains(&text(&target["id"])));
         let broken =
             used.filter(|target| matches!(target["health"].as_str(), Some("UNHEALTHY" | "DNS_ERROR")));
         let broken = broken.count() as u64;

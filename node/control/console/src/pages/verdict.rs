@@ -2,7 +2,7 @@
 
 use crate::{icons::Icon, titles::capitalized};
 use maud::{Markup, html};
-use troop_api_types::cluster::{ClusterStatus, MemberStatus, Severity};
+use troop_api_types::cluster::{ClusterStatus, MemberStatus, Reason, Severity};
 
 pub(super) const STATUS: &str = "/troop/status";
 
@@ -18,7 +18,14 @@ pub(super) fn reasons(status: &ClusterStatus) -> Markup {
         .verdict
         .as_ref()
         .map_or(&[][..], |verdict| &verdict.reasons);
-    html! { @for sentence in &status.warnings {
+    // A target that is down shares the banner of the service that fails because of it.
+    let service_of = |reason: &Reason| reason.target.as_ref()?.failing_service;
+    let is_shared = |sentence: &&String| {
+        reasons
+            .iter()
+            .any(|reason| service_of(reason).is_some() && sentence.starts_with(&reason.message))
+    };
+    html! { @for sentence in status.warnings.iter().filter(|sentence| !is_shared(sentence)) {
         // If many reasons share one code, the last sentence only gives their number, and so matches no reason.
         @let reason = reasons.iter().find(|reason| sentence.starts_with(&reason.message));
         @let is_error = reason.is_some_and(|reason| reason.severity == Severity::Error);
@@ -26,7 +33,10 @@ pub(super) fn reasons(status: &ClusterStatus) -> Markup {
             (Icon::Alert)
             // The hint about a CLI command is left out, because the service's page offers the same information.
             @if let Some((service, message)) = reason.and_then(|reason| Some((reason.service?, &reason.message))) {
-                div { (capitalized(message)) "." }
+                div {
+                    (capitalized(message)) "."
+                    @for target in reasons.iter().filter(|reason| service_of(reason) == Some(service)) { " " (capitalized(&target.message)) "." }
+                }
                 a.button.quiet.small href=(format!("/entities/services/{service}")) { "Open the service" }
             } @else { div { (warning(sentence)) } }
         }
