@@ -31,6 +31,8 @@ pub struct Change {
     pub(crate) widened: Ids,
     /// The changed entities, keyed by the traffic that they receive. Entities that receive the same traffic share one entry.
     pub(crate) entities: BTreeMap<Scope, ChangedEntity>,
+    /// The changed records that can make requests fail.
+    pub(crate) suspects: Vec<Suspect>,
     /// The upstreams whose settings or targets have changed.
     upstreams: Ids,
     /// The routes that the author's role can see, or `None` if it can see all routes.
@@ -58,6 +60,14 @@ pub(crate) struct ChangedEntity {
     /// for any other entity.
     pub one_in: u64,
     pub delays: BTreeSet<Delay>,
+}
+
+/// A changed record, for the text that says what has caused a failure.
+pub(crate) struct Suspect {
+    /// The record's name with its changed fields, such as `services/orders (read_timeout)`.
+    pub name: String,
+    pub scope: Scope,
+    pub risks: Risks,
 }
 
 impl Change {
@@ -179,7 +189,9 @@ impl Change {
             if plugin.enabled && PluginCode::id(&plugin.name) == code {
                 let risks = Risks::from([Risk::Plugin(plugin.name.clone()), Risk::Request]);
                 let scope = self.add_risks(("plugins", id), &risks);
-                self.entity(scope, &format!("the code of {}", plugin.name));
+                let name = format!("the code of {}", plugin.name);
+                self.entity(scope.clone(), &name);
+                self.suspects.push(Suspect { name, scope, risks });
             }
         }
     }
@@ -199,6 +211,11 @@ impl Change {
             Some(name) => format!("{entity}/{name}"),
             None => (*entity).to_owned(),
         };
+        self.suspects.push(Suspect {
+            name: format!("{name} ({})", what_changes(schema, versions)),
+            scope: scope.clone(),
+            risks: risks.clone(),
+        });
         if let Some(consumer) = parent_id(record, "consumer").or((*entity == "consumers").then_some(*id)) {
             scope = Scope::Consumer(consumer);
         }
@@ -300,5 +317,21 @@ impl Change {
             .targets_of(target.upstream.id)
             .map(|(_, other_target)| weight(other_target));
         all.sum::<u64>().checked_div(weight(target))
+    }
+}
+
+/// Says how a record changes. Values can be secrets, so the only one that it quotes is a new host.
+fn what_changes(schema: Option<&Entity>, versions: &Versions) -> String {
+    let field = |name: &str| match values(versions, name)[1].as_str().filter(|_| name == "host") {
+        Some(host) => format!("host {host}"),
+        None => name.to_owned(),
+    };
+    match (versions, schema) {
+        ([None, _], _) => "new".to_owned(),
+        ([_, None], _) => "deleted".to_owned(),
+        (_, None) => "changed".to_owned(),
+        (_, Some(schema)) => {
+            Vec::from_iter(changed_fields(schema, versions).into_iter().map(field)).join(", ")
+        }
     }
 }

@@ -18,6 +18,9 @@ const CONTROL_LEVEL: f64 = 2.0;
 /// allows for the incident reaching them at different times.
 const INCIDENT_FACTOR: f64 = 1.5;
 
+/// The number of doublings by which a response must be slower than those without the change.
+pub(crate) const SLOW_STEPS: u8 = 2;
+
 /// The rate of one kind of failure with the change and its baseline, for one traffic group or for several routes combined.
 #[derive(Clone)]
 pub(crate) struct Comparison<'g> {
@@ -51,6 +54,8 @@ pub(crate) fn comparisons<'g>(counts: &Counts, groups: &'g [Group]) -> Vec<Compa
 fn compare<'g>(counts: &Counts, group: &'g Group, failure: &'g Failure) -> Option<Comparison<'g>> {
     let blame = match (group.subject, Blame::of(failure, &group.risks)?) {
         (Subject::Target(_), _) if !counts.has_causes() => return None,
+        // A new route may simply do more work than the other routes of its service.
+        (Subject::NewRoute(_), _) if failure.is_slowness() => return None,
         (Subject::MovedRequests, _) if !failure.has_cause(Cause::NoRoute) => Blame::SideRefusal,
         (_, blame) if !counts.has_causes() => blame.indirect(),
         (_, blame) => blame,
@@ -72,10 +77,15 @@ fn compare<'g>(counts: &Counts, group: &'g Group, failure: &'g Failure) -> Optio
 /// `latest` differs if an incident has begun or ended. `node_baseline` differs if the nodes in the stage have different
 /// clients from the other nodes.
 fn baseline(counts: &Counts, group: &Group, failure: &Failure) -> Share {
-    if let Failure::Signal(Signal::Late(step)) = failure {
-        // Compare with the next lower latency bucket, so that only a slowdown by a whole bucket counts. Use the highest
-        // control rate, because the rate of long polls depends on when they started.
-        let shorter = Failure::Signal(Signal::Late(step.saturating_sub(1)));
+    // Times are compared with a lower threshold, so that only a clear slowdown counts: one step for open requests, and a
+    // quarter of the time for responses.
+    let shorter = match failure {
+        Failure::Signal(Signal::Late(step)) => Some(Signal::Late(step.saturating_sub(1))),
+        Failure::Signal(Signal::Slow(step)) => Some(Signal::Slow(step.saturating_sub(SLOW_STEPS))),
+        _ => None,
+    };
+    if let Some(shorter) = shorter.map(Failure::Signal) {
+        // Use the highest control rate, because the rate of long polls depends on when they started.
         let [_, past, latest, node_baseline] = group.sides.all().map(|control| control.share(&shorter));
         return past
             .plus(latest)

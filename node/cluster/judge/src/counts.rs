@@ -3,7 +3,7 @@
 use crate::statistics::Share;
 use std::{collections::BTreeMap, sync::Arc};
 use troop_api_types::{
-    signals::{LATE_MS, Signal, Signal::*},
+    signals::{LATE_MS, SLOW_MS, Signal, Signal::*},
     traffic::{TrafficError, TrafficReport, TrafficStats},
 };
 use troop_reason::Reason;
@@ -14,14 +14,23 @@ pub const PAST_S: u64 = 300;
 /// The length, in seconds, of the [`Sides::latest`] control window when all nodes serve the change.
 pub const LATEST_S: u64 = 10;
 /// The signals that mean that a request or session failed even though it has no error status.
-const FAILING_SIGNALS: [Signal; 5] = [
+const FAILING_SIGNALS: [Signal; 7] = [
     BrokenBody,
+    BrokenTunnel,
+    IdleTunnel,
     GrpcError,
     SessionRefused,
     SessionFailed,
     SessionUnanswered,
 ];
-const OTHER_SIGNALS: [Signal; 5] = [BusyWorker, CorsRefused, Redirect, Upgraded, UpgradeRefused];
+const OTHER_SIGNALS: [Signal; 6] = [
+    BusyWorker,
+    CorsRefused,
+    Redirect,
+    Session,
+    Upgraded,
+    UpgradeRefused,
+];
 
 pub type Report = Arc<TrafficReport>;
 
@@ -122,7 +131,7 @@ impl Sides<Outcomes> {
     }
 }
 
-/// A kind of request outcome that is counted separately. Every kind except [`Signal::Upgraded`] can indicate harm.
+/// A kind of request outcome that is counted separately. A few kinds, such as [`Signal::Upgraded`], only serve as totals.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Failure {
     /// An error response, identified by its status, its cause, the name of the responsible plugin, and the plugin's reason code.
@@ -148,6 +157,10 @@ impl Failure {
 
     pub fn has_cause(&self, wanted: Cause) -> bool {
         matches!(self, Failure::Error(_, cause, ..) if *cause == wanted)
+    }
+
+    pub fn is_slowness(&self) -> bool {
+        matches!(self, Failure::Signal(Slow(_)))
     }
 
     /// Returns whether this outcome means that the request failed. Other outcomes, such as a redirect or a slow
@@ -181,7 +194,8 @@ impl Outcomes {
             outcomes.count(Failure::of(error), error.count);
         }
         let late = (0..LATE_MS.len() as u8).map(Late);
-        for signal in late.chain(FAILING_SIGNALS).chain(OTHER_SIGNALS) {
+        let slow = (0..SLOW_MS.len() as u8).map(Slow);
+        for signal in late.chain(slow).chain(FAILING_SIGNALS).chain(OTHER_SIGNALS) {
             outcomes.count(Failure::Signal(signal), count(signal));
         }
         outcomes
@@ -224,6 +238,7 @@ impl Outcomes {
         let count = self.get(failure);
         let trials = match failure {
             Failure::Signal(Late(_)) => self.open + self.requests(|status| matches!(status, 499 | 504)),
+            Failure::Signal(Slow(_)) => self.get(&Failure::Signal(Slow(0))),
             Failure::Signal(UpgradeRefused) => count + self.get(&Failure::Signal(Upgraded)),
             Failure::Signal(Redirect | CorsRefused) => self.successes,
             _ => count + self.successes + self.open,

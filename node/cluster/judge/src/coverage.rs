@@ -170,8 +170,12 @@ fn delay(counts: &Counts, delay: Delay, sides: &Sides<Outcomes>) -> Option<(u64,
     match delay {
         Delay::Timeout(ms) => {
             let step = LATE_MS.iter().rposition(|late_ms| u64::from(*late_ms) <= ms)?;
-            let late = Failure::Signal(Signal::Late(step as u8));
-            let is_reached = sides.all().iter().any(|outcomes| outcomes.get(&late) > 0);
+            // Any WebSocket or TCP session may be silent for that long.
+            let signs = [Signal::Late(step as u8), Signal::Upgraded, Signal::Session].map(Failure::Signal);
+            let is_reached = sides
+                .all()
+                .iter()
+                .any(|outcomes| signs.iter().any(|sign| outcomes.get(sign) > 0));
             is_reached.then(|| (ms.div_ceil(1_000), format!("the timeout of {ms} ms")))
         }
         // The new limit may take effect in the middle of a window, so it can take two windows until a full window has

@@ -29,7 +29,7 @@ const INDIRECT_FLOOR: f64 = 0.005;
 /// The minimum fraction of requests for short delays and client disconnects. It is higher than for other side effects,
 /// because these are common on a busy machine.
 const STALL_FLOOR: f64 = 0.05;
-/// Short delays prove harm only if their rate exceeds the baseline by at least this fraction of all requests.
+/// Short delays and slow responses prove harm only if their rate exceeds the baseline by at least this fraction of all requests.
 const SLOW_SHARE: f64 = 0.25;
 /// The number of successes counts as normal if it is at least this fraction of the usual number.
 const USUAL_MIN: f64 = 0.85;
@@ -48,9 +48,29 @@ pub enum Verdict {
     Suspicious,
     /// Failures have risen, but an incident or a scanner would look the same.
     Unexplained,
-    /// The change rejects requests that were served before it, which may be intended.
+    /// The change rejects requests that were served before it, or slows them down. Either may be intended.
     Refusing,
     Harmful,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Evidence {
+    Nothing,
+    Suspicion,
+    Proof,
+}
+
+/// A reason other than the change for which a failure may have become more frequent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Explanation {
+    /// A scanner adds failing requests, whereas a change turns successes into failures.
+    Scanner,
+    /// The delays are too rare, or have begun too recently, to tell them from a busy machine.
+    BusyMachine,
+    /// The service did not fail during the stages, so its errors after the commit may come from an unrelated outage.
+    Outage,
+    /// A new route is compared with the other routes of its service, and may differ from them in everything but 5xx errors.
+    NewRoute,
 }
 
 impl Comparison<'_> {
@@ -91,63 +111,110 @@ impl Comparison<'_> {
     /// being compared. The thresholds grow with its logarithm, so that a change to many routes is not blamed by chance
     /// more often than a change to one route.
     pub fn verdict(&self, counts: &Counts, tests: usize) -> Option<Verdict> {
-        let may_be_intended = self.blame.indirect() == Blame::SideRefusal;
+        if self.is_exempt(counts.phase) {
+            return None;
+        }
+        match (self.evidence(tests), self.other_explanation(counts)) {
+            (Evidence::Nothing, _) => None,
+            (Evidence::Suspicion, _) => Some(Verdict::Suspicious),
+            (Evidence::Proof, Some(_)) => Some(Verdict::Unexplained),
+            (Evidence::Proof, None) if self.may_be_intended() => Some(Verdict::Refusing),
+            (Evidence::Proof, None) => Some(Verdict::Harmful),
+        }
+    }
+
+    fn may_be_intended(&self) -> bool {
+        matches!(self.blame, Blame::Refusal | Blame::SideRefusal) || self.failure.is_slowness()
+    }
+
+    /// Returns whether the failure is not held against the change at all.
+    fn is_exempt(&self, phase: Phase) -> bool {
         let is_predictable =
             self.failure.has_cause(Cause::NoTarget) || self.failure.has_cause(Cause::PluginResponse);
-        let (levels, floor) = match (counts.phase, self.blame) {
-            (Phase::Confirmed | Phase::Accepted, _) if may_be_intended => return None,
-            (Phase::Accepted, _) if is_predictable => return None,
+        match phase {
+            Phase::Stage(_) => {
+                self.failure.is_slowness() && (self.baseline.trials == 0.0 || !self.is_frequent())
+            }
+            // Response times follow the load, so they are only compared with those of the same moment.
+            Phase::Guard | Phase::Committed => self.failure.is_slowness(),
+            Phase::Confirmed => self.may_be_intended(),
+            Phase::Accepted => self.may_be_intended() || is_predictable,
+        }
+    }
+
+    /// Returns the thresholds of the test statistic, and the fraction of requests that the failure must affect.
+    fn thresholds(&self) -> ([f64; 2], f64) {
+        match self.blame {
+            _ if self.failure.is_slowness() => (INDIRECT_LEVELS, SLOW_SHARE),
             _ if self.may_be_stall() => (INDIRECT_LEVELS, STALL_FLOOR),
-            (_, Blame::SideEffect | Blame::SideRefusal) => (INDIRECT_LEVELS, INDIRECT_FLOOR),
-            (_, Blame::Fault | Blame::Refusal | Blame::BackendError) => (DIRECT_LEVELS, 0.0),
-        };
-        let has_baseline = self.baseline.trials > 0.0;
+            Blame::SideEffect | Blame::SideRefusal => (INDIRECT_LEVELS, INDIRECT_FLOOR),
+            Blame::Fault | Blame::Refusal | Blame::BackendError => (DIRECT_LEVELS, 0.0),
+        }
+    }
+
+    fn evidence(&self, tests: usize) -> Evidence {
+        let ((levels, floor), has_baseline) = (self.thresholds(), self.baseline.trials > 0.0);
         let baseline = match self.failure.status() {
             500.. if !has_baseline && self.blame == Blame::BackendError => Share::of(UNKNOWN_BASELINE, 100),
             _ => self.baseline,
         };
         let rises = GROWTHS.map(|growth| self.changed.rise_over(baseline, growth, floor));
-        let [is_suspect, is_proven] = [0, 1].map(|step| rises[step] > levels[step] + (tests as f64).ln());
-        let is_certain = self.blame == Blame::Fault || (self.blame == Blame::Refusal && has_baseline);
-        let is_new = is_certain && self.baseline.failures == 0.0 && self.changed.failures > 0.0;
-        // A short baseline may lack a failure by chance. But many failures of a changed entity are proof regardless of
-        // the baseline.
-        let is_beyond_chance = !has_baseline || rises[0] > levels[0];
-        let has_many_faults = self.blame == Blame::Fault && self.changed.failures >= FAULTS_MAX;
-        let is_proven = is_proven || (is_new && (is_beyond_chance || has_many_faults));
-        let is_busy = *self.failure == Failure::Signal(Signal::BusyWorker);
-        match is_proven && (self.changed.failures >= FAILURES_MIN || is_busy) {
-            true if self.has_other_explanation(counts) => Some(Verdict::Unexplained),
-            true if may_be_intended => Some(Verdict::Refusing),
-            true => Some(Verdict::Harmful),
-            false => (is_suspect || is_new).then_some(Verdict::Suspicious),
+        let exceeds = |step: usize| rises[step] > levels[step] + (tests as f64).ln();
+        // A changed entity fails in a way in which nothing failed before.
+        let is_new = self.baseline.failures == 0.0 && self.changed.failures > 0.0;
+        let evidence = match self.blame {
+            _ if exceeds(1) => Evidence::Proof,
+            Blame::Fault if is_new && (!has_baseline || self.changed.failures >= FAULTS_MAX) => {
+                Evidence::Proof
+            }
+            // A short baseline may lack a failure by chance, so a new failure is proof only if it is beyond that chance.
+            Blame::Fault | Blame::Refusal if is_new && has_baseline => match rises[0] > levels[0] {
+                true => Evidence::Proof,
+                false => Evidence::Suspicion,
+            },
+            _ if exceeds(0) => Evidence::Suspicion,
+            _ => Evidence::Nothing,
+        };
+        let is_rare =
+            self.changed.failures < FAILURES_MIN && *self.failure != Failure::Signal(Signal::BusyWorker);
+        match evidence {
+            Evidence::Proof if is_rare => Evidence::Suspicion,
+            evidence => evidence,
         }
+    }
+
+    fn is_frequent(&self) -> bool {
+        self.changed.value() >= self.baseline.value() + SLOW_SHARE
     }
 
     fn may_be_stall(&self) -> bool {
         match self.failure {
             Failure::Signal(Signal::Late(step)) => LATE_MS[usize::from(*step)] < HANG_MS,
-            failure => failure.has_cause(Cause::ClientClosed),
+            failure => failure.has_cause(Cause::ClientClosed) || failure.is_slowness(),
         }
     }
 
-    fn has_other_explanation(&self, counts: &Counts) -> bool {
-        let (status, is_indirect) = (self.failure.status(), self.blame.is_indirect());
-        // A scanner adds requests, whereas a change turns successes into failures.
+    fn other_explanation(&self, counts: &Counts) -> Option<Explanation> {
         let has_usual_successes = |group: &&Group| {
             let successes = group.sides.map(|outcomes| outcomes.successes);
             successes.changed > 0 && successes.changed as f64 >= USUAL_MIN * usual_count(counts, &successes)
         };
-        let is_of_new_route = matches!(self.groups[0].subject, Subject::NewRoute(_));
-        let is_handshake = self.groups[0].subject == Subject::ServerName;
-        let may_be_scanner = is_handshake || (is_indirect && matches!(status, 401 | 403 | 404));
-        let is_frequent = self.changed.value() >= self.baseline.value() + SLOW_SHARE;
-        (may_be_scanner && self.groups.iter().all(has_usual_successes))
-            || (self.may_be_stall() && !(is_frequent && counts.age_s * 1_000 >= u64::from(HANG_MS)))
-            // The service did not fail during the stages, so its errors after the commit may come from an unrelated outage.
-            || (counts.phase == Phase::Committed && self.blame == Blame::SideEffect && !self.is_about_callers())
-            // A new route is compared with the other routes of its service, and may legitimately differ from them in
-            // everything except 5xx errors.
-            || (is_of_new_route && status < 500 && self.blame != Blame::Fault)
+        let adds_requests = self.groups.iter().all(has_usual_successes);
+        let is_lasting = self.is_frequent() && counts.age_s * 1_000 >= u64::from(HANG_MS);
+        match (self.groups[0].subject, self.blame, self.failure.status()) {
+            (Subject::ServerName, ..) if adds_requests => Some(Explanation::Scanner),
+            (_, Blame::SideEffect | Blame::SideRefusal, 401 | 403 | 404) if adds_requests => {
+                Some(Explanation::Scanner)
+            }
+            _ if self.may_be_stall() && !is_lasting => Some(Explanation::BusyMachine),
+            (_, Blame::SideEffect, _) if counts.phase == Phase::Committed && !self.is_about_callers() => {
+                Some(Explanation::Outage)
+            }
+            (Subject::NewRoute(_), blame, ..500) if blame != Blame::Fault => Some(Explanation::NewRoute),
+            _ => None,
+        }
     }
 }
+
+#[cfg(test)]
+mod tests;

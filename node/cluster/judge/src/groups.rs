@@ -199,20 +199,34 @@ fn new_targets(counts: &Counts) -> impl Iterator<Item = Group> {
     let attempts = |outcomes: &Outcomes| outcomes.requests(|status| status > 0);
     let (new, old): (Vec<_>, Vec<_>) =
         targets.partition(|(_, sides)| attempts(&sides.past) + attempts(&sides.latest) == 0);
-    let mut controls = Sides::sum(old.iter().map(|(_, sides)| sides));
-    controls.latest.add(&controls.changed);
+    let mut services = BTreeMap::<SocketAddr, Ids>::new();
+    for row in counts.targets.all().into_iter().flat_map(|report| &report.rows) {
+        if let Some((address, service)) = row.address.zip(row.service.as_ref()) {
+            services.entry(address).or_default().insert(service.id);
+        }
+    }
     // Requests in progress are not counted per target, so assume that any of them may be at a new target.
     let open = Outcomes::of(&counts.routes.changed.total).open;
     new.into_iter().map(move |(address, target)| {
-        let mut sides = controls.clone();
+        let is_peer = |other: &SocketAddr| {
+            services
+                .get(other)
+                .zip(services.get(&address))
+                .is_some_and(|(theirs, own)| !theirs.is_disjoint(own))
+        };
+        let has_peers = old.iter().any(|(other, _)| is_peer(other));
+        let controls = old.iter().filter(|(other, _)| !has_peers || is_peer(other));
+        let mut sides = Sides::sum(controls.map(|(_, sides)| sides));
+        sides.latest.add(&sides.changed);
         sides.changed = Outcomes {
             open,
             ..target.changed
         };
-        sides
-            .changed
-            .failures
-            .retain(|failure, _| failure.status() >= 500);
+        sides.changed.failures.retain(|failure, _| match failure {
+            Failure::Error(status, ..) => *status >= 500,
+            Failure::Signal(Signal::Slow(_)) => has_peers,
+            Failure::Signal(signal) => matches!(signal, Signal::BrokenBody | Signal::BrokenTunnel),
+        });
         Group::new(
             Subject::Target(address),
             Ids::new(),

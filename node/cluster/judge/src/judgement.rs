@@ -13,7 +13,7 @@ use crate::{
     probes::failing_probes,
     risk::Risk,
     statistics::{Share, rise_max},
-    wording::{describe, percent},
+    wording::{culprit, describe, percent},
 };
 use troop_api_types::{
     guards::{Advice, GuardTraffic, Responses},
@@ -80,11 +80,9 @@ pub fn judge(change: &Change, counts: &Counts) -> Judgement {
         )
     });
     let worst = worst.map(|(verdict, comparison)| {
-        (
-            verdict,
-            describe(change, counts, comparison),
-            comparison.blame.is_indirect(),
-        )
+        let mut text = describe(change, counts, comparison);
+        text.extend(culprit(change, comparison).filter(|_| verdict >= Refusing));
+        (verdict, text, comparison.blame.is_indirect())
     });
     let of_probes = failing_probes(counts).into_iter();
     let worst = of_probes
@@ -157,7 +155,8 @@ impl Judgement {
             None if is_ruled_out => (
                 Passed,
                 &*format!(
-                    "a rise above {points} points is ruled out for all failures that it can cause: {seen}"
+                    "a rise above {points} points is ruled out for {}, but the content of responses was not compared: {seen}",
+                    compared(counts)
                 ),
             ),
             None if is_idle && !is_complete => (Untested, "the nodes that respond have no traffic for it"),
@@ -182,6 +181,15 @@ impl Judgement {
         if verdict != Untested || !is_alarming {
             self.advice = Advice::Confirm;
         }
+    }
+}
+
+/// Names what has been compared between the two sides.
+fn compared(counts: &Counts) -> &'static str {
+    match (counts.has_causes(), counts.is_stage()) {
+        (false, _) => "error statuses",
+        (true, false) => "errors, broken streams and hung requests",
+        (true, true) => "errors and broken streams, and response times are not clearly longer",
     }
 }
 

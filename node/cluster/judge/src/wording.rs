@@ -1,14 +1,15 @@
 //! Describes a comparison of failure rates for the user. The text names only entities that the change's author is allowed to see.
 
 use crate::{
+    blame::Blame,
     callers::Callers,
-    change::Change,
-    comparison::Comparison,
+    change::{Change, Scope, Suspect},
+    comparison::{Comparison, SLOW_STEPS},
     counts::{Counts, Failure},
     groups::Subject,
 };
 use troop_api_types::{
-    signals::{LATE_MS, Signal::*},
+    signals::{LATE_MS, SLOW_MS, Signal::*},
     traffic::{TrafficRow, message_without_details},
 };
 use troop_reason::Reason;
@@ -36,6 +37,16 @@ pub(crate) fn describe(change: &Change, counts: &Counts, comparison: &Comparison
         Failure::Error(status, ..) => &format!("got {status}"),
         Failure::Signal(BusyWorker) => return format!("the {subject} keep workers busy"),
         Failure::Signal(Late(step)) => &format!("waited over {} ms", LATE_MS[usize::from(*step)]),
+        Failure::Signal(Slow(step)) => {
+            let [slow_ms, usual_ms] =
+                [*step, step.saturating_sub(SLOW_STEPS)].map(|step| SLOW_MS[usize::from(step)]);
+            let (slow, all, usual) = (changed.failures, changed.trials, percent(baseline.value()));
+            return format!(
+                "{slow} of {all} {subject} took over {slow_ms} ms, and without the change {usual} took over {usual_ms} ms"
+            );
+        }
+        Failure::Signal(BrokenTunnel) => "were WebSockets or TCP sessions that the service broke off",
+        Failure::Signal(IdleTunnel) => "were WebSockets or TCP sessions that read_timeout cut",
         Failure::Signal(BrokenBody) => "got a broken body",
         Failure::Signal(GrpcError) => "got a gRPC error",
         Failure::Signal(Redirect) => "were redirected",
@@ -54,6 +65,25 @@ pub(crate) fn describe(change: &Change, counts: &Counts, comparison: &Comparison
         text.extend(refused_callers(counts, comparison.failure));
     }
     text
+}
+
+/// Returns a text suffix that names the changed record which explains the failure most directly.
+pub(crate) fn culprit(change: &Change, comparison: &Comparison<'_>) -> Option<String> {
+    let reaches = |suspect: &&Suspect| match (&suspect.scope, comparison.groups[0]) {
+        (Scope::Routes(routes), group) if group.is_route() => !routes.is_disjoint(&group.routes),
+        _ => true,
+    };
+    let suspects = change.suspects.iter().filter(reaches);
+    let suspects = Vec::from_iter(
+        suspects.filter_map(|suspect| Some((Blame::of(comparison.failure, &suspect.risks)?, suspect))),
+    );
+    let (most_direct, first) = suspects.iter().min_by_key(|(blame, _)| *blame)?;
+    Some(
+        match suspects.iter().filter(|(blame, _)| blame == most_direct).count() - 1 {
+            0 => format!("; the change at fault is {}", first.name),
+            more => format!("; the change at fault is {} or one of {more} more", first.name),
+        },
+    )
 }
 
 fn message(change: &Change, counts: &Counts, comparison: &Comparison<'_>) -> Option<String> {
@@ -93,7 +123,7 @@ fn refused_callers(counts: &Counts, failure: &Failure) -> Option<String> {
     let first = match rows[0].consumer.as_ref().map(|consumer| &consumer.name) {
         Some(Some(name)) => format!("consumer {name}"),
         Some(None) => "a consumer".to_owned(),
-        None => format!("client {}", rows[0].client?),
+        None => format!("client {}", rows[0].client_text()?),
     };
     Some(match rows.len() - 1 {
         0 => format!("; {first} was served before, and is now refused"),

@@ -2,6 +2,7 @@
 //!
 //! * A change that causes ten failures of a kind that did not occur before is never committed or kept unasked. Neither is a
 //!   change that takes half of the successes of a route that has 20 of them in a minute.
+//! * A change that makes 60 responses ten times slower in its stages is not committed unasked.
 //! * Fewer than 1 % of the harmless changes are aborted, and fewer than 3 % wait for a confirmation. A change may wait if the
 //!   preview calls it harmful, or if its routes have some traffic but less than 30 successes a minute.
 //!
@@ -24,9 +25,10 @@ use std::ops::Range;
 use traffic::Traffic;
 use truth::Truth;
 
-const SEEDS: Range<u64> = 0..116;
+const SEEDS: Range<u64> = 0..120;
 const FAILURES_MIN: usize = 10;
 const SUCCESSES_MIN: u64 = 20;
+const SLOWED_MIN: usize = 60;
 const ENOUGH_TRAFFIC: u64 = 30;
 /// The leader cannot know of the failures of these last seconds.
 const LAG_S: i64 = 3;
@@ -95,8 +97,8 @@ impl Rates {
         let staged = run
             .until(rollout, |guard| asks(guard) || is_committed(guard))
             .await;
-        let is_committed_wrongly =
-            is_committed(&staged) && run.truth.new_failures(run.second - LAG_S) >= FAILURES_MIN;
+        let is_committed_wrongly = is_committed(&staged)
+            && (run.truth.new_failures(run.second - LAG_S) >= FAILURES_MIN || run.truth.slowed >= SLOWED_MIN);
         let guard = run.until(rollout, asks).await;
         let Pair {
             nodes,

@@ -19,7 +19,7 @@ pub const KINDS: &[&str] = &[
     "half of the paths", "new key-auth", "lost consumers", "lost key", "lost group", "low limit", "limit per minute",
     "consumer limit", "route typo", "lost path", "stealing route", "removed header", "header filter", "terminated",
     "script", "global script", "denied client", "lost cors header", "dead target", "failing target", "hanging target",
-    "older target", "probe path", "lost server name",
+    "older target", "probe path", "lost server name", "slow", "slow target",
 ];
 
 pub fn document(needs_keys: bool, has_catch_all: bool) -> Value {
@@ -152,7 +152,8 @@ fn change_others(
     let some_route = random.random_range(0..own["routes"].as_array().unwrap().len().min(3));
     let used_path = ["/shop/cart/1", "/feed/poll", "/chat/socket", "/links/x"][at];
     match kind {
-        "twin" | "dead" | "failing" | "hanging" | "redirecting" | "cutting" | "plain" | "small" | "older" => {
+        "twin" | "dead" | "failing" | "hanging" | "redirecting" | "cutting" | "plain" | "small" | "older"
+        | "slow" => {
             own["host"] = json!(format!("{application}.{kind}"));
             own["port"] = json!(if kind == "small" {
                 rate.ceil() as u64

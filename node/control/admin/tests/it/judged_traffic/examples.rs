@@ -333,3 +333,38 @@ async fn with_an_older_node_only_the_statistical_test_decides_and_the_rollout_as
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_timeout_that_cuts_websockets_is_aborted_and_named() {
+    let (mut sockets, mut new) = (Clients::steady("/chat/socket", 5.0, &EVEN), document(true, false));
+    (sockets.request.wants_upgrade, sockets.request.holds_s) = (true, 20);
+    new["services"][2]["read_timeout"] = json!(15_000);
+    roll_out(
+        vec![sockets],
+        &new,
+        "undone",
+        "the change at fault is services/chat (read_timeout)",
+    )
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_target_is_asked_about_and_not_served_meanwhile() {
+    let old = prepared(document(true, false), "slow target", 0);
+    let new = changed(
+        old.clone(),
+        "slow target",
+        (0, 0.0),
+        &mut SmallRng::seed_from_u64(0),
+    );
+    let traffic = Traffic {
+        seed: 1,
+        clients: vec![shop(30.0, &EVEN)],
+        incident: None,
+        background: (500, 0.0),
+    };
+    let mut run = Run::start(3, &old, traffic).await;
+    let rollout = run.change(&new, "rollout=10s").await;
+    let guard = check(&mut run, rollout, "pending", "took over").await;
+    assert_eq!(guard["rollout"]["stages"], json!([]), "{guard}");
+}

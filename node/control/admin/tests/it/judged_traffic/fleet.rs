@@ -14,7 +14,9 @@ use troop_api_types::{
     traffic::{CountedNode, TrafficQuery, TrafficReport},
 };
 use troop_impact::{ClusterSample, SampledRequest};
-use troop_traffic::{Caller, CallerCounts, Cause, ErrorKind, NodeCounts, Question, Routing, Tally, report};
+use troop_traffic::{
+    Caller, CallerCounts, Cause, ErrorKind, NodeCounts, Question, Routing, Tally, latency, report,
+};
 use uuid::Uuid;
 
 const VOTERS: usize = 3;
@@ -71,6 +73,22 @@ impl Nodes {
             service: response.service,
             ..routing
         };
+        if let End::Signal(signal @ (Signal::BrokenTunnel | Signal::IdleTunnel)) = response.end {
+            self.tally(request.node, response.after_s, routing, response.backend)
+                .signals
+                .count(signal);
+            let upgrade = Response {
+                end: End::Status(101),
+                after_s: 0,
+                ..response.clone()
+            };
+            return self.count_response(request, &upgrade, routing);
+        }
+        self.count_response(request, response, routing);
+    }
+
+    fn count_response(&mut self, request: &Request, response: &Response, routing: Routing) {
+        let class = latency::class(1_000 * (response.work_ms + 1_000 * response.after_s));
         let steps = (0..)
             .zip(LATE_MS)
             .filter(|(_, ms)| u64::from(*ms) < response.after_s * 1_000);
@@ -88,10 +106,10 @@ impl Nodes {
             CallerCounts::default(),
         );
         if let End::Error(kind) = &response.end {
-            tally.count_error(1, kind);
+            tally.count_error(class, kind);
             counts.count(kind);
         } else {
-            tally.count_response(1);
+            tally.count_response(class);
             counts.count_success();
         }
         let callers = response

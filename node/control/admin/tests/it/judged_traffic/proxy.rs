@@ -31,7 +31,7 @@ pub struct Request {
     pub is_cross_origin: bool,
     /// It opens a connection with TLS for this server name.
     pub server_name: Option<&'static str>,
-    /// How long the service holds it before it responds.
+    /// How long the service holds it before it responds, or the longest silence on its WebSocket.
     pub holds_s: u64,
     /// Numbers from 0 to 1 that are the same under both documents. They decide whether a partial fault, an incident or a
     /// background error hits the request, and which target gets it.
@@ -57,6 +57,8 @@ pub struct Response {
     pub dead_target: Option<SocketAddr>,
     pub end: End,
     pub after_s: u64,
+    /// The time that the backend needs besides `after_s`.
+    pub work_ms: u64,
 }
 
 /// What all requests under one document have in common.
@@ -114,6 +116,7 @@ impl Proxy {
             dead_target: None,
             end: error(404, Cause::NoRoute),
             after_s: 0,
+            work_ms: 0,
         };
         let is_served = |name| {
             items(&self.document["certificates"])
@@ -260,6 +263,17 @@ impl Proxy {
             .is_some_and(|own| own["remove"].is_object())
             || scopes[1]["filters"].is_object();
         response.backend = Some(address(&target));
+        // Times spread from a third of the usual one to three times as much, and an incident slows all addresses down.
+        let usual_ms = match (behaviour, application) {
+            ("slow", _) => 2_000.0,
+            (_, "links") => 60.0,
+            _ => 10.0,
+        };
+        let incident = world
+            .incident
+            .filter(|(name, _)| *name == application)
+            .map_or(1.0, |(_, share)| 30.0 * share);
+        response.work_ms = (usual_ms * incident * 3f64.powf(2.0 * request.luck[1] - 1.0)) as u64;
         (response.end, response.after_s) = server.respond(request, service, removes_tenant, world);
     }
 }
@@ -292,10 +306,12 @@ impl Server<'_> {
             _ if !is_known || !is_at_path => status(404),
             _ if request.luck[2] < world.background.1 => status(world.background.0),
             _ if request.has_tenant && removes_tenant => status(400),
-            _ if request.holds_s >= timeout_s => timeout,
-            "cutting" if is_hit && !request.wants_upgrade => {
-                (End::Signal(Signal::BrokenBody), request.holds_s)
+            _ if request.holds_s >= timeout_s && request.wants_upgrade => {
+                (End::Signal(Signal::IdleTunnel), timeout_s)
             }
+            _ if request.holds_s >= timeout_s => timeout,
+            "cutting" if is_hit && request.wants_upgrade => (End::Signal(Signal::BrokenTunnel), 1),
+            "cutting" if is_hit => (End::Signal(Signal::BrokenBody), request.holds_s),
             "plain" if request.wants_upgrade => (End::Signal(Signal::UpgradeRefused), 0),
             _ if request.wants_upgrade => (End::Status(101), 0),
             _ if self.application == "links" => (End::Status(302), 0),

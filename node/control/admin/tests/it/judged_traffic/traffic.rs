@@ -102,6 +102,7 @@ impl Traffic {
                     own.request.holds_s = match path {
                         "/feed/poll" => random.random_range(3..26),
                         "/shop/list/export" => 3,
+                        "/chat/socket" => 20,
                         _ => 0,
                     };
                     clients.push(own);

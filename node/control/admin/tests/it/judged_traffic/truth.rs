@@ -15,6 +15,8 @@ pub struct Truth {
     routes: HashMap<Uuid, [u64; 2]>,
     /// The successes that the change keeps, by their route under the new document.
     pub kept: HashMap<Uuid, u64>,
+    /// The number of successes that take at least ten times as long with the change.
+    pub slowed: usize,
 }
 
 impl Truth {
@@ -30,6 +32,7 @@ impl Truth {
         let [successes, kept] = self.routes.entry(old.route).or_default();
         (*successes, *kept) = (*successes + 1, *kept + u64::from(is_kept));
         *self.kept.entry(new.route).or_default() += u64::from(is_kept);
+        self.slowed += usize::from(is_kept && new.after_s == 0 && new.work_ms >= 10 * old.work_ms.max(1));
         let refused = new
             .dead_target
             .map(|_| End::Error(ErrorKind::new(502, Cause::ConnectionRefused)));
@@ -39,7 +42,7 @@ impl Truth {
     }
 
     pub fn is_harmless(&self) -> bool {
-        self.caused.is_empty()
+        self.caused.is_empty() && self.slowed == 0
     }
 
     /// The number of failures before this second that the change has caused, and of a kind that did not occur without it.
