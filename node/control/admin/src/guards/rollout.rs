@@ -290,7 +290,7 @@ impl RolloutWatch {
                     return Ok(begin_stage(rollout, stage, row.elapsed_ms));
                 }
                 (None, Some(Coverage::TooManyNodes)) => {
-                    return Ok(ask(row, rollout, NOT_COVERED, judgement.advice));
+                    return Ok(ask_or_withdraw(row, rollout, NOT_COVERED, judgement.advice));
                 }
                 (None, Some(Coverage::Complete) | None) => {}
             }
@@ -310,10 +310,9 @@ impl RolloutWatch {
                 .as_ref()
                 .map(|objection| format!("{objection}; {}", judgement.text))
             {
-                Some(text) if row.confirm_ms.is_none() => withdraw(row, rollout, &text),
-                Some(text) => ask(row, rollout, &text, Advice::Undo),
+                Some(text) => withdraw(row, rollout, &text),
                 None if judgement.verdict > Verdict::Passed || row.confirm_ms.is_some() => {
-                    ask(row, rollout, &judgement.text, judgement.advice)
+                    ask_or_withdraw(row, rollout, &judgement.text, judgement.advice)
                 }
                 None => Step::Commit(judgement.text),
             },
@@ -423,6 +422,14 @@ fn begin_stage(rollout: &mut RolloutRow, stage: RolloutStage, now_ms: u64) -> St
     rollout.progress.stages.push(stage);
     (rollout.stage_began_ms, rollout.stage_ends_ms) = (now_ms, None);
     Step::GoOn("the change is being loaded".to_owned())
+}
+
+/// Asks for a decision at the end of a stage. The stage's nodes go on serving the change only if the advice is to confirm it.
+fn ask_or_withdraw(row: &GuardRow, rollout: &mut RolloutRow, why: &str, advice: Advice) -> Step {
+    match advice {
+        Advice::Confirm => ask(row, rollout, why, advice),
+        _ => withdraw(row, rollout, why),
+    }
 }
 
 /// Stops serving the change on all nodes while it waits for a confirmation, so that it cannot harm clients in the meantime.
