@@ -32,6 +32,7 @@ fn code(kind: IncidentKind) -> ReasonCode {
         IncidentKind::PrivateCached => ReasonCode::PrivateCached,
         IncidentKind::UndoFailed => ReasonCode::UndoFailed,
         IncidentKind::InternalRedirect => ReasonCode::InternalRedirect,
+        IncidentKind::TargetDown => ReasonCode::TargetDown,
         IncidentKind::LogBlocked => ReasonCode::LogBlocked,
         IncidentKind::EdgeDiverged => ReasonCode::EdgeDiverged,
         IncidentKind::EdgeStateSaved => ReasonCode::EdgeStateSaved,

@@ -1,12 +1,19 @@
 //! `ai-proxy-advanced`: which target gets a request, and when another one does.
 
 use super::{
+    budgets::{RESERVED, budget, wait_for},
     chat, consumer,
     provider::{Behaviour, Provider},
     route,
 };
 use serde_json::{Value, json};
-use troop_tests::{admin::merged, node::Node, response::Response, wire::Request};
+use troop_tests::{
+    admin::merged,
+    deadline::{DEADLINE, eventually},
+    node::Node,
+    response::Response,
+    wire::Request,
+};
 
 const PLUGIN: &str = "ai-proxy-advanced";
 
@@ -354,4 +361,56 @@ fn a_target_without_its_secret_fails_only_the_requests_that_need_it() {
         assert_eq!(model(&node.proxy(&chat("a", json!({})))), "openai/m");
     }
     node.proxy(&chat("a", json!({"model": "private"}))).expecting(500);
+}
+
+#[test]
+fn a_target_whose_failures_a_spare_hides_is_reported_until_it_serves_again() {
+    let (node, first, second) = (
+        Node::single(&[]),
+        Provider::start(Behaviour::Status(503)),
+        Provider::start(Behaviour::Answers),
+    );
+    let spare = second.target("openai", "second", json!({}));
+    route(
+        &node,
+        "a",
+        &[in_order(
+            &first,
+            spare,
+            json!({"failover_criteria": ["http_503"]}),
+        )],
+    );
+    let call = || node.proxy(&chat("a", json!({}))).expecting(200);
+    assert!((0..3).all(|_| model(&call()) == "openai/second"));
+    let warns = |is_wanted: bool| {
+        eventually(DEADLINE, "the verdict follows the target", || {
+            let verdict = node.admin().status()?["verdict"].to_string();
+            (verdict.contains("target 1 (first) of ai-proxy-advanced") == is_wanted)
+                .then_some(())
+                .ok_or(verdict)
+        })
+    };
+    warns(true);
+    first.set(Behaviour::Answers);
+    assert_eq!(model(&call()), "openai/first");
+    warns(false);
+}
+
+#[test]
+fn a_call_that_times_out_is_charged_like_one_whose_client_left() {
+    let (node, silent) = (Node::single(&[]), Provider::start(Behaviour::Waits));
+    let balancer = json!({"read_timeout": 300, "retries": 0});
+    let advanced = (
+        PLUGIN,
+        json!({"targets": [silent.target("openai", "m", json!({}))], "balancer": balancer}),
+    );
+    for (name, proxy) in [("plain", silent.proxy()), ("advanced", advanced)] {
+        route(&node, name, &[proxy, budget(name, 1_000, json!({}))]);
+        let timeout = json!({"read_timeout": 300, "retries": 0});
+        node.admin()
+            .patch(&format!("/services/{name}"), &timeout)
+            .expecting(200);
+        node.proxy(&chat(name, json!({"max_tokens": 100}))).expecting(504);
+        wait_for(&node, name, RESERVED, 0);
+    }
 }

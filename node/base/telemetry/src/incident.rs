@@ -38,6 +38,8 @@ pub enum IncidentKind {
     PrivateCached,
     UndoFailed,
     InternalRedirect,
+    /// A plugin that balances over its own targets finds one of them down.
+    TargetDown,
     LogBlocked,
     EdgeDiverged,
     EdgeStateSaved,

@@ -104,6 +104,11 @@ const TEXTS: &[(Code, &str, &str)] = &[
         "Correct the cause; the log of the node has more",
     ),
     (
+        Code::TargetDown,
+        "a target of a plugin is down",
+        "Repair it, or remove it from the plugin; `troop top --by targets` shows its errors",
+    ),
+    (
         Code::ZoneMissing,
         "prefer_zone has no effect, because this node has no zone",
         "Give the node the setting `zone`, and restart it",

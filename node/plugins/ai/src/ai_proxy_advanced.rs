@@ -7,6 +7,7 @@ mod balancer_options;
 mod candidates;
 mod first_event;
 mod handler;
+mod outages;
 mod stored_ids;
 mod targets;
 #[cfg(test)]

@@ -17,7 +17,7 @@ use std::{
     env,
     time::{Duration, Instant},
 };
-use troop_client::{HttpClient, HttpProxy, Proxies, Trust};
+use troop_client::{HttpClient, HttpError, HttpProxy, Proxies, Trust};
 use troop_plugin_api::{Edits, Misconfigured, Plugin, Setup, Shared};
 use troop_plugins_shared::usage::ModelCall;
 use troop_plugins_shared::{
@@ -265,6 +265,10 @@ impl TextTransformer {
         })?;
         let failed = |reason: String| format!("failed to introspect request with AI service: {reason}");
         let response = self.client.send_over_idle(call).await;
+        if let (Err(HttpError::Timeout(_)), Some(spent)) = (&response, permits.if_dropped) {
+            // The provider keeps generating after troop has stopped waiting.
+            permits.settle(spent);
+        }
         let response = response.map_err(|error| failed(error.to_string()))?;
         if response.status() != 200 {
             return Err(failed(format!("status code {}", response.status().as_u16())));

@@ -31,7 +31,7 @@ use std::{
 };
 use troop_plugin_api::{
     AccessResult, Action, Chunk, Exchange, Handler, LogRecord, Phases, PluginError, Response, Shared, Source,
-    keys,
+    UpstreamFailure, keys,
 };
 use troop_plugins_shared::{
     log_fields,
@@ -200,10 +200,15 @@ impl ModelProxy {
         call.progress().meter.stored_id.take()
     }
 
-    /// Releases the reservations of a failed call, so that it counts against no limit.
-    pub fn release(&self, shared: &Shared) {
+    /// Ends a call that has failed. It counts against no limit, unless the provider got it and may still be generating.
+    pub fn fail(&self, shared: &Shared, failure: UpstreamFailure) {
         if let Some(call) = self.instance_call(shared) {
-            call.progress().permits.release();
+            match failure {
+                UpstreamFailure::Timeout { was_sent: true } => {
+                    call.progress().permits.settle(Spent::unanswered(call.demand))
+                }
+                _ => call.progress().permits.release(),
+            }
         }
     }
 
@@ -365,7 +370,10 @@ impl Handler for ModelProxy {
             return Ok(());
         };
         let progress = &mut *call.progress();
-        if shared.has(keys::REPLAYED) {
+        if shared.has(keys::RESPONSE_TIMED_OUT) {
+            // The provider keeps generating after troop has stopped waiting.
+            progress.permits.settle(Spent::unanswered(call.demand));
+        } else if shared.has(keys::REPLAYED) {
             progress.permits.release();
         }
         if progress.ended.is_none() && response.source() == Source::Upstream {

@@ -8,6 +8,7 @@ use super::{
     balancer_options::{BalancerOptions, nearest_criterion},
     candidates::Candidates,
     first_event,
+    outages::Outages,
     stored_ids::StoredIds,
     targets::{self, Target},
 };
@@ -43,6 +44,7 @@ pub(super) struct BalancingProxy {
     balancer: Balancer,
     access_rules: AccessRules,
     stored_ids: StoredIds,
+    outages: Outages,
 }
 
 /// The request as it was before any target changed it.
@@ -81,6 +83,7 @@ impl BalancingProxy {
             balancer: Balancer::new(options.balancer.clone(), weights),
             access_rules: access_rules.unwrap_or_default(),
             stored_ids: StoredIds::default(),
+            outages: Outages::new(setup.id, targets.len()),
             targets,
         })
     }
@@ -228,8 +231,8 @@ impl BalancingProxy {
     async fn attempt_again(&self, exchange: &mut Exchange<'_>, failure: UpstreamFailure) -> Option<()> {
         let mut attempts = exchange.shared.get::<Attempts>(ATTEMPTS)?.clone();
         let at = attempts.current.as_ref()?.0;
-        // Release the failed attempt's reservations, so that they do not block the next attempt.
-        self.targets[at].proxy.release(&exchange.shared);
+        // End the failed attempt's reservations, so that they do not block the next attempt.
+        self.targets[at].proxy.fail(&exchange.shared, failure);
         if !self.note_failure(exchange, &mut attempts, at, failure) || attempts.original.body.is_none() {
             return None;
         }
@@ -276,6 +279,7 @@ impl BalancingProxy {
         let takes_keys = self.targets[at].proxy.options.caller.model.auth.keeps_clients_key;
         if !(takes_keys && matches!(status, Some(401 | 402 | 429))) {
             self.balancer.failed(at, failure, now_ms());
+            self.outages.failed(at, &self.targets[at], failure);
             if let Some(wait) = wait {
                 self.balancer.avoid(at, wait, now_ms());
             }
@@ -364,6 +368,7 @@ impl Handler for BalancingProxy {
             && let Some(call) = proxy.end(record)
         {
             self.balancer.served(at, &call);
+            self.outages.served(at);
         }
     }
 }
