@@ -5,6 +5,7 @@
 
 pub mod background_tasks;
 pub mod cache;
+mod expired;
 pub mod pending;
 pub mod record_writer;
 
@@ -26,7 +27,7 @@ use troop_plugin_api::{
 use troop_runtime::DiskReads;
 use troop_schema::Record;
 use troop_stdx::clock::now_ms;
-use troop_store::{Event, Key, ReadView, Store, read};
+use troop_store::{Event, EventsError, Key, ReadView, Revision, Store, read};
 use uuid::Uuid;
 
 /// The timeout for a read from the local store. Reads take microseconds to milliseconds, so a longer one means that the
@@ -35,6 +36,9 @@ pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The page size for reading a consumer's ACL groups. Nearly every consumer fits in one page.
 const GROUPS_PER_PAGE: usize = 1_000;
+
+/// The page size for reading the history, which keeps one read short.
+const EVENTS_PER_PAGE: usize = 256;
 
 /// A function that tells whether an upstream with the given name exists.
 pub type HasUpstream = dyn Fn(&str) -> bool + Send + Sync;
@@ -112,6 +116,27 @@ impl ConsumerLookup {
         let found = Arc::clone(&self.store_reader).record(entity, id);
         let what = "a record";
         async move { found.await.map_err(|reason| LookupError { what, reason }) }
+    }
+
+    /// Finds the keys that expired before this process started in the history. A failure only costs a precise reason for a refusal.
+    pub async fn recall_expired_keys(self) {
+        let mut after = Some(Revision::ZERO);
+        while let Some(revision) = after {
+            let cache = Arc::clone(&self.cache);
+            let reading = StoreReader::run(Arc::clone(&self.store_reader), move |reader| {
+                Ok(match reader.store.events(revision, EVENTS_PER_PAGE) {
+                    Ok(page) => {
+                        page.events
+                            .iter()
+                            .for_each(|event| cache.remember_expiry(&event.body));
+                        Some(page.upto)
+                    }
+                    Err(EventsError::Compacted { floor, .. }) => Some(floor),
+                    Err(EventsError::View(_)) => None,
+                })
+            });
+            after = reading.await.ok().flatten().filter(|next| *next > revision);
+        }
     }
 
     /// Returns whether the store has a credential of any type with this id.
@@ -211,7 +236,8 @@ impl StoreReader {
     /// Reads a credential from the store. This also covers tokens and sessions, whose records have no consumer.
     fn credential(&self, schema: &str, selector: &Selector) -> Result<CachedEntity, String> {
         let found = self.read(|view| {
-            let Some(found) = self.catalog.find(view, schema, selector, now_ms())? else {
+            // An expired credential is found too. It is cached with its expiry time, and hidden when it is picked.
+            let Some(found) = self.catalog.find(view, schema, selector, 0)? else {
                 return Ok(None);
             };
             let row = view.get(&Key::record(schema, found.id.as_bytes()))?;
@@ -352,6 +378,13 @@ impl Lookup for ConsumerLookup {
             };
             move |store_reader: &StoreReader| store_reader.credential(entity, &selector)
         })
+    }
+
+    fn owner_of_expired(&self, schema: &'static str, field: &'static str, value: &str) -> Option<Uuid> {
+        let key = self
+            .cache
+            .cache_key(LookupKey::Credential { schema, field, value });
+        self.cache.owner_of_expired(key, now_ms())
     }
 
     fn consumer(&self, id: Uuid) -> LookupFuture<Consumer> {

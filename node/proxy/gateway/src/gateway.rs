@@ -587,6 +587,7 @@ fn set_up(
         Catalog::clone(&plugins.catalog().load()),
         reads.clone(),
     );
+    tasks.spawn("recall expired keys", lookup.clone().recall_expired_keys());
     let served = watch::Sender::new(Revision::ZERO);
     let record_writer = RecordWriter::new(
         Arc::clone(&store),

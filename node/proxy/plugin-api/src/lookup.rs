@@ -77,6 +77,12 @@ pub trait Lookup {
     /// Looks up the unexpired credential of type `entity` whose unique `field` has this value.
     fn credential(&self, entity: &'static str, field: &'static str, value: &str) -> LookupFuture<Credential>;
 
+    /// Returns the consumer of a credential for which [`Lookup::credential`] has just found nothing, if the reason is that
+    /// the credential expired in the last days.
+    fn owner_of_expired(&self, _entity: &'static str, _field: &'static str, _value: &str) -> Option<Uuid> {
+        None
+    }
+
     /// The consumer with this id.
     fn consumer(&self, id: Uuid) -> LookupFuture<Consumer>;
 

@@ -11,7 +11,7 @@ use http::{
     header::{AUTHORIZATION, InvalidHeaderName},
 };
 use serde::Deserialize;
-use troop_plugin_api::{Exchange, Reason, Refused};
+use troop_plugin_api::{Exchange, Reason, Refused, keys};
 use troop_plugins_shared::{
     form::{Field, FormBody},
     header_names::hyphenated,
@@ -85,7 +85,11 @@ impl CredentialCheck for KeyCheck {
     async fn authenticate(&self, exchange: &mut Exchange<'_>) -> Result<(), AuthError> {
         let key = self.take_key(exchange).await?;
         let Some(credential) = find_credential(exchange, CREDENTIALS, "key", &key).await? else {
-            return Err(refused("Unauthorized", Reason::InvalidCredential));
+            let Some(consumer) = exchange.lookup().owner_of_expired(CREDENTIALS, "key", &key) else {
+                return Err(refused("Unauthorized", Reason::InvalidCredential));
+            };
+            exchange.shared.set(keys::REFUSED_CONSUMER, consumer);
+            return Err(refused("Unauthorized", Reason::Expired));
         };
         let identifier = credential.id_text.clone();
         if admit_owner(exchange, credential, identifier).await? {

@@ -5,6 +5,7 @@
 //! since the previous rotation are dropped. A value read from the store before an invalidation is returned but not
 //! cached.
 
+use super::expired::{ExpiredKey, ExpiredKeys, KEYS};
 use crate::records::CONFIG_ENTITIES;
 use arc_swap::ArcSwap;
 use imbl::{GenericHashMap, shared_ptr::DefaultSharedPtr};
@@ -84,6 +85,7 @@ pub struct LookupCache {
     /// not choose them.
     id_masks: [u128; 3],
     generation_max: usize,
+    expired: ExpiredKeys,
 }
 
 /// The number of invalidations that a shard had seen when a store read began.
@@ -101,6 +103,7 @@ impl LookupCache {
             hasher: SipHasher24::new_with_keys(rand::random(), rand::random()),
             id_masks: rand::random(),
             generation_max: (entries_max / SHARDS / 2).max(1),
+            expired: ExpiredKeys::default(),
         }
     }
 
@@ -202,6 +205,31 @@ impl LookupCache {
         }
     }
 
+    /// Returns the consumer of the credential that is cached under `key`, or was deleted, if that credential has expired.
+    pub(super) fn owner_of_expired(&self, key: CacheKey, now_ms: u64) -> Option<Uuid> {
+        match self.get(key) {
+            Ok(CachedEntity::Credential(Some(stored), Some(ends))) => {
+                (ends <= now_ms).then_some(stored.consumer)
+            }
+            _ => self.expired.owner(key.0, now_ms),
+        }
+    }
+
+    /// Remembers whose API key an event deletes, if the key had an expiry time.
+    pub(super) fn remember_expiry(&self, event: &EventBody) {
+        if let EventBody::Crud {
+            schema,
+            entity: None,
+            old_entity: Some(deleted),
+            ..
+        } = event
+            && schema == KEYS
+            && let Ok(ExpiredKey { key, owner }) = serde_json::from_slice(deleted)
+        {
+            self.expired.insert(self.hashed(KEYS, "key", &key).0, owner);
+        }
+    }
+
     /// Evicts the entries that an event affects, under both the old and the new field values, including cached "not
     /// found" results.
     pub fn invalidate_after(&self, event: &EventBody) {
@@ -223,6 +251,7 @@ impl LookupCache {
         if CONFIG_ENTITIES.contains(&schema.as_str()) {
             return;
         }
+        self.remember_expiry(event);
         if schema == "consumer_groups" {
             // Cached memberships include the group's name, so a rename clears the cache. Deleting a group needs nothing
             // here, because its memberships are deleted by separate events.
