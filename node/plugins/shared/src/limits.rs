@@ -29,6 +29,7 @@ use siphasher::sip::SipHasher13;
 use std::{borrow::Borrow, fmt, hash::Hasher, io::Write as _, ops::Deref};
 use troop_plugin_api::{Edits, Exchange, Misconfigured, Scope};
 use troop_schema::{Field, Hazard, typedef};
+use troop_stdx::Network;
 use uuid::Uuid;
 
 /// The property of a request that is used as the key of its rate limit counter.
@@ -42,6 +43,30 @@ pub enum LimitBy {
     Path(String),
     /// All requests are counted together under this id, which is that of the plugin instance's consumer group.
     Group(String),
+}
+
+/// Says which addresses count as one client.
+#[derive(Clone, Copy, Deserialize)]
+pub struct Clients {
+    pub ipv6_prefix: Option<u8>,
+}
+
+impl Clients {
+    pub fn field() -> (&'static str, Field) {
+        let field = Field::integer().between(16, 128).unlisted().since(8).describe(
+            "If set, IPv6 addresses that agree in this many leading bits share one counter. A client usually gets a \
+             whole /64 and can use a new address for every request, so 64 is the usual value.",
+        );
+        ("ipv6_prefix", field)
+    }
+
+    fn identifier(self, exchange: &Exchange<'_>) -> Identifier<'static> {
+        let address = exchange.info.client.address;
+        match self.ipv6_prefix.zip(address.ip()) {
+            Some((prefix, ip)) => Identifier::written(Network::of_client(ip, prefix).bounds().0),
+            None => Identifier::written(address),
+        }
+    }
 }
 
 impl LimitBy {
@@ -63,7 +88,7 @@ impl LimitBy {
 
     /// Returns the key under which the request is counted. Kong: if the request lacks the configured property, the
     /// client's address is used.
-    pub fn identifier<'a>(&'a self, exchange: &'a Exchange<'_>) -> Identifier<'a> {
+    pub fn identifier<'a>(&'a self, exchange: &'a Exchange<'_>, clients: Clients) -> Identifier<'a> {
         let found = match self {
             LimitBy::Address => None,
             LimitBy::Consumer => exchange.caller().consumer_key(),
@@ -78,10 +103,7 @@ impl LimitBy {
             LimitBy::Header(name) => exchange.request.first_header(name.as_str()),
             LimitBy::Path(path) => is_path(exchange.request.raw_path(), path).then_some(path.as_bytes()),
         };
-        found.map_or_else(
-            || Identifier::written(exchange.info.client.address),
-            Identifier::Borrowed,
-        )
+        found.map_or_else(|| clients.identifier(exchange), Identifier::Borrowed)
     }
 }
 

@@ -167,6 +167,7 @@ fn schema() -> PluginSchema {
             ),
         ),
     ]);
+    fields.push(limits::Clients::field());
     let with = |by: &'static str, field| {
         Check::conditional("config.limit_by", Match::eq(by), field, Match::required())
     };

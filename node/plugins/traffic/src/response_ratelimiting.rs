@@ -80,6 +80,7 @@ fn schema() -> PluginSchema {
                     .one_of(["consumer", "credential", "ip"])
                     .describe(limits::ABOUT_LIMIT_BY),
             ),
+            limits::Clients::field(),
             (
                 "policy",
                 Field::string()

@@ -2,7 +2,7 @@
 //! `counter_key`.
 //! The client's address replaces any part of the key that a request lacks.
 
-use super::{Identifier, LimitBy};
+use super::{Clients, Identifier, LimitBy};
 use crate::config::{read_part, wrong};
 use serde::Deserialize;
 use troop_plugin_api::{Exchange, Misconfigured, PluginError};
@@ -29,7 +29,7 @@ enum Part {
     Group(Option<Uuid>),
 }
 
-pub struct Identifiers(Vec<Part>);
+pub struct Identifiers(Vec<Part>, Clients);
 
 impl Identifiers {
     /// Reads the key fields from the configuration. `group` is the consumer group that the plugin instance is scoped
@@ -50,7 +50,10 @@ impl Identifiers {
                 (name, _) => Part::Basic(LimitBy::new(Some(name), fields.header_name.as_deref(), path)?),
             })
         };
-        Ok(Identifiers(names.iter().map(part).collect::<Result<_, _>>()?))
+        Ok(Identifiers(
+            names.iter().map(part).collect::<Result<_, _>>()?,
+            read_part(config)?,
+        ))
     }
 
     /// Whether the key needs the consumer's groups, in which case [`Self::find`] must be used instead of [`Self::of`].
@@ -82,12 +85,12 @@ impl Identifiers {
         joined: &'a mut Vec<u8>,
     ) -> Identifier<'a> {
         if let [only] = &self.0[..] {
-            return only.identifier(exchange, first_group);
+            return only.identifier(exchange, first_group, self.1);
         }
         for part in &self.0 {
             // Each part is prefixed with its length, so that a client cannot hit another client's counter by moving
             // text between parts.
-            let part = part.identifier(exchange, first_group);
+            let part = part.identifier(exchange, first_group, self.1);
             joined.extend_from_slice(itoa::Buffer::new().format(part.len()).as_bytes());
             joined.push(b':');
             joined.extend_from_slice(&part);
@@ -98,13 +101,18 @@ impl Identifiers {
 
 impl Part {
     #[inline]
-    fn identifier<'a>(&'a self, exchange: &'a Exchange<'_>, first_group: Option<Uuid>) -> Identifier<'a> {
+    fn identifier<'a>(
+        &'a self,
+        exchange: &'a Exchange<'_>,
+        first_group: Option<Uuid>,
+        clients: Clients,
+    ) -> Identifier<'a> {
         let named = |name: Option<&'a [u8]>| match name {
             Some(name) => Identifier::Borrowed(name),
-            None => LimitBy::Consumer.identifier(exchange),
+            None => LimitBy::Consumer.identifier(exchange, clients),
         };
         let id = match self {
-            Part::Basic(by) => return by.identifier(exchange),
+            Part::Basic(by) => return by.identifier(exchange, clients),
             // The name is used only for a real consumer, so that a user of an external authorizer cannot hit the
             // counter of a consumer with the same name.
             Part::Username => return named(exchange.identity().and(exchange.caller().username())),
@@ -114,7 +122,7 @@ impl Part {
         };
         match id {
             Some(id) => Identifier::written(id.as_hyphenated()),
-            None => Identifier::written(exchange.info.client.address),
+            None => clients.identifier(exchange),
         }
     }
 }

@@ -95,7 +95,10 @@ pub fn window_type() -> Field {
 /// Builds a plugin schema from `shape` plus the common fields for the counter key, the counter storage and the error
 /// response.
 pub fn schema(name: &'static str, shape: Shape) -> PluginSchema {
-    let fields = counting().into_iter().chain(refusing());
+    let fields = counting()
+        .into_iter()
+        .chain(refusing())
+        .chain([super::Clients::field()]);
     let shape = fields.fold(shape, |shape, (name, field)| shape.and_field(name, field));
     // These fields name nginx shared memory zones, so they are accepted and ignored.
     let shape = shape

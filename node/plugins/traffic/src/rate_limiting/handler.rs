@@ -11,7 +11,7 @@ use troop_plugin_api::{
 };
 use troop_plugins_shared::{
     limits::{
-        Allowance, LimitBy, Owner, Quota,
+        Allowance, Clients, LimitBy, Owner, Quota,
         admission::{Admission, CounterSets},
         period::Period,
         redis_counts::RedisCounts,
@@ -35,6 +35,7 @@ pub(super) struct Limiter {
     admission: Admission,
     quota: Quota,
     by: LimitBy,
+    clients: Clients,
     hides: bool,
     status: u16,
     message: String,
@@ -78,6 +79,7 @@ impl Limiter {
                 Some(group) => LimitBy::Group(group.to_string()),
                 None => LimitBy::new(Some(by), options.header_name.as_deref(), options.path.as_deref())?,
             },
+            clients: setup.read(plugin)?,
             hides: options.hide_client_headers,
             // Kong accepts any number as `error_code`. A value that is not an error status falls back to 429.
             status: if (400.0..600.0).contains(&status) {
@@ -94,7 +96,7 @@ impl Limiter {
         self.admission.check()?;
         let now_s = now_s();
         let mut left = [0.0; Period::ALL.len()];
-        let identifier = self.by.identifier(exchange);
+        let identifier = self.by.identifier(exchange, self.clients);
         let is_admitted = self.add(&identifier, now_s, &mut left);
         if let Some(redis) = &self.admission.redis
             && is_admitted
@@ -111,7 +113,7 @@ impl Limiter {
         if !redis.is_synced() {
             return true;
         }
-        let (identifier, now_ms) = (self.by.identifier(exchange), now_ms());
+        let (identifier, now_ms) = (self.by.identifier(exchange, self.clients), now_ms());
         !redis.is_current(self.quota.counts(&identifier, now_ms / 1_000), now_ms)
     }
 
@@ -122,7 +124,7 @@ impl Limiter {
         exchange: &mut Exchange<'_>,
     ) -> Result<Action, PluginError> {
         let now_s = now_s();
-        let identifier = self.by.identifier(exchange).to_vec();
+        let identifier = self.by.identifier(exchange, self.clients).to_vec();
         let counts: Vec<_> = self.quota.counts(&identifier, now_s).collect();
         if redis.is_synced() {
             if let Err(error) = redis.read_totals(&identifier, &counts).await {

@@ -13,7 +13,7 @@ use troop_plugin_api::{
 use troop_plugins_shared::{
     config::{named_header, wrong},
     limits::{
-        Count, LimitBy, Owner, PeriodLimits, Quota,
+        Clients, Count, LimitBy, Owner, PeriodLimits, Quota,
         admission::{Admission, CounterSets},
         counters::Key,
         pending_counts::PendingCount,
@@ -38,6 +38,7 @@ pub(super) struct Limiter {
     /// For each limit, the name of the request header that tells the service the remaining quota.
     remaining: Vec<HeaderName>,
     by: LimitBy,
+    clients: Clients,
     blocks: bool,
     hides: bool,
 }
@@ -79,6 +80,7 @@ struct Cost {
 pub(super) struct Options {
     header_name: String,
     limit_by: Option<String>,
+    ipv6_prefix: Option<u8>,
     limits: BTreeMap<String, PeriodLimits>,
     block_on_first_violation: bool,
     hide_client_headers: bool,
@@ -114,6 +116,9 @@ impl Limiter {
             header: named_header("header_name", &options.header_name)?,
             by: LimitBy::new(options.limit_by.as_deref(), None, None)?,
             blocks: options.block_on_first_violation,
+            clients: Clients {
+                ipv6_prefix: options.ipv6_prefix,
+            },
             hides: options.hide_client_headers,
         })
     }
@@ -121,7 +126,7 @@ impl Limiter {
     fn check_limits(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
         self.admission.check()?;
         let read = |count: &Count<'_>| (self.admission.counters.read(count.key), None);
-        let usage = self.usage(&self.by.identifier(exchange), now_s(), read)?;
+        let usage = self.usage(&self.by.identifier(exchange, self.clients), now_s(), read)?;
         Ok(self.decide(exchange, usage))
     }
 
@@ -131,7 +136,7 @@ impl Limiter {
         redis: &RedisCounts,
         exchange: &mut Exchange<'_>,
     ) -> Result<Action, PluginError> {
-        let (identifier, now_s) = (self.by.identifier(exchange).to_vec(), now_s());
+        let (identifier, now_s) = (self.by.identifier(exchange, self.clients).to_vec(), now_s());
         let names = self.limits.iter().flat_map(|limit| {
             let counts = limit.quota.counts(&identifier, now_s);
             redis.names(&identifier, &limit.name, counts)
