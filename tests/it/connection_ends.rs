@@ -3,7 +3,7 @@
 
 mod cases;
 mod examples;
-mod parts;
+pub mod parts;
 mod restarts;
 
 use cases::{Case, Ending};

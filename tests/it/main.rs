@@ -103,6 +103,7 @@ mod one_route;
 mod opa;
 mod opened_access;
 mod openid_connect;
+mod outcomes;
 mod plugin_chain;
 mod plugin_pairs;
 mod plugin_records;

@@ -1,8 +1,9 @@
-// Command lines has the parts of the tests about the ends of connections that must not share troop's codecs.
+// Command lines has the parts of the tests about the ends of connections and exchanges that must not share troop's codecs.
 //
 //	lines origin ADDRESS  serves downloads, uploads, event streams and WebSockets
 //	lines line JSON       forwards TCP and UDP like a load balancer at the end of a slow line
 //	lines client JSON     makes requests with net/http or quic-go, and prints what went wrong
+//	lines faults JSON     makes exchanges that fail, and prints what their clients and backends have experienced
 package main
 
 import (
@@ -15,7 +16,7 @@ import (
 
 func main() {
 	if len(os.Args) != 3 {
-		log.Fatal("usage: lines origin ADDRESS | line JSON | client JSON")
+		log.Fatal("usage: lines origin ADDRESS | line JSON | client JSON | faults JSON")
 	}
 	switch argument := os.Args[2]; os.Args[1] {
 	case "origin":
@@ -25,6 +26,10 @@ func main() {
 	case "client":
 		for _, failure := range parse[client](argument).run() {
 			fmt.Println(failure)
+		}
+	case "faults":
+		if err := parse[faults](argument).run(); err != nil {
+			log.Fatal(err)
 		}
 	default:
 		log.Fatalf("unknown command %s", os.Args[1])

@@ -35,7 +35,7 @@ impl Part {
         part
     }
 
-    fn of_go(name: &str, argument: &str) -> Part {
+    pub fn of_go(name: &str, argument: &str) -> Part {
         let mut command = Command::new(program::of_go("lines"));
         Part::start(
             command
@@ -55,6 +55,12 @@ impl Part {
     pub fn client(address: SocketAddr, version: u64, window: u64, exchanges: &Value) -> Part {
         let client = json!({"address": address, "version": version, "window": window, "timeout_ms": 90_000, "exchanges": exchanges});
         Part::of_go("client", &client.to_string())
+    }
+
+    pub fn next_line(&mut self) -> String {
+        let mut line = String::new();
+        self.output.read_line(&mut line).expect("a line");
+        line
     }
 
     /// Ends the input of the process, and returns what it has printed when it has exited.
