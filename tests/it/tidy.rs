@@ -147,8 +147,9 @@ const OUTGOING: [&str; 13] = [
     "client::legacy",
 ];
 
-const MAY_CONNECT: [&str; 5] = [
+const MAY_CONNECT: [&str; 6] = [
     "node/base/client/",
+    "node/base/dns/",
     // It writes only to the local socket that systemd has given to the process, and must not await.
     "node/base/runtime/src/service_manager.rs",
     "node/proxy/backends/",

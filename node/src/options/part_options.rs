@@ -60,9 +60,16 @@ pub fn gateway_options(
         },
         dns: gateway::DnsOptions {
             name_servers: settings.dns_resolver.addresses.clone(),
-            order: settings.dns_order.records.clone(),
+            order: settings
+                .dns_order
+                .records
+                .iter()
+                .copied()
+                .map(record_type)
+                .collect(),
             valid_ttl: settings.dns_valid_ttl,
             not_found_ttl: settings.dns_not_found_ttl,
+            ..gateway::DnsOptions::default()
         },
         limits: gateway::Limits {
             connections_per_worker_max: match settings.connections_per_worker {
@@ -104,6 +111,14 @@ fn body_files(settings: &Settings) -> gateway::BodyFileOptions {
     gateway::BodyFileOptions {
         directory: settings.data_dir.clone(),
         disk_reserve_bytes: reserve_bytes.saturating_mul(3),
+    }
+}
+
+fn record_type(record: settings::DnsRecord) -> gateway::RecordType {
+    match record {
+        settings::DnsRecord::Srv => gateway::RecordType::SRV,
+        settings::DnsRecord::A => gateway::RecordType::A,
+        settings::DnsRecord::Aaaa => gateway::RecordType::AAAA,
     }
 }
 

@@ -14,6 +14,7 @@ pub mod http3;
 pub mod http_server;
 pub mod listener;
 mod message;
+pub mod name_server;
 pub mod origin;
 pub mod ports;
 pub mod raw_client;

@@ -525,7 +525,7 @@ settings! {
         /// How long DNS results are cached. By default, the TTL of the DNS record is used.
         dns_valid_ttl: Option<Duration> = "", kong "dns_valid_ttl";
         /// How long the gateway remembers that a host name does not exist.
-        dns_not_found_ttl: Duration = "30", kong "dns_not_found_ttl";
+        dns_not_found_ttl: Duration = "3", kong "dns_not_found_ttl";
     }
     Compression {
         /// Content encodings with which [responses are compressed](../guides/caching.md#compress-responses), in

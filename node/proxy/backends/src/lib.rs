@@ -26,9 +26,10 @@ pub use certified_keys::{CertifiedKeyError, CertifiedKeys, CurrentKeys, ServedCe
 pub use concurrency::{ConcurrencyLimit, ConcurrencyPermit};
 pub use health_check::{HealthChecker, TargetState};
 pub use latency::TimedAttempt;
-pub use options::{DnsOptions, UpstreamVerification, VerificationDefaults};
+pub use options::{UpstreamVerification, VerificationDefaults};
 pub use problems::UpstreamProblems;
-pub use resolver::{NameError, PluginNames, Resolution, Resolver};
+pub use resolver::{PluginNames, Resolver};
 pub use retry_budget::{RetryBudget, RetryPermit};
+pub use troop_dns::{DnsOptions, NameError, RecordType, Resolution};
 pub use upstream::{AddressStatus, TargetEntry, TargetStatus, Upstream, UpstreamStatus};
 pub use verification::{Authorities, DefaultTls, UpstreamTls, Verification};

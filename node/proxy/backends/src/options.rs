@@ -1,30 +1,6 @@
-//! The settings for finding and verifying backends. Their defaults are Kong's.
+//! The settings for verifying backends. Their defaults are Kong's.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
-use troop_settings::DnsRecord;
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DnsOptions {
-    /// The name servers, which are queried in this order. If the list is empty, the system's name servers are used.
-    pub name_servers: Vec<SocketAddr>,
-    /// The record types that are queried first, in this order.
-    pub order: Vec<DnsRecord>,
-    /// How long a DNS answer is cached. If this is `None`, the answer's TTL applies.
-    pub valid_ttl: Option<Duration>,
-    /// How long the gateway remembers that a name does not exist.
-    pub not_found_ttl: Duration,
-}
-
-impl Default for DnsOptions {
-    fn default() -> Self {
-        DnsOptions {
-            name_servers: Vec::new(),
-            order: Vec::new(),
-            valid_ttl: None,
-            not_found_ttl: Duration::from_secs(30),
-        }
-    }
-}
+use std::sync::Arc;
 
 /// The default certificate verification for services, by protocol. Kong: `grpcs` is not covered, because nginx has
 /// separate directives for it.

@@ -10,7 +10,7 @@ use crate::{
     condition,
     endpoints::{Generation, SharedBackends},
     health_checks::{self, ActiveCheck, HealthChecks},
-    resolver::{NameError, Resolution, Resolver, dns_client::ResolvedAddress},
+    resolver::Resolver,
     sticky::StickySessions,
 };
 use arc_swap::{ArcSwap, Guard};
@@ -32,6 +32,7 @@ use troop_balancer::{
     health::{HealthChange, Limits, Report},
 };
 use troop_client::is_local;
+use troop_dns::{NameError, Resolution, ResolvedAddress};
 use troop_endpoints::{EndpointName, EndpointSets, EndpointTable};
 use troop_entities::{TargetRecord, UpstreamRecord};
 use troop_schema::managed::EXTERNAL_ONLY_TAG;
@@ -238,7 +239,10 @@ impl Upstream {
             .map(|before| before.resolutions.load_full())
             .unwrap_or_default();
         let known = upstream.hosts().into_iter().filter_map(|host| {
-            let resolution = resolver.cached(&host).or_else(|| before.get(&host).cloned())?;
+            let resolution = resolver
+                .dns
+                .cached(&host)
+                .or_else(|| before.get(&host).cloned())?;
             resolution.addresses().is_ok().then_some((host, resolution))
         });
         upstream.resolutions.store(Arc::new(known.collect()));
@@ -279,9 +283,9 @@ impl Upstream {
                     backends.extend(entry.backends_in(&sets, node_zone, self.prefers_zone))
                 }
                 Source::Dns => {
-                    let resolution = resolutions.get(entry.target.host());
-                    if let Some(Ok(addresses)) = resolution.map(|resolution| resolution.addresses()) {
-                        backends.extend(entry.backends_at(addresses, self.use_srv_name, is_local));
+                    if let Some(resolution) = resolutions.get(entry.target.host()) {
+                        let addresses = resolution.usable_family(entry.target.port());
+                        backends.extend(entry.backends_at(&addresses, self.use_srv_name, is_local));
                     }
                 }
             }
@@ -523,11 +527,8 @@ pub async fn keep_resolved(upstream: Weak<Upstream>, resolver: Arc<Resolver>) {
     let Some(hosts) = upstream.upgrade().map(|upstream_now| upstream_now.hosts()) else {
         return;
     };
-    let look_up = |host, delay| resolve_after(delay, host, Arc::clone(&resolver));
-    let mut lookups: FuturesUnordered<_> = hosts
-        .into_iter()
-        .map(|host| look_up(host, Duration::ZERO))
-        .collect();
+    let look_up = |host, last| resolve_after(last, host, Arc::clone(&resolver));
+    let mut lookups: FuturesUnordered<_> = hosts.into_iter().map(|host| look_up(host, None)).collect();
     while let Some(first) = lookups.next().await {
         // Answers that are ready at the same time are applied together, because each new list of backends
         // costs work.
@@ -543,19 +544,22 @@ pub async fn keep_resolved(upstream: Weak<Upstream>, resolver: Arc<Resolver>) {
         };
         upstream_now.update_addresses(&resolutions);
         for (host, resolution) in resolutions {
-            let delay = resolution.ttl_left().clamp(*REFRESH.start(), *REFRESH.end());
-            lookups.push(look_up(host, delay));
+            lookups.push(look_up(host, Some(resolution)));
         }
     }
 }
 
+/// Resolves `host` as soon as the resolver has replaced the `last` answer, or that answer's TTL has run out.
 async fn resolve_after(
-    delay: Duration,
+    last: Option<Arc<Resolution>>,
     host: Arc<str>,
     resolver: Arc<Resolver>,
 ) -> (Arc<str>, Arc<Resolution>) {
-    tokio::time::sleep(delay).await;
-    let resolution = resolver.resolve(&host).await;
+    if let Some(last) = last {
+        let delay = last.ttl_left().clamp(*REFRESH.start(), *REFRESH.end());
+        _ = tokio::time::timeout(delay, last.replaced()).await;
+    }
+    let resolution = resolver.dns.resolve(&host).await;
     (host, resolution)
 }
 

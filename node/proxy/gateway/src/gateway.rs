@@ -573,12 +573,7 @@ fn set_up(
 ) -> (Arc<ConfigWatcher>, ConsumerLookup, Arc<TaskSpawner>) {
     let limits = &options.limits;
     let cache = Arc::new(LookupCache::new(limits.lookup_cache_entries_max));
-    let resolver = Resolver::new(
-        Handle::current(),
-        &options.dns,
-        &options.limits,
-        Arc::clone(&options.endpoints),
-    );
+    let resolver = Resolver::new(Handle::current(), &options.dns, Arc::clone(&options.endpoints));
     resolver.serve_plugins(&options.dns);
     let reads = DiskReads::new(Handle::current(), limits.store_reads_max, LOOKUP_TIMEOUT);
     let lookup = ConsumerLookup::new(

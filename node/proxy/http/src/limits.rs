@@ -105,10 +105,6 @@ pub struct Limits {
     pub store_reads_max: usize,
     /// Plugin chains cached per worker.
     pub chains_max: usize,
-    /// Names cached by the resolver. Kong: 10,000.
-    pub names_max: usize,
-    /// Timeout of a DNS query; then the next name server is asked. Kong: 2 s.
-    pub resolve_timeout: Duration,
     /// The maximum number of concurrent health checks across all upstreams. Each takes a socket and some time on the
     /// control runtime. Further checks wait.
     pub health_checks_max: usize,
@@ -157,8 +153,6 @@ impl Default for Limits {
             lookup_cache_entries_max: 100_000,
             store_reads_max: 64,
             chains_max: 4_096,
-            names_max: 10_000,
-            resolve_timeout: Duration::from_secs(2),
             health_checks_max: 256,
             access_log_queue_max_bytes: 8 * 1024 * 1024,
         }

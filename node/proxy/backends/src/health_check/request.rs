@@ -290,7 +290,7 @@ impl Body for EmptyHealthRequest {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{options::DnsOptions, resolver::Resolver};
+    use crate::resolver::Resolver;
     use serde_json::json;
     use std::{future::pending, net::SocketAddr};
     use tokio::{
@@ -298,8 +298,8 @@ mod tests {
         runtime::Handle,
     };
     use troop_balancer::Target;
+    use troop_dns::DnsOptions;
     use troop_entities::UpstreamRecord;
-    use troop_http::Limits;
     use uuid::Uuid;
 
     /// Runs a check of type `kind` that is expected to fail, and returns its error message.
@@ -310,12 +310,7 @@ mod tests {
         });
         let record = json!({"id": Uuid::nil(), "name": "u", "healthchecks": {"active": active}});
         let record: UpstreamRecord = serde_json::from_value(record).expect("an upstream");
-        let resolver = Resolver::new(
-            Handle::current(),
-            &DnsOptions::default(),
-            &Limits::default(),
-            Arc::default(),
-        );
+        let resolver = Resolver::new(Handle::current(), &DnsOptions::default(), Arc::default());
         let upstream = Upstream::new(&record, Vec::new(), None, None, &resolver);
         let backend = Backend {
             target: Arc::new(Target::new("127.0.0.1", address.port())),

@@ -24,6 +24,7 @@ use tokio::{
     sync::Semaphore,
     task::JoinSet,
 };
+use troop_dns::PortMap;
 
 /// The host name of the echo service. `.internal` is reserved for private use, so no public name server knows it.
 const HOST: &str = "echo.troop.internal";
@@ -71,18 +72,6 @@ impl Echo {
             listeners: Mutex::default(),
             connections: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
             control,
-        })
-    }
-
-    /// Returns the listening port for the configured port `named`, opening a listener if needed. Returns 0 if that
-    /// fails, so that connections are refused.
-    #[cold]
-    pub fn port_for(&self, named: u16) -> u16 {
-        self.known_port(named).unwrap_or_else(|| {
-            self.listen(named).unwrap_or_else(|error| {
-                tracing::warn!(%error, "the built-in echo cannot listen");
-                0
-            })
         })
     }
 
@@ -156,14 +145,19 @@ impl fmt::Debug for Echo {
     }
 }
 
-/// Echo services are compared by identity, because each has different listeners.
-impl PartialEq for Echo {
-    fn eq(&self, other: &Self) -> bool {
-        std::ptr::eq(self, other)
+impl PortMap for Echo {
+    /// Returns the listening port for the configured port `named`, opening a listener if needed. Returns 0 if that
+    /// fails, so that connections are refused.
+    #[cold]
+    fn port_for(&self, named: u16) -> u16 {
+        self.known_port(named).unwrap_or_else(|| {
+            self.listen(named).unwrap_or_else(|error| {
+                tracing::warn!(%error, "the built-in echo cannot listen");
+                0
+            })
+        })
     }
 }
-
-impl Eq for Echo {}
 
 #[cfg(test)]
 mod tests {

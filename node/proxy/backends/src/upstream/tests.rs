@@ -1,9 +1,10 @@
 //! Tests the backends of upstreams whose targets are host names.
 
 use super::*;
-use crate::resolver::name_server::{NameServer, Reply};
+use crate::resolver::tests::resolver_at;
 use serde_json::json;
 use std::time::Instant;
+use troop_test_kit::name_server::{NameServer, Reply};
 
 fn upstream(hosts: &[&str], before: Option<&Upstream>, resolver: &Resolver) -> Arc<Upstream> {
     let record = json!({"id": Uuid::from_u128(1), "name": "u"});
@@ -45,12 +46,10 @@ async fn a_name_without_an_answer_does_not_delay_other_targets() {
         ("good.test", Reply::Address([10, 0, 0, 1], 1)),
     ])
     .await;
-    let upstream = upstream(&["silent.test", "good.test"], None, &server.resolver);
+    let resolver = resolver_at(&server);
+    let upstream = upstream(&["silent.test", "good.test"], None, &resolver);
     assert!(!upstream.is_resolved());
-    tokio::spawn(keep_resolved(
-        Arc::downgrade(&upstream),
-        Arc::clone(&server.resolver),
-    ));
+    tokio::spawn(keep_resolved(Arc::downgrade(&upstream), Arc::clone(&resolver)));
     let begun = Instant::now();
     upstream.wait_until_resolved().await;
     assert!(begun.elapsed() < Duration::from_secs(30));
@@ -62,11 +61,9 @@ async fn a_name_without_an_answer_does_not_delay_other_targets() {
 #[tokio::test]
 async fn an_upstream_without_resolvable_names_does_not_block_requests() {
     let server = NameServer::start(&[]).await;
-    let upstream = upstream(&["a.test", "b.test"], None, &server.resolver);
-    tokio::spawn(keep_resolved(
-        Arc::downgrade(&upstream),
-        Arc::clone(&server.resolver),
-    ));
+    let resolver = resolver_at(&server);
+    let upstream = upstream(&["a.test", "b.test"], None, &resolver);
+    tokio::spawn(keep_resolved(Arc::downgrade(&upstream), Arc::clone(&resolver)));
     upstream.wait_until_resolved().await;
     assert!(addresses(&upstream).is_empty());
     assert_eq!(
@@ -78,13 +75,11 @@ async fn an_upstream_without_resolvable_names_does_not_block_requests() {
 #[tokio::test]
 async fn a_new_generation_keeps_addresses_that_were_resolved_before() {
     let server = NameServer::start(&[("a.test", Reply::Address([10, 0, 0, 1], 0))]).await;
-    let before = upstream(&["a.test"], None, &server.resolver);
-    tokio::spawn(keep_resolved(
-        Arc::downgrade(&before),
-        Arc::clone(&server.resolver),
-    ));
+    let resolver = resolver_at(&server);
+    let before = upstream(&["a.test"], None, &resolver);
+    tokio::spawn(keep_resolved(Arc::downgrade(&before), Arc::clone(&resolver)));
     before.wait_until_resolved().await;
-    let after = upstream(&["a.test", "b.test"], Some(&before), &server.resolver);
+    let after = upstream(&["a.test", "b.test"], Some(&before), &resolver);
     assert!(after.is_resolved());
     assert_eq!(addresses(&after), ["10.0.0.1:80"]);
 }
@@ -96,11 +91,9 @@ async fn an_external_name_loses_its_backend_when_it_moves_to_the_node() {
         ("trusted.test", Reply::Address([127, 0, 0, 2], 60)),
     ])
     .await;
-    let upstream = upstream(&["external.test", "trusted.test"], None, &server.resolver);
-    tokio::spawn(keep_resolved(
-        Arc::downgrade(&upstream),
-        Arc::clone(&server.resolver),
-    ));
+    let resolver = resolver_at(&server);
+    let upstream = upstream(&["external.test", "trusted.test"], None, &resolver);
+    tokio::spawn(keep_resolved(Arc::downgrade(&upstream), Arc::clone(&resolver)));
     until("both answers", || addresses(&upstream).len() == 2).await;
     server.set_reply("external.test", Reply::Address([127, 0, 0, 1], 60));
     until("the move", || addresses(&upstream) == ["127.0.0.2:80"]).await;

@@ -59,12 +59,7 @@ impl TestConfig {
     fn new() -> Self {
         TestConfig {
             plugin_registry: Arc::new(PluginRegistry::new(Vec::new(), Arc::new(NoTasks))),
-            resolver: Resolver::new(
-                Handle::current(),
-                &Default::default(),
-                &Default::default(),
-                Arc::default(),
-            ),
+            resolver: Resolver::new(Handle::current(), &Default::default(), Arc::default()),
             compiled: CompiledConfig::default(),
         }
     }

@@ -69,12 +69,7 @@ impl TestConfig {
                 Arc::new(NoTasks),
             )),
             recorded,
-            resolver: Resolver::new(
-                Handle::current(),
-                &Default::default(),
-                &Default::default(),
-                Arc::default(),
-            ),
+            resolver: Resolver::new(Handle::current(), &Default::default(), Arc::default()),
             compiled: CompiledConfig::default(),
         }
     }

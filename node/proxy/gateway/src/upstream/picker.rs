@@ -234,7 +234,7 @@ impl<'p> Picker<'p> {
         let service = self.service;
         match &mut self.source {
             BackendSource::Address(address) => Some(Ok(PickedBackend::plain(*address, service))),
-            BackendSource::Name { name, tried } => match context.resolver.cached(name) {
+            BackendSource::Name { name, tried } => match context.resolver.dns.cached(name) {
                 Some(resolution) => Some(self.pick_address(&resolution)),
                 None => pick_endpoint(context.resolver, name, service, tried),
             },
@@ -291,7 +291,7 @@ impl<'p> Picker<'p> {
     ) -> Result<Option<Arc<Resolution>>, ProxyError> {
         match &self.source {
             BackendSource::Address(_) => Ok(None),
-            BackendSource::Name { name, .. } => with_timeout(timer, self.service, resolver.resolve(name))
+            BackendSource::Name { name, .. } => with_timeout(timer, self.service, resolver.dns.resolve(name))
                 .await
                 .map(Some),
             BackendSource::Upstream { upstream, .. } => {

@@ -19,8 +19,8 @@ pub(crate) async fn resolve(config: &CompiledConfig, service: &Service, resolver
         if upstream.backends().entries().is_empty() && !upstream.is_resolved() {
             let _ = timeout(service.timeouts.connect, upstream.wait_until_resolved()).await;
         }
-    } else if EndpointName::parse(host).is_none() && resolver.cached(host).is_none() {
-        let _ = timeout(service.timeouts.connect, resolver.resolve(host)).await;
+    } else if EndpointName::parse(host).is_none() && resolver.dns.cached(host).is_none() {
+        let _ = timeout(service.timeouts.connect, resolver.dns.resolve(host)).await;
     }
 }
 
@@ -71,9 +71,13 @@ fn backends(config: &CompiledConfig, service: &Service, resolver: &Resolver) -> 
         if let Some(port) = sets.port(name, service.port) {
             all.extend(port.addresses(service.port));
         }
-    } else if let Some(resolution) = resolver.last(host) {
-        let addresses = resolution.addresses().unwrap_or_default().iter();
-        all.extend(addresses.map(|resolved| SocketAddr::new(resolved.ip, resolved.port_or(service.port))));
+    } else if let Some(resolution) = resolver.dns.last(host) {
+        all.extend(
+            resolution
+                .usable_family(service.port)
+                .iter()
+                .map(|resolved| resolved.at(service.port)),
+        );
     }
     all
 }

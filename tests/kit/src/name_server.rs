@@ -1,32 +1,21 @@
 //! A DNS server for tests with configurable replies.
 
-use crate::{
-    options::DnsOptions,
-    resolver::{
-        LOOKUPS_MAX, Resolver,
-        dns_client::{DnsClient, servers::server_at},
-    },
-};
-use hickory_resolver::{
-    config::{ResolverConfig, ResolverOpts},
-    proto::{
-        op::{Message, OpCode, ResponseCode},
-        rr::{
-            Name, RData, Record, RecordType,
-            rdata::{A, CNAME, SRV},
-        },
+use hickory_proto::{
+    op::{Message, OpCode, ResponseCode},
+    rr::{
+        Name, RData, Record, RecordType,
+        rdata::{A, CNAME, SRV},
     },
 };
 use std::{
     collections::HashMap,
     net::{Ipv4Addr, SocketAddr},
     sync::{Arc, Mutex},
-    time::Duration,
 };
-use tokio::{net::UdpSocket, runtime::Handle};
+use tokio::net::UdpSocket;
 
 #[derive(Clone, Debug)]
-pub(crate) enum Reply {
+pub enum Reply {
     /// The server does not reply.
     Silence,
     /// The server replies with `SERVFAIL`.
@@ -47,39 +36,18 @@ pub(crate) enum Reply {
     HostWithAddress(&'static str, [u8; 4]),
 }
 
-pub(crate) struct NameServer {
+pub struct NameServer {
     replies: Arc<Mutex<HashMap<&'static str, Reply>>>,
     pub address: SocketAddr,
-    pub resolver: Arc<Resolver>,
 }
 
 impl NameServer {
-    /// Starts a name server for which only the names in `replies` exist. Its resolver uses `search.test` as a search
-    /// domain.
+    /// Starts a name server for which only the names in `replies` exist.
     pub async fn start(replies: &[(&'static str, Reply)]) -> NameServer {
-        NameServer::with_options(replies, &DnsOptions::default()).await
-    }
-
-    /// As [`start`](Self::start); the resolver caches answers as the options say.
-    pub async fn with_options(replies: &[(&'static str, Reply)], options: &DnsOptions) -> NameServer {
         let socket = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
-        let mut config = ResolverConfig::default();
-        let address = socket.local_addr().expect("an address");
-        config.add_name_server(server_at(address));
-        config.add_search(Name::from_ascii("search.test.").expect("a name"));
-        let mut resolver_options = ResolverOpts::default();
-        resolver_options.timeout = Duration::from_secs(60);
-        let dns_client = DnsClient::with_config(config, resolver_options, Vec::new());
         let server = NameServer {
-            address,
+            address: socket.local_addr().expect("an address"),
             replies: Arc::new(Mutex::new(replies.iter().cloned().collect())),
-            resolver: Resolver::with(
-                dns_client,
-                Arc::default(),
-                Handle::current(),
-                options,
-                LOOKUPS_MAX,
-            ),
         };
         tokio::spawn(serve(socket, Arc::clone(&server.replies)));
         server

@@ -7,16 +7,10 @@ use hickory_resolver::{
     proto::rr::Name,
     system_conf::parse_resolv_conf,
 };
-use std::fs;
 
-/// Reads `/etc/resolv.conf`. A file without name servers is an error only if `needs_servers` is true. If it is false,
-/// the name servers in the result must be ignored.
-pub(super) fn read(needs_servers: bool) -> Result<(ResolverConfig, ResolverOpts), NetError> {
-    let content = fs::read("/etc/resolv.conf")?;
-    parse(&String::from_utf8_lossy(&content), needs_servers)
-}
-
-fn parse(text: &str, needs_servers: bool) -> Result<(ResolverConfig, ResolverOpts), NetError> {
+/// Parses the content of `resolv.conf`. A file without name servers is an error only if `needs_servers` is true. If it
+/// is false, the name servers in the result must be ignored.
+pub(crate) fn parse(text: &str, needs_servers: bool) -> Result<(ResolverConfig, ResolverOpts), NetError> {
     let mut lines: String = text.lines().map(valid_part).collect();
     if !needs_servers {
         // Add a dummy entry, because the parser rejects a file without any name server.

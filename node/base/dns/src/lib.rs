@@ -1,0 +1,28 @@
+//! The node's DNS resolver, which services, health checks and all calls to other servers share.
+//!
+//! | file | subject |
+//! |---|---|
+//! | `resolver.rs` | the cache, which renews the names that are in use in the background |
+//! | `resolution.rs` | the addresses of a name, and which of them take connections |
+//! | `search.rs` | one lookup: the hosts file, search domains, both address families and `SRV` records |
+//! | `sources.rs` | the current content of `resolv.conf` and `hosts` |
+//! | `servers.rs` | the order in which name servers are asked |
+//! | `machine.rs` | files and sockets, which tests replace |
+
+mod address;
+mod machine;
+mod options;
+mod reply;
+mod resolution;
+mod resolv_conf;
+mod resolver;
+mod search;
+mod servers;
+mod sources;
+
+pub use address::{AddressOrigin, PortMap, ResolvedAddress};
+pub use hickory_resolver::proto::rr::RecordType;
+pub use machine::{Files, Machine, Transport};
+pub use options::DnsOptions;
+pub use resolution::{Mark, NameError, Resolution};
+pub use resolver::Resolver;
