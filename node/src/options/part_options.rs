@@ -58,6 +58,7 @@ pub fn gateway_options(
             requests_max: settings.upstream_keepalive_max_requests,
             idle_timeout: settings.upstream_keepalive_idle_timeout,
         },
+        resolves_for_process: true,
         dns: gateway::DnsOptions {
             name_servers: settings.dns_resolver.addresses.clone(),
             order: settings

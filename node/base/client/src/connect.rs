@@ -1,7 +1,14 @@
 //! Opens TCP, TLS, UDP and unix socket connections to other servers. These functions have no timeout, so callers must
 //! set one.
 
-use crate::{egress::Egress, tls::TlsClient};
+use crate::{
+    connector::Host,
+    egress::Egress,
+    names::{connector, resolve},
+    race::race,
+    tls::TlsClient,
+};
+use futures_util::future::BoxFuture;
 use std::{
     io,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -31,7 +38,7 @@ pub async fn connect(
     tls: Option<&ServerTls>,
     egress: Egress,
 ) -> io::Result<Box<dyn ServerStream>> {
-    let stream = connect_tcp(&egress.resolve(host, port).await?).await?;
+    let stream = connect_tcp(host, port, egress).await?;
     match tls {
         None => Ok(Box::new(stream)),
         Some(tls) => secure(Box::new(stream), tls).await,
@@ -44,19 +51,27 @@ pub async fn secure(stream: Box<dyn ServerStream>, tls: &ServerTls) -> io::Resul
     Ok(Box::new(client.handshake(stream, &tls.name).await?))
 }
 
-/// Connects to the first of `addresses` that accepts. If all fail, returns the error of the last one.
-pub async fn connect_tcp(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
-    let mut result = Err(io::Error::new(
-        io::ErrorKind::InvalidInput,
-        "could not resolve to any address",
-    ));
-    for address in addresses {
-        result = connect_address(*address).await;
-        if result.is_ok() {
-            break;
-        }
+pub(crate) async fn connect_tcp(host: &str, port: u16, egress: Egress) -> io::Result<TcpStream> {
+    let addresses = resolve(host, port, egress).await?;
+    connect_resolved(Host { name: host, egress }, port, &addresses).await
+}
+
+/// Connects to a host that the caller has resolved to `addresses`. The future is boxed, so that it is compiled once for
+/// all callers.
+pub fn connect_resolved<'a>(
+    host: Host<'a>,
+    port: u16,
+    addresses: &'a [SocketAddr],
+) -> BoxFuture<'a, io::Result<TcpStream>> {
+    match connector() {
+        Some(connector) => Box::pin(connector.connect(host, port, addresses, connect_address)),
+        None => Box::pin(connect_any(addresses)),
     }
-    result
+}
+
+/// Connects to the first of `addresses` that accepts.
+pub(crate) async fn connect_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
+    race(|tried| addresses.get(tried.len()).copied(), connect_address).await
 }
 
 pub async fn connect_address(address: SocketAddr) -> io::Result<TcpStream> {
@@ -80,9 +95,12 @@ pub fn connect_unix_datagram(path: &Path) -> io::Result<UnixDatagram> {
     Ok(socket)
 }
 
-/// Picks one of `addresses` as the destination for datagrams, and returns it with an unconnected UDP socket of the same
-/// address family.
-pub async fn udp_socket(addresses: &[SocketAddr]) -> io::Result<(UdpSocket, SocketAddr)> {
+/// Picks one of the `addresses` of `host` as the destination for datagrams, and returns it with an unconnected UDP socket
+/// of the same address family.
+pub async fn udp_socket(host: &str, addresses: &[SocketAddr]) -> io::Result<(UdpSocket, SocketAddr)> {
+    if let Some(connector) = connector() {
+        connector.resolver().refresh_for_datagrams(host);
+    }
     let to = preferred(addresses.iter().copied()).ok_or(io::ErrorKind::NotFound)?;
     let from: SocketAddr = match to {
         SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),

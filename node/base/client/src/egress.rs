@@ -4,8 +4,11 @@
 //! A client captures [`Egress::current`] when it is created. A plugin must therefore create its clients while it is
 //! being configured, and plugin instances may share a client only under a key that includes its `Egress`.
 
-use crate::{local::is_local, names::resolve};
-use std::{io, net::SocketAddr};
+use crate::local::is_local;
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+};
 
 tokio::task_local! {
     // The policy is a task-local rather than an argument, because a plugin that forgot to pass it on would be
@@ -31,17 +34,13 @@ impl Egress {
         CURRENT.try_with(|egress| *egress).unwrap_or(Egress::Any)
     }
 
-    /// Resolves a host, and returns those of its addresses that this policy allows.
-    ///
-    /// # Errors
-    /// Fails if the host cannot be resolved or has no allowed address.
-    pub async fn resolve(self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-        self.allowed(resolve(host, port).await?)
+    pub(crate) fn allows(self, address: IpAddr) -> bool {
+        self == Egress::Any || !is_local(address)
     }
 
     pub(crate) fn allowed(self, mut addresses: Vec<SocketAddr>) -> io::Result<Vec<SocketAddr>> {
         if self == Egress::ExternalOnly {
-            addresses.retain(|address| !is_local(address.ip()));
+            addresses.retain(|address| self.allows(address.ip()));
             if addresses.is_empty() {
                 return Err(io::Error::new(
                     io::ErrorKind::PermissionDenied,

@@ -6,11 +6,11 @@
 
 use crate::{
     authorities::roots_of,
-    connect::{ServerStream, connect, connect_tcp},
+    connect::{ServerStream, connect, connect_any},
     egress::Egress,
     http_connection::{BoxError, HttpConnection, Protocol},
     http_proxy::Proxies,
-    names::resolve_with_system,
+    names::{has_own_name_servers, resolve_with_system},
     tls::TlsClient,
     trust_generation::TrustGeneration,
 };
@@ -87,7 +87,7 @@ pub struct HttpSettings {
     proxies: Proxies,
     egress: Egress,
     protocol: Protocol,
-    /// Whether host names are resolved by the operating system, even if the node has its own DNS resolver.
+    /// Whether host names are resolved by the machine's name servers, even if the node's settings name others.
     uses_system_resolver: bool,
     /// The timeout for a whole call, including connecting, sending and reading the response.
     timeout: Duration,
@@ -206,8 +206,8 @@ impl HttpClient {
         self
     }
 
-    /// Makes the client resolve names through the operating system. This is for servers that CLI commands also call,
-    /// because those have no other resolver.
+    /// Makes the client ignore the name servers in the node's settings. This is for servers that CLI commands also call,
+    /// because commands know only the machine's name servers.
     pub fn with_system_resolver(mut self) -> Self {
         self.settings.uses_system_resolver = true;
         self
@@ -401,9 +401,9 @@ impl HttpClient {
         let stream: Box<dyn ServerStream> = match (&proxies.http, &proxies.https) {
             (Some(proxy), _) if !server.tls => return proxy.connect(egress).await,
             (_, Some(proxy)) if server.tls => proxy.tunnel(&server.host, server.port, egress).await?,
-            _ if self.settings.uses_system_resolver => {
-                let found = resolve_with_system(&server.host, server.port).await?;
-                Box::new(connect_tcp(&egress.allowed(found)?).await?)
+            _ if self.settings.uses_system_resolver && has_own_name_servers() => {
+                let found = resolve_with_system(&server.host, server.port, egress).await?;
+                Box::new(connect_any(&found).await?)
             }
             _ => connect(&server.host, server.port, None, egress).await?,
         };

@@ -1,11 +1,13 @@
-//! Outgoing connections to other servers. All of troop uses this crate, except for the proxy's upstream connections and
-//! the traffic between nodes.
+//! Outgoing connections to other servers. All of troop uses this crate, except for the traffic between nodes. The proxy
+//! shares the connector, and has its own pools and HTTP codec.
 //!
 //! | file | subject |
 //! |---|---|
 //! | `authorities.rs` | the CA certificates that the system and the node trust |
 //! | `trust_generation.rs` | invalidates connections and TLS sessions when the CAs are replaced |
 //! | `connect.rs` | TCP, TLS, UDP and unix socket connections |
+//! | `connector.rs` | marks and probes the failed addresses of a name, and has the name looked up again |
+//! | `race.rs` | tries several addresses for one connection |
 //! | `http_proxy.rs` | HTTP proxies and `CONNECT` tunnels |
 //! | `http_client.rs` | the HTTP client, with limits and a connection pool |
 //! | `redirects.rs` | follows redirects, for callers that opt in |
@@ -21,6 +23,7 @@
 mod authorities;
 mod chain;
 mod connect;
+mod connector;
 mod egress;
 mod http_client;
 mod http_connection;
@@ -28,6 +31,7 @@ mod http_proxy;
 mod local;
 mod names;
 mod provider;
+mod race;
 mod redirects;
 mod retry_after;
 mod tls;
@@ -37,9 +41,10 @@ mod verifier;
 pub use authorities::{read_authorities, roots_of, system_roots, trust_authorities, trusted_roots};
 pub use chain::{Chain, OtherNames};
 pub use connect::{
-    ServerStream, ServerTls, connect, connect_address, connect_tcp, connect_unix, connect_unix_datagram,
+    ServerStream, ServerTls, connect, connect_address, connect_resolved, connect_unix, connect_unix_datagram,
     secure, udp_socket,
 };
+pub use connector::{Connector, Host, SLOW_CONNECT};
 pub use egress::Egress;
 pub use http_client::{
     CertificateSource, HttpClient, HttpError, HttpSettings, NoDefaultAgent, Received, Reuse, Trust,
@@ -47,7 +52,7 @@ pub use http_client::{
 pub use http_connection::{HttpConnection, Protocol, SpeaksTls};
 pub use http_proxy::{HttpProxy, Proxies};
 pub use local::{is_local, machine_addresses};
-pub use names::{name_servers, resolve, set_name_servers, set_resolver};
+pub use names::{name_servers, resolve, set_connector};
 pub use provider::tls_provider;
 pub use retry_after::retry_after;
 pub use tls::TlsClient;

@@ -1,59 +1,74 @@
-//! Resolves host names with the node's own DNS resolver if one was set, and otherwise with the operating system's.
+//! Resolves host names with the node's resolver. A command has no such resolver, and uses the operating system's.
 
-use futures_util::future::BoxFuture;
+use crate::{connector::Connector, egress::Egress};
 use std::{
     io,
     net::{IpAddr, SocketAddr},
-    sync::OnceLock,
+    sync::{Arc, OnceLock},
 };
 use tokio::net::lookup_host;
+use troop_dns::NameError;
 
-/// The future of a DNS lookup. It yields the addresses with their ports, an empty list if the name does not exist, or
-/// an error message.
-type Lookup = BoxFuture<'static, Result<Vec<SocketAddr>, String>>;
+/// Returns the addresses for a name and a port, or `None` if the name has to be looked up in DNS.
+type Discovery = dyn Fn(&str, u16) -> Option<Vec<SocketAddr>> + Send + Sync;
 
-type Resolver = dyn Fn(&str, u16) -> Lookup + Send + Sync;
+static OF_NODE: OnceLock<(Arc<Connector>, Box<Discovery>)> = OnceLock::new();
 
-static RESOLVER: OnceLock<Box<Resolver>> = OnceLock::new();
+/// Makes all clients of this process use `connector` and its resolver. `discovery` resolves the names that are not in
+/// DNS. Only the first call has an effect.
+pub fn set_connector(
+    connector: Arc<Connector>,
+    discovery: impl Fn(&str, u16) -> Option<Vec<SocketAddr>> + Send + Sync + 'static,
+) {
+    OF_NODE.get_or_init(|| (connector, Box::new(discovery)));
+}
 
-static NAME_SERVERS: OnceLock<Vec<SocketAddr>> = OnceLock::new();
-
-/// Sets the node's recursive name servers. Only the first call in a process has an effect.
-pub fn set_name_servers(servers: Vec<SocketAddr>) {
-    NAME_SERVERS.get_or_init(|| servers);
+pub(crate) fn connector() -> Option<&'static Arc<Connector>> {
+    OF_NODE.get().map(|(connector, _)| connector)
 }
 
 /// Returns the node's recursive name servers, for callers that need DNS records other than addresses.
-pub fn name_servers() -> &'static [SocketAddr] {
-    NAME_SERVERS.get().map_or(&[], Vec::as_slice)
+pub fn name_servers() -> Vec<SocketAddr> {
+    connector()
+        .map(|connector| connector.resolver().name_servers())
+        .unwrap_or_default()
 }
 
-/// Makes [`resolve`] use `resolver` instead of the operating system. Only the first call in a process has an effect.
-pub fn set_resolver(resolver: impl Fn(&str, u16) -> Lookup + Send + Sync + 'static) {
-    RESOLVER.get_or_init(|| Box::new(resolver));
+/// Whether the node's settings name other name servers than the machine's.
+pub(crate) fn has_own_name_servers() -> bool {
+    connector().is_some_and(|connector| !connector.resolver().options().name_servers.is_empty())
 }
 
-/// Resolves a host to its addresses, in the order in which to try them. The caller must set a timeout.
+/// Resolves a host to the addresses that `egress` allows, in the order in which to try them. The caller must set a
+/// timeout.
 ///
 /// # Errors
-/// Fails if the lookup fails or finds no address.
-pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+/// Fails if the lookup fails or finds no such address.
+pub async fn resolve(host: &str, port: u16, egress: Egress) -> io::Result<Vec<SocketAddr>> {
     if let Ok(address) = host.parse::<IpAddr>() {
-        return Ok(vec![(address, port).into()]);
+        return egress.allowed(vec![(address, port).into()]);
     }
-    let Some(resolver) = RESOLVER.get() else {
-        return resolve_with_system(host, port).await;
+    let Some((connector, discovery)) = OF_NODE.get() else {
+        return resolve_with_system(host, port, egress).await;
     };
-    let reason = match resolver(host, port).await {
-        Ok(addresses) if !addresses.is_empty() => return Ok(addresses),
-        Ok(_) => "the name does not exist".to_owned(),
-        Err(reason) => reason,
+    let found = match discovery(host, port) {
+        Some(addresses) => Ok(addresses),
+        None => connector.resolver().resolve(host).await.candidates(port),
+    };
+    let reason = match found {
+        Ok(addresses) if !addresses.is_empty() => return egress.allowed(addresses),
+        Ok(_) | Err(NameError::NotFound) => "the name does not exist".to_owned(),
+        Err(error) => error.to_string(),
     };
     Err(io::Error::other(format!(
         "{host} could not be resolved: {reason}"
     )))
 }
 
-pub(crate) async fn resolve_with_system(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    Ok(lookup_host((host, port)).await?.collect())
+pub(crate) async fn resolve_with_system(
+    host: &str,
+    port: u16,
+    egress: Egress,
+) -> io::Result<Vec<SocketAddr>> {
+    egress.allowed(lookup_host((host, port)).await?.collect())
 }

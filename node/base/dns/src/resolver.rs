@@ -147,6 +147,14 @@ impl Resolver {
         }
     }
 
+    /// Refreshes a name to which datagrams are sent, if its answer is a few seconds old. Nothing else would reveal that
+    /// its address is dead.
+    pub fn refresh_for_datagrams(self: &Arc<Self>, name: &str) {
+        if self.last(name).is_some_and(|last| last.age() >= RETRY_INTERVAL) {
+            drop(self.refresh(name));
+        }
+    }
+
     /// Sets or removes the mark of one of a name's addresses. Returns whether that changed anything.
     pub fn mark(&self, name: &str, address: SocketAddr, mark: Option<Mark>) -> bool {
         let is_change = |last: &Resolution| {

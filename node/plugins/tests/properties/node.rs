@@ -61,6 +61,7 @@ impl Cluster {
                 certificates: vec![own],
                 ..TlsOptions::default()
             },
+            resolves_for_process: true,
             dns: DnsOptions {
                 name_servers: vec![self.name_server],
                 ..DnsOptions::default()

@@ -7,6 +7,7 @@ use crate::{resolver::echo::Echo, shortage};
 use futures_util::future::BoxFuture;
 use std::{io, net::SocketAddr, sync::Arc};
 use tokio::runtime::Handle;
+use troop_client::{Connector, connect_address};
 use troop_dns::{AddressOrigin, DnsOptions, Machine, NameError, ResolvedAddress};
 use troop_endpoints::{EndpointName, EndpointTable};
 use troop_plugin_api::HostNames;
@@ -15,6 +16,7 @@ pub struct Resolver {
     /// The table that resolves the names which [`EndpointName`] accepts. Such names must not be passed to `dns`.
     pub endpoints: Arc<EndpointTable>,
     pub dns: Arc<troop_dns::Resolver>,
+    pub connector: Arc<Connector>,
 }
 
 impl Resolver {
@@ -24,20 +26,21 @@ impl Resolver {
             echo: Echo::new(control.clone()),
         });
         let dns = troop_dns::Resolver::new(control, options, machine);
-        Arc::new(Resolver { endpoints, dns })
+        let connector = Connector::new(Arc::clone(&dns), connect_address);
+        Arc::new(Resolver {
+            endpoints,
+            dns,
+            connector,
+        })
     }
 
-    /// Makes built-in plugins use this resolver for the servers that they call, if `options` specify name servers or
-    /// record types. Call this before the first configuration is loaded, because plugins connect at that point.
-    ///
-    /// Without such options, plugins use the C library, which has the same name servers and returns both IPv4 and IPv6
-    /// addresses.
-    pub fn serve_plugins(self: &Arc<Self>, options: &DnsOptions) {
-        troop_client::set_name_servers(self.dns.name_servers());
-        if !options.name_servers.is_empty() || !options.order.is_empty() {
-            let names = PluginNames(Arc::clone(self));
-            troop_client::set_resolver(move |name, port| names.resolve(name, port));
-        }
+    /// Makes every client in this process use this resolver and its connector. Call this before the first configuration
+    /// is loaded, because plugins connect at that point.
+    pub fn serve_process(self: &Arc<Self>) {
+        let this = Arc::clone(self);
+        troop_client::set_connector(Arc::clone(&self.connector), move |name, port| {
+            this.endpoints_of(name, port)
+        });
     }
 
     /// Returns the discovered endpoints that `name` stands for, or `None` if it is an ordinary DNS name.

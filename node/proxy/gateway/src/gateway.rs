@@ -574,7 +574,9 @@ fn set_up(
     let limits = &options.limits;
     let cache = Arc::new(LookupCache::new(limits.lookup_cache_entries_max));
     let resolver = Resolver::new(Handle::current(), &options.dns, Arc::clone(&options.endpoints));
-    resolver.serve_plugins(&options.dns);
+    if options.resolves_for_process {
+        resolver.serve_process();
+    }
     let reads = DiskReads::new(Handle::current(), limits.store_reads_max, LOOKUP_TIMEOUT);
     let lookup = ConsumerLookup::new(
         Arc::clone(&cache),

@@ -79,6 +79,9 @@ pub struct GatewayOptions {
     pub keepalive: KeepaliveOptions,
     /// The settings for resolving host names.
     pub dns: DnsOptions,
+    /// Whether all calls to other servers in this process use this gateway's resolver. The gateway must then live as long
+    /// as the process.
+    pub resolves_for_process: bool,
     /// The table of host names that resolve to discovered endpoints instead of through DNS.
     pub endpoints: Arc<EndpointTable>,
     /// The destination of the access log, which has one line per request.
@@ -371,6 +374,7 @@ impl Default for GatewayOptions {
             real_ip: RealIp::default(),
             keepalive: KeepaliveOptions::default(),
             dns: DnsOptions::default(),
+            resolves_for_process: false,
             endpoints: Arc::default(),
             access_log: AccessLog::Off,
             access_log_format: LineFormat::default(),

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 use std::io;
 use tokio::time::timeout;
-use troop_client::{Egress, udp_socket};
+use troop_client::{Egress, resolve, udp_socket};
 use troop_export::SendError;
 use troop_plugins_shared::config::Milliseconds;
 
@@ -25,7 +25,8 @@ impl Datagrams {
 
     /// The host name is resolved for every batch, because the collector's address may change.
     async fn send_all(&self, datagrams: &[Bytes]) -> io::Result<()> {
-        let (socket, to) = udp_socket(&self.egress.resolve(&self.host, self.port).await?).await?;
+        let addresses = resolve(&self.host, self.port, self.egress).await?;
+        let (socket, to) = udp_socket(&self.host, &addresses).await?;
         for datagram in datagrams {
             socket.send_to(datagram, to).await?;
         }

@@ -85,11 +85,15 @@ impl NameServer {
     pub async fn send(&self, request: &Message) -> Result<Response, DnsError> {
         let failed = |error: &dyn fmt::Display| DnsError::Failed(format!("{self} does not answer: {error}"));
         let bytes = request.to_vec().map_err(|error| failed(&error))?;
-        let addresses = timeout(TCP_TIMEOUT, self.egress.resolve(&self.host, self.port)).await;
+        let addresses = timeout(
+            TCP_TIMEOUT,
+            troop_client::resolve(&self.host, self.port, self.egress),
+        )
+        .await;
         let addresses = flattened(addresses).map_err(|error| failed(&error))?;
         let (id, mut last_error) = (request.metadata.id, io::Error::from(io::ErrorKind::NotFound));
         for address in addresses.into_iter().take(ADDRESSES_MAX) {
-            let over_udp = flattened(timeout(UDP_TIMEOUT, send_udp(address, &bytes, id)).await);
+            let over_udp = flattened(timeout(UDP_TIMEOUT, send_udp(&self.host, address, &bytes, id)).await);
             if let Some(response) = over_udp
                 .ok()
                 .filter(|response| !response.message.metadata.truncation)
@@ -115,8 +119,8 @@ fn flattened<T>(result: Result<io::Result<T>, tokio::time::error::Elapsed>) -> i
     result.unwrap_or_else(|elapsed| Err(elapsed.into()))
 }
 
-async fn send_udp(address: SocketAddr, request: &[u8], id: u16) -> io::Result<Response> {
-    let (socket, _) = udp_socket(&[address]).await?;
+async fn send_udp(host: &str, address: SocketAddr, request: &[u8], id: u16) -> io::Result<Response> {
+    let (socket, _) = udp_socket(host, &[address]).await?;
     socket.connect(address).await?;
     socket.send(request).await?;
     let mut bytes = vec![0; DATAGRAM_MAX_BYTES];

@@ -176,8 +176,8 @@ impl DnsProvider {
     fn resolvers(&self) -> Vec<NameServer> {
         let of_node = || {
             troop_client::name_servers()
-                .iter()
-                .map(|address| NameServer::at(*address, Egress::Any))
+                .into_iter()
+                .map(|address| NameServer::at(address, Egress::Any))
         };
         let mut all = self.resolvers.clone().unwrap_or_else(|| of_node().collect());
         all.extend(self.primary().cloned());

@@ -8,7 +8,7 @@ use super::{
 };
 use mlua::{Lua, Result, Table, Value};
 use tokio::time::timeout;
-use troop_client::{TlsClient, TrustGeneration, connect_tcp, connect_unix};
+use troop_client::{Egress, Host, TlsClient, TrustGeneration, connect_resolved, connect_unix};
 
 pub(super) async fn connect(
     lua: &Lua,
@@ -75,7 +75,13 @@ async fn open(lua: &Lua, address: &Address) -> std::result::Result<Transport, So
         Address::Unix(path) => connect_unix(path).await.map(Transport::Right),
         Address::Host(host, port) => {
             let addresses = names::resolve(lua, host, *port).await?;
-            connect_tcp(&addresses).await.map(Transport::Left)
+            let host = Host {
+                name: host,
+                egress: Egress::Any,
+            };
+            connect_resolved(host, *port, &addresses)
+                .await
+                .map(Transport::Left)
         }
     };
     connected.map_err(|error| error_text(&error))

@@ -7,6 +7,7 @@ use std::{
     net::{IpAddr, SocketAddr},
     sync::{Arc, OnceLock},
 };
+use troop_client::Egress;
 use troop_plugin_api::HostNames;
 
 /// The gateway's DNS resolver, which is set once the gateway runs. It is stored in the VM's app data.
@@ -23,7 +24,9 @@ pub(crate) async fn resolve(lua: &Lua, host: &str, port: u16) -> Result<Vec<Sock
     let names = names.and_then(|names| names.0.get().cloned());
     let found = match names {
         Some(names) => names.resolve(host, port).await,
-        None => Ok(troop_client::resolve(host, port).await.unwrap_or_default()),
+        None => Ok(troop_client::resolve(host, port, Egress::Any)
+            .await
+            .unwrap_or_default()),
     };
     let reason = match found {
         Ok(addresses) if !addresses.is_empty() => return Ok(addresses),

@@ -74,7 +74,7 @@ async fn connect(
 ) -> std::result::Result<tokio::net::UdpSocket, SocketError> {
     let addresses = names::resolve(lua, host, port).await?;
     let text = |error| error_text(&error);
-    let (socket, peer) = udp_socket(&addresses).await.map_err(text)?;
+    let (socket, peer) = udp_socket(host, &addresses).await.map_err(text)?;
     socket.connect(peer).await.map_err(text)?;
     Ok(socket)
 }
