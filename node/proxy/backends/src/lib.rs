@@ -12,6 +12,7 @@ mod failure_streak;
 mod health_check;
 mod health_checks;
 mod latency;
+mod named_backend;
 mod options;
 mod problems;
 mod resolver;
@@ -26,6 +27,7 @@ pub use certified_keys::{CertifiedKeyError, CertifiedKeys, CurrentKeys, ServedCe
 pub use concurrency::{ConcurrencyLimit, ConcurrencyPermit};
 pub use health_check::{HealthChecker, TargetState};
 pub use latency::TimedAttempt;
+pub use named_backend::NamedBackend;
 pub use options::{UpstreamVerification, VerificationDefaults};
 pub use problems::UpstreamProblems;
 pub use resolver::{PluginNames, Resolver};

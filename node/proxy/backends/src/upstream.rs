@@ -31,7 +31,7 @@ use troop_balancer::{
     HealthOverride, Target, TargetError,
     health::{HealthChange, Limits, Report},
 };
-use troop_client::is_local;
+use troop_client::{Connector, Egress, is_local};
 use troop_dns::{NameError, Resolution, ResolvedAddress};
 use troop_endpoints::{EndpointName, EndpointSets, EndpointTable};
 use troop_entities::{TargetRecord, UpstreamRecord};
@@ -77,6 +77,9 @@ pub struct Upstream {
     pub sticky: Option<StickySessions>,
     /// The list of backends, which all generations of this upstream share.
     pub shared_backends: Arc<SharedBackends>,
+    /// The strictest policy among the targets, which the probes of their addresses obey.
+    pub(crate) egress: Egress,
+    pub(crate) connector: Arc<Connector>,
     generation: Generation,
     rule: BalancingPolicy,
     max_ejection_percent: Option<u8>,
@@ -215,6 +218,11 @@ impl Upstream {
             id: record.id,
             name: Arc::clone(&record.name),
             host_header: record.host_header.clone(),
+            egress: match targets.iter().any(|entry| entry.is_external_only) {
+                true => Egress::ExternalOnly,
+                false => Egress::Any,
+            },
+            connector: Arc::clone(&resolver.connector),
             targets,
             certified_keys,
             checks: HealthChecks::of(&record.healthchecks),
@@ -470,6 +478,25 @@ impl Upstream {
     pub async fn wait_until_resolved(&self) {
         // The sender is in `self`, so waiting cannot fail.
         let _ = self.resolved.subscribe().wait_for(|settled| *settled).await;
+    }
+
+    /// Waits until the target `host` no longer has a backend at `address`.
+    pub(crate) async fn wait_until_removed(&self, host: &str, address: SocketAddr) {
+        let is_it =
+            |entry: &BackendEntry| entry.backend.address == address && entry.backend.target.host() == host;
+        // `resolved` is written after each update of the backends.
+        _ = self
+            .resolved
+            .subscribe()
+            .wait_for(|_| !self.backends().entries().iter().any(is_it))
+            .await;
+    }
+
+    /// Whether the upstream has a healthy backend at `address`.
+    pub(crate) fn is_up_at(&self, address: SocketAddr) -> bool {
+        let backends = self.backends();
+        let mut entries = backends.entries().iter().enumerate();
+        entries.any(|(at, entry)| entry.backend.address == address && backends.is_up(at))
     }
 
     /// Whether the target's name is resolved through `SRV` records.

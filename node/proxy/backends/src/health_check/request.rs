@@ -5,6 +5,7 @@
 use crate::{
     certified_keys::CertifiedKeys,
     health_checks::{ActiveCheck, CheckRequest, CheckTls},
+    named_backend::NamedBackend,
     upstream::Upstream,
     verification::{DefaultTls, tls_server_name},
 };
@@ -125,7 +126,7 @@ async fn send_check(
     let tls = (tls, upstream.certified_keys.as_ref());
     let host = host_of(backend, upstream.host_header.as_deref());
     let host = &*host;
-    let stream = TcpStream::connect(backend.address).await?;
+    let stream = connect(backend, upstream).await?;
     match &active.request {
         CheckRequest::Connect => Ok(Some(Report::Connected)),
         CheckRequest::Http {
@@ -138,7 +139,7 @@ async fn send_check(
             let mut status = ask(stream, &http_request("1.0", path, headers, host)).await?;
             if status == Some(UPGRADE_REQUIRED) {
                 // Retry with HTTP/1.1. Some proxies reject HTTP/1.0, which says nothing about the backend's health.
-                let stream = TcpStream::connect(backend.address).await?;
+                let stream = connect(backend, upstream).await?;
                 let stream = connect_tls(stream, wanted.as_ref(), host, tls, None).await?;
                 status = ask(stream, &http_request("1.1", path, headers, host)).await?;
             }
@@ -153,6 +154,21 @@ async fn send_check(
             check_grpc(stream, host, wanted.is_some()).await.map(Some)
         }
     }
+}
+
+async fn connect(backend: &Backend, upstream: &Upstream) -> io::Result<TcpStream> {
+    let named = NamedBackend {
+        name: backend.target.host(),
+        address: backend.address,
+        upstream: Some(upstream),
+    };
+    named
+        .connect(
+            &upstream.connector,
+            false,
+            troop_client::connect_address(backend.address),
+        )
+        .await
 }
 
 /// Returns the `Host` for a check, which is the upstream's `host_header`, or else the backend's name or address.

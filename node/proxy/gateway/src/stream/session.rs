@@ -6,6 +6,7 @@ use crate::{
     proxy::{access::plugins::PluginChain, client::tls::TlsInfo, worker::Worker},
     upstream::{
         attempt_log::AttemptLog,
+        connect::Dial,
         http1::send::{FailedAttempt, UpstreamError},
         picker::{PickedBackend, Picker},
         retry::{Allowance, Next},
@@ -298,7 +299,7 @@ impl StreamSession {
         config: &CompiledConfig,
         service: &Service,
         attempt_log: &mut AttemptLog,
-        connect_to: impl AsyncFn(&PickedBackend<'_>) -> Result<T, UpstreamError>,
+        connect_to: impl AsyncFn(&PickedBackend<'_>, Dial<'_>) -> Result<T, UpstreamError>,
     ) -> Result<(T, Option<ActiveRequest>), StreamError> {
         let headers = HeaderTable::default();
         let hash_inputs = HashInputs {
@@ -323,7 +324,13 @@ impl StreamSession {
                 .check_client_certificate(service)
                 .map_err(StreamError::NoBackend)?;
             attempt_log.picked_at = Some(Instant::now());
-            match connect_to(&picked).await {
+            let dial = Dial {
+                service,
+                picker: &picker,
+                context: &context,
+                failures: attempt_log.failures.len(),
+            };
+            match connect_to(&picked, dial).await {
                 Ok(connected) => {
                     picker.connected(&mut picked);
                     attempt_log.record_success(picked.address, None, Instant::now(), &self.worker.clock);

@@ -24,7 +24,7 @@ use crate::{
         OF_INGRESS, RoutedSession, SessionBytes, SessionEnd, StreamError, StreamSession, Transport,
     },
     upstream::{
-        connect::connect_stream,
+        connect::Dial,
         http1::send::UpstreamError,
         io::UpstreamIo,
         picker::{PickedBackend, tls_key},
@@ -264,17 +264,18 @@ async fn relay(
         ClientIo::Tls(stream) => stream.get_ref().1.alpn_protocol().map(<[u8]>::to_vec),
         ClientIo::Plain(_) => None,
     };
-    let connect_to = async |picked: &PickedBackend<'_>| -> Result<UpstreamIo, UpstreamError> {
-        let key = ConnectionKey {
-            address: picked.address,
-            tls: tls_key(
-                service,
-                preserved_name.unwrap_or(&picked.host),
-                picked.certified_keys.as_ref(),
-            ),
+    let connect_to =
+        async |picked: &PickedBackend<'_>, dial: Dial<'_>| -> Result<UpstreamIo, UpstreamError> {
+            let key = ConnectionKey {
+                address: picked.address,
+                tls: tls_key(
+                    service,
+                    preserved_name.unwrap_or(&picked.host),
+                    picked.certified_keys.as_ref(),
+                ),
+            };
+            dial.stream(&key, protocol.as_deref()).await
         };
-        connect_stream(&key, protocol.as_deref(), &session.timer, service.timeouts).await
-    };
     let (backend, _occupied) = session
         .connect(&config, service, &mut session_end.attempt_log, connect_to)
         .await?;

@@ -14,6 +14,7 @@ use crate::{
         udp_listener::{DATAGRAM_MAX_BYTES, Endpoints, UdpListener},
     },
     upstream::{
+        connect::Dial,
         http1::send::UpstreamError,
         picker::{PickedBackend, has_left_endpoints},
     },
@@ -35,10 +36,15 @@ use tokio::{
     net::UdpSocket,
     sync::mpsc::{self, Receiver, Sender},
 };
+use troop_backends::Resolver;
 use troop_compiled::PortNumber;
 use troop_http::{ConnectionState, ConnectionTimer};
 use troop_router::Protocols;
 use troop_telemetry::incident::{self, IncidentKind};
+
+/// A session follows its name to another address only after its backend has not answered for this long. Some names
+/// rotate through their addresses, and a session that works must stay where its state is.
+const SILENCE_MS: u64 = 2_000;
 
 /// The maximum number of datagrams from one client that are queued for the backend.
 const WAITING_MAX: usize = 64;
@@ -219,7 +225,9 @@ async fn relay(
     let worker = &*session.worker;
     make_room(worker, || worker.admission.has_room_for(Holder::of(&service))).await;
     let mut share = session.admit(&service).await?;
-    let connect_to = async |picked: &PickedBackend<'_>| {
+    let name = RefCell::new(None);
+    let connect_to = async |picked: &PickedBackend<'_>, dial: Dial<'_>| {
+        name.replace(dial.picker.last_name().map(|(name, _)| name));
         let mut connected = connect_udp(picked.address).await;
         // The sessions of all workers together can exhaust the file descriptors or local ports. Evict some sessions and
         // try once more.
@@ -242,8 +250,16 @@ async fn relay(
             session_end.attempt_log.current_backend(),
             &session.worker.resolver,
         );
-        let has_left =
-            || backend.is_some_and(|backend| has_left_endpoints(&config(), &service, resolver, backend));
+        let name = name.take();
+        name.iter()
+            .for_each(|name| resolver.dns.refresh_for_datagrams(name));
+        let has_left = |is_silent: bool| {
+            backend.is_some_and(|backend| {
+                name.as_ref()
+                    .is_some_and(|name| is_silent && has_left_name(resolver, name, backend))
+                    || has_left_endpoints(&config(), &service, resolver, backend)
+            })
+        };
         let mut datagram_relay = DatagramRelay {
             endpoints,
             listener,
@@ -265,6 +281,15 @@ async fn relay(
             _ => return Ok(()),
         }
     }
+}
+
+/// Whether DNS now has only other addresses for the name from which `backend` came.
+fn has_left_name(resolver: &Resolver, name: &str, backend: SocketAddr) -> bool {
+    resolver.dns.refresh_for_datagrams(name);
+    resolver
+        .dns
+        .cached(name)
+        .is_some_and(|found| found.addresses().is_ok() && !found.contains(backend))
 }
 
 /// Opens a separate upstream socket for one session, so that responses can be mapped back to its client.
@@ -300,20 +325,32 @@ struct DatagramRelay<'a> {
 impl DatagramRelay<'_> {
     /// Relays datagrams, starting with `first`, until the session ends. If `has_left` reports that the backend was
     /// removed, returns the client's unsent datagram, which becomes `first` for the next backend. An error means that
-    /// no process listens on the backend's port.
-    async fn run(&mut self, first: Option<Bytes>, has_left: impl Fn() -> bool) -> io::Result<Option<Bytes>> {
+    /// no process listens on the backend's port. `has_left` is told whether the backend has stopped answering.
+    async fn run(
+        &mut self,
+        first: Option<Bytes>,
+        has_left: impl Fn(bool) -> bool,
+    ) -> io::Result<Option<Bytes>> {
+        let mut unanswered_since_ms = None;
         self.timer.wait(ConnectionState::Exchange, self.idle_timeout);
         if let Some(datagram) = first {
             self.send_upstream(&datagram).await?;
         }
         loop {
             tokio::select! {
-                datagram = self.datagrams.recv() => match datagram {
-                    Some(datagram) if !has_left() => self.send_upstream(&datagram).await?,
-                    unsent => return Ok(unsent),
-                },
+                datagram = self.datagrams.recv() => {
+                    let now_ms = self.timer.now_ms();
+                    let is_silent = now_ms >= *unanswered_since_ms.get_or_insert(now_ms) + SILENCE_MS;
+                    match datagram {
+                        Some(datagram) if !has_left(is_silent) => self.send_upstream(&datagram).await?,
+                        unsent => return Ok(unsent),
+                    }
+                }
                 received = receive(&self.upstream, self.listener) => match received {
-                    Ok(datagram) => self.send_downstream(&datagram).await,
+                    Ok(datagram) => {
+                        unanswered_since_ms = None;
+                        self.send_downstream(&datagram).await;
+                    }
                     Err(error) => refusal(error)?,
                 },
                 () = until(|| self.timer.is_overdue() || self.timer.is_aborted() || self.activity.is_closing()) => return Ok(None),

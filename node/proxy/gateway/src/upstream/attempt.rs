@@ -5,7 +5,7 @@
 
 use crate::upstream::{
     attempt_log::AttemptLog,
-    connect::connect,
+    connect::Dial,
     context::{UpstreamContext, UpstreamRequest},
     http1::{
         connection::{LivenessCheck, UpstreamConnection},
@@ -135,7 +135,7 @@ impl<'a> Attempt<'a> {
             let is_reused = reused.is_some();
             let mut connection = match reused {
                 Some(connection) => connection,
-                None => match Box::pin(connect(&key, context.timer, service.timeouts)).await {
+                None => match Box::pin(self.dial(&picker).http1(&key)).await {
                     Ok(connection) => connection,
                     Err(error) => break FailedAttempt { error, sent: false },
                 },
@@ -202,7 +202,7 @@ impl<'a> Attempt<'a> {
             Some(traced_http2(&head.ok()?, host))
         })?;
         let host = request.host.unwrap_or(&picked.host);
-        let (response, permit) = match try_http2(&key, host, service, request, body, context).await {
+        let (response, permit) = match try_http2(&key, host, self.dial(&picker), request, body).await {
             Ok(responded) => responded,
             Err(failed) => return Err(self.failed(&picker, picked, failed, body.can_replay())),
         };
@@ -233,6 +233,15 @@ impl<'a> Attempt<'a> {
             picker.avoid(log.failures.iter().map(|(backend, _)| *backend));
         }
         picker
+    }
+
+    fn dial<'d>(&self, picker: &'d Picker<'a>) -> Dial<'d> {
+        Dial {
+            service: self.service,
+            picker,
+            context: self.context,
+            failures: self.log.failures.len(),
+        }
     }
 
     /// Picks a backend when that has to wait for DNS resolution.

@@ -1,51 +1,92 @@
 //! Opens connections to backends, with or without TLS.
 
 use crate::upstream::{
+    context::UpstreamContext,
     http1::{connection::UpstreamConnection, send::UpstreamError},
     io::UpstreamIo,
+    picker::Picker,
     pool::ConnectionKey,
 };
 use socket2::{SockRef, TcpKeepalive};
-use std::{io, time::Duration};
+use std::{io, net::SocketAddr, time::Duration};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use troop_backends::verification::tls_server_name;
-use troop_http::{ConnectionState, ConnectionTimer, Timeouts};
+use troop_backends::{NamedBackend, verification::tls_server_name};
+use troop_compiled::Service;
+use troop_http::ConnectionState;
 
-pub(crate) async fn connect(
-    key: &ConnectionKey,
-    timer: &ConnectionTimer,
-    timeouts: Timeouts,
-) -> Result<Box<UpstreamConnection>, UpstreamError> {
-    let stream = connect_stream(key, None, timer, timeouts).await?;
-    Ok(Box::new(UpstreamConnection::new(stream)))
+/// What an attempt needs to open a connection to the backend that it has picked.
+#[derive(Clone, Copy)]
+pub(crate) struct Dial<'a> {
+    pub service: &'a Service,
+    pub picker: &'a Picker<'a>,
+    pub context: &'a UpstreamContext<'a>,
+    /// The number of the request's attempts that have failed.
+    pub failures: usize,
 }
 
-/// Opens a connection like [`connect`], but returns the raw stream and offers `protocol` through ALPN.
-pub(crate) async fn connect_stream(
-    key: &ConnectionKey,
-    protocol: Option<&[u8]>,
-    timer: &ConnectionTimer,
-    timeouts: Timeouts,
-) -> Result<UpstreamIo, UpstreamError> {
-    timer.wait(ConnectionState::Exchange, timeouts.connect);
-    let stream = in_time(
-        timer
-            .until_deadline(troop_client::connect_address(key.address))
-            .await,
-    )?;
-    set_tcp_keepalive(&stream);
-    match &key.tls {
-        None => Ok(UpstreamIo::Plain(stream)),
-        Some(tls) => {
-            let connector = TlsConnector::from(tls.config(protocol));
-            let name = tls_server_name(&tls.name, tls.upstream_tls.verifies(), key.address.ip());
-            let name = name.map_err(UpstreamError::Connect)?;
-            timer.extend(timeouts.connect);
-            let stream = in_time(timer.until_deadline(connector.connect(name, stream)).await)?;
-            Ok(UpstreamIo::Tls(Box::new(stream)))
-        }
+impl Dial<'_> {
+    pub async fn http1(self, key: &ConnectionKey) -> Result<Box<UpstreamConnection>, UpstreamError> {
+        Ok(Box::new(UpstreamConnection::new(self.stream(key, None).await?)))
     }
+
+    /// Opens a connection, and offers `protocol` through ALPN if it uses TLS.
+    pub async fn stream(
+        self,
+        key: &ConnectionKey,
+        protocol: Option<&[u8]>,
+    ) -> Result<UpstreamIo, UpstreamError> {
+        let stream = self.tcp(key.address).await?;
+        self.secure(stream, key, protocol).await
+    }
+
+    pub async fn tcp(self, address: SocketAddr) -> Result<TcpStream, UpstreamError> {
+        let connecting = async {
+            let Some((name, upstream)) = self.picker.last_name() else {
+                return connect_kept_alive(address).await;
+            };
+            let backend = NamedBackend {
+                name: &name,
+                address,
+                upstream,
+            };
+            let is_retried = self.failures < self.service.retries as usize;
+            // The future is boxed, so that connections to plain addresses do not reserve its memory.
+            Box::pin(backend.connect(
+                &self.context.resolver.connector,
+                is_retried,
+                connect_kept_alive(address),
+            ))
+            .await
+        };
+        let timer = self.context.timer;
+        timer.wait(ConnectionState::Exchange, self.service.timeouts.connect);
+        in_time(timer.until_deadline(connecting).await)
+    }
+
+    /// Performs the TLS handshake, if `key` asks for one.
+    pub async fn secure(
+        self,
+        stream: TcpStream,
+        key: &ConnectionKey,
+        protocol: Option<&[u8]>,
+    ) -> Result<UpstreamIo, UpstreamError> {
+        let Some(tls) = &key.tls else {
+            return Ok(UpstreamIo::Plain(stream));
+        };
+        let (connector, timer) = (TlsConnector::from(tls.config(protocol)), self.context.timer);
+        let name = tls_server_name(&tls.name, tls.upstream_tls.verifies(), key.address.ip());
+        let name = name.map_err(UpstreamError::Connect)?;
+        timer.extend(self.service.timeouts.connect);
+        let stream = in_time(timer.until_deadline(connector.connect(name, stream)).await)?;
+        Ok(UpstreamIo::Tls(Box::new(stream)))
+    }
+}
+
+async fn connect_kept_alive(address: SocketAddr) -> io::Result<TcpStream> {
+    troop_client::connect_address(address)
+        .await
+        .inspect(set_tcp_keepalive)
 }
 
 /// Enables TCP keepalive, so that the kernel detects a dead backend although gRPC calls, WebSockets and TCP sessions
@@ -63,32 +104,22 @@ fn set_tcp_keepalive(stream: &TcpStream) {
 
 fn in_time<T>(connected: Option<io::Result<T>>) -> Result<T, UpstreamError> {
     let connected = connected.ok_or(UpstreamError::TimedOut)?;
-    connected.map_err(UpstreamError::Connect)
+    connected.map_err(|error| match (error.kind(), error.raw_os_error()) {
+        // The attempt has given way to a better address.
+        (io::ErrorKind::TimedOut, None) => UpstreamError::TimedOut,
+        _ => UpstreamError::Connect(error),
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use troop_http::Timers;
 
     #[tokio::test]
     async fn quiet_connections_to_backends_are_kept_alive() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-        let key = ConnectionKey {
-            address: listener.local_addr().expect("an address"),
-            tls: None,
-        };
-        let timeout = Duration::from_secs(60);
-        let timeouts = Timeouts {
-            connect: timeout,
-            write: timeout,
-            read: timeout,
-        };
-        let timer = Timers::default().register();
-        let stream = connect_stream(&key, None, &timer, timeouts).await;
-        let Ok(UpstreamIo::Plain(stream)) = stream else {
-            panic!("a plain connection");
-        };
+        let stream = connect_kept_alive(listener.local_addr().expect("an address")).await;
+        let stream = stream.expect("a connection");
         assert!(SockRef::from(&stream).keepalive().expect("a socket"));
     }
 }

@@ -107,6 +107,24 @@ impl<'p> Picker<'p> {
         }
     }
 
+    /// Returns the host name from which the last pick came, with the upstream that has this name as a target. Returns
+    /// `None` if the configuration names an address.
+    pub fn last_name(&self) -> Option<(Arc<str>, Option<&'p Upstream>)> {
+        match &self.source {
+            BackendSource::Address(_) => None,
+            BackendSource::Name { name, .. } => Some((Arc::clone(name), None)),
+            BackendSource::Upstream { upstream, tried, .. } => {
+                let backends = upstream.backends();
+                let target = &backends.entry(*tried.last()?)?.backend.target;
+                let upstream: &'p Upstream = upstream;
+                target
+                    .ip()
+                    .is_none()
+                    .then(|| (target.host().into(), Some(upstream)))
+            }
+        }
+    }
+
     pub async fn next(&mut self, context: &UpstreamContext<'_>) -> Result<PickedBackend<'p>, ProxyError> {
         if let Some(picked) = self.pick_now(context) {
             return picked;

@@ -5,7 +5,7 @@
 //! which resets the upstream stream too.
 
 use crate::upstream::{
-    connect::connect_stream,
+    connect::Dial,
     context::{UpstreamContext, UpstreamRequest},
     http1::{
         request_head::BodyLength,
@@ -53,11 +53,11 @@ pub(crate) fn split_response(response: Response<Incoming>) -> (ResponseHead, Inc
 pub(crate) async fn try_http2(
     key: &ConnectionKey,
     host: &str,
-    service: &Service,
+    dial: Dial<'_>,
     upstream_request: &UpstreamRequest<'_>,
     shared_body: &Rc<SharedRequestBody>,
-    context: &UpstreamContext<'_>,
 ) -> Result<(Response<Incoming>, StreamPermit), FailedAttempt> {
+    let Dial { service, context, .. } = dial;
     let http2_pool = context.http2_pool;
     if let Some(permit) = http2_pool.take(key, context.timer.now_ms()) {
         match send_on_stream(&permit, host, service, upstream_request, shared_body, context).await {
@@ -82,8 +82,8 @@ pub(crate) async fn try_http2(
         }
     }
     let not_sent = |error| FailedAttempt { error, sent: false };
-    let protocol = Some(HTTP_2);
-    let connecting = connect_stream(key, protocol, context.timer, service.timeouts);
+    // The future is boxed, so that requests on pooled connections do not reserve its memory.
+    let connecting = Box::pin(dial.stream(key, Some(HTTP_2)));
     let stream = connecting.await.map_err(not_sent)?;
     context.metrics.upstream_connects.increment();
     let permit = http2_pool.connect(key, stream, context.timer.now_ms()).await;
