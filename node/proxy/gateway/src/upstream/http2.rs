@@ -1,5 +1,6 @@
 //! The HTTP/2 client for connections to backends, which gRPC services use.
 
+mod liveness;
 pub(crate) mod pool;
 pub(crate) mod request_body;
 mod request_head;

@@ -7,7 +7,14 @@
 
 use crate::{
     options::KeepaliveOptions,
-    upstream::{http2::request_body::Http2RequestBody, io::UpstreamIo, pool::ConnectionKey},
+    upstream::{
+        http2::{
+            liveness::{Liveness, ProbedIo},
+            request_body::Http2RequestBody,
+        },
+        io::UpstreamIo,
+        pool::ConnectionKey,
+    },
 };
 use hyper::{client::conn::http2, rt::Executor};
 use hyper_util::rt::TokioIo;
@@ -49,6 +56,7 @@ struct Http2Connection {
     sender: http2::SendRequest<Http2RequestBody>,
     /// Concurrent streams that the backend allows.
     streams_max: Rc<Cell<usize>>,
+    liveness: Rc<Liveness>,
     streams: Cell<usize>,
     requests: Cell<u64>,
     /// When the last stream ended, or the connection was opened.
@@ -100,11 +108,12 @@ impl Http2Pool {
         stream: UpstreamIo,
         now_ms: u64,
     ) -> Result<StreamPermit, hyper::Error> {
+        let liveness = Rc::<Liveness>::default();
         let handshake = http2::Builder::new(LocalExecutor)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_header_list_size(u32::try_from(self.head_max_bytes.get()).unwrap_or(u32::MAX))
-            .handshake(TokioIo::new(stream))
+            .handshake(TokioIo::new(ProbedIo::new(stream, Rc::clone(&liveness))))
             .await;
         let (sender, mut connection) = handshake?;
         let streams_max = Rc::new(Cell::new(STREAMS_MAX));
@@ -123,6 +132,7 @@ impl Http2Pool {
             key: key.clone(),
             sender,
             streams_max,
+            liveness,
             streams: Cell::new(0),
             requests: Cell::new(0),
             idle_since_ms: Cell::new(now_ms),
@@ -140,6 +150,7 @@ impl Http2Pool {
     fn permit(self: &Rc<Self>, connection: &Rc<Http2Connection>, now_ms: u64) -> StreamPermit {
         connection.streams.set(connection.streams.get() + 1);
         connection.requests.set(connection.requests.get() + 1);
+        connection.liveness.request_sent(now_ms);
         StreamPermit {
             connection: Rc::clone(connection),
             pool: Rc::clone(self),
@@ -149,7 +160,10 @@ impl Http2Pool {
 
     fn has_room(&self, connection: &Http2Connection, max: usize) -> bool {
         let max = connection.streams_max.get().min(max);
-        !connection.sender.is_closed() && !self.is_used_up(connection) && connection.streams.get() < max
+        !connection.sender.is_closed()
+            && !self.is_used_up(connection)
+            && connection.streams.get() < max
+            && !connection.liveness.is_silent()
     }
 
     fn is_used_up(&self, connection: &Http2Connection) -> bool {
@@ -162,8 +176,8 @@ impl Http2Pool {
         connections.retain(|key, _| !removed.contains(key.address));
     }
 
-    /// Removes connections that are closed, have reached their request limit, or have been idle for too long. Their
-    /// open streams continue.
+    /// Probes silent connections, and removes those that are closed or dead, have reached their request limit, or have
+    /// been idle for too long. Their open streams continue.
     pub fn prune(&self, now_ms: u64) {
         let idle_max = u64::try_from(self.options.idle_timeout.as_millis()).unwrap_or(u64::MAX);
         self.isolated.borrow_mut().retain(|_, until| now_ms < *until);
@@ -174,6 +188,11 @@ impl Http2Pool {
         };
         self.connections.borrow_mut().retain(|_, connections| {
             connections.retain(|connection| {
+                connection.liveness.tick(now_ms);
+                if connection.liveness.is_silent() && connection.streams.get() == 0 {
+                    tracing::warn!(peer = %connection.key.address, "an upstream HTTP/2 connection has gone silent and is closed");
+                    return false;
+                }
                 !connection.sender.is_closed() && !self.is_used_up(connection) && !is_idle(connection)
             });
             !connections.is_empty()
