@@ -6,6 +6,7 @@ use crate::{
     egress::Egress,
     names::{connector, resolve},
     race::race,
+    reuse::Peer,
     tls::TlsClient,
 };
 use futures_util::future::BoxFuture;
@@ -37,11 +38,11 @@ pub async fn connect(
     port: u16,
     tls: Option<&ServerTls>,
     egress: Egress,
-) -> io::Result<Box<dyn ServerStream>> {
-    let stream = connect_tcp(host, port, egress).await?;
+) -> io::Result<(Box<dyn ServerStream>, Peer)> {
+    let (stream, peer) = connect_tcp(host, port, egress).await?;
     match tls {
-        None => Ok(Box::new(stream)),
-        Some(tls) => secure(Box::new(stream), tls).await,
+        None => Ok((Box::new(stream), peer)),
+        Some(tls) => Ok((secure(Box::new(stream), tls).await?, peer)),
     }
 }
 
@@ -51,9 +52,10 @@ pub async fn secure(stream: Box<dyn ServerStream>, tls: &ServerTls) -> io::Resul
     Ok(Box::new(client.handshake(stream, &tls.name).await?))
 }
 
-pub(crate) async fn connect_tcp(host: &str, port: u16, egress: Egress) -> io::Result<TcpStream> {
+pub(crate) async fn connect_tcp(host: &str, port: u16, egress: Egress) -> io::Result<(TcpStream, Peer)> {
     let addresses = resolve(host, port, egress).await?;
-    connect_resolved(Host { name: host, egress }, port, &addresses).await
+    let stream = connect_resolved(Host { name: host, egress }, port, &addresses).await?;
+    Peer::of(host, &stream).map(|peer| (stream, peer))
 }
 
 /// Connects to a host that the caller has resolved to `addresses`. The future is boxed, so that it is compiled once for

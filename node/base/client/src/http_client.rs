@@ -6,11 +6,12 @@
 
 use crate::{
     authorities::roots_of,
-    connect::{ServerStream, connect, connect_any},
+    connect::{ServerStream, connect_any, connect_tcp},
     egress::Egress,
     http_connection::{BoxError, HttpConnection, Protocol},
     http_proxy::Proxies,
     names::{has_own_name_servers, resolve_with_system},
+    reuse::{Peer, PoolSilence},
     tls::TlsClient,
     trust_generation::TrustGeneration,
 };
@@ -31,7 +32,10 @@ use std::{
     time::{Duration, Instant},
 };
 use thiserror::Error;
-use tokio::time::{sleep, timeout};
+use tokio::{
+    net::TcpStream,
+    time::{sleep, timeout},
+};
 use uuid::Uuid;
 
 /// The default maximum number of idle connections. It is small because the results of calls are cached, so few calls
@@ -110,14 +114,21 @@ pub struct HttpClient {
 struct Pool {
     /// The idle connections, oldest first.
     idle: Vec<Idle>,
+    silence: PoolSilence,
     /// Whether the background task [`close_expired`] is running for this pool.
     is_watched: bool,
 }
 
 struct Idle {
     key: ConnectionKey,
-    connection: HttpConnection,
+    connection: Connection,
     since: Instant,
+}
+
+struct Connection {
+    http: HttpConnection,
+    /// The server or proxy at the other end, or `None` if the node's resolver does not follow its name.
+    peer: Option<Peer>,
 }
 
 /// Connections with equal keys are interchangeable.
@@ -289,7 +300,7 @@ impl HttpClient {
         let sending = async {
             let (key, mut connection) = self.open(&url).await?;
             let request = self.for_the_wire(request, &key.server)?;
-            connection.send(request).await.map_err(HttpError::Protocol)
+            connection.http.send(request).await.map_err(HttpError::Protocol)
         };
         within(self.settings.timeout, sending).await
     }
@@ -325,18 +336,20 @@ impl HttpClient {
         Ok((key, certificate))
     }
 
-    async fn open(&self, url: &Uri) -> Result<(ConnectionKey, HttpConnection), HttpError> {
+    async fn open(&self, url: &Uri) -> Result<(ConnectionKey, Connection), HttpError> {
         let (key, certificate) = self.connection_key(url).await?;
         let connecting = self.connect(&key.server, certificate).map_err(HttpError::Connect);
-        let stream = within(self.settings.connect_timeout, connecting).await?;
-        let connection = HttpConnection::open(stream, self.settings.protocol).await;
-        Ok((key, connection.map_err(HttpError::Protocol)?))
+        let (stream, peer) = within(self.settings.connect_timeout, connecting).await?;
+        let http = HttpConnection::open(stream, self.settings.protocol)
+            .await
+            .map_err(HttpError::Protocol)?;
+        Ok((key, Connection { http, peer }))
     }
 
     async fn send_over(
         &self,
         key: ConnectionKey,
-        mut connection: HttpConnection,
+        mut connection: Connection,
         mut request: Request<Bytes>,
     ) -> Result<Received, HttpError> {
         // RFC 9110 §8.6: send `Content-Length: 0`. hyper omits it, and servers such as Azure's then respond with 411.
@@ -347,7 +360,7 @@ impl HttpClient {
                 .insert(CONTENT_LENGTH, HeaderValue::from(0_u16));
         }
         let request = self.for_the_wire(request.map(Full::new), &key.server)?;
-        let response = connection.send(request).await;
+        let response = connection.http.send(request).await;
         let (head, body) = response.map_err(HttpError::Protocol)?.into_parts();
         let collecting = Limited::new(body, self.settings.response_max_bytes).collect();
         let (trailers, body) = match collecting.await {
@@ -396,19 +409,10 @@ impl HttpClient {
         &self,
         server: &Server,
         certificate: Option<CertifiedKey>,
-    ) -> io::Result<Box<dyn ServerStream>> {
-        let (proxies, egress) = (&self.settings.proxies, self.settings.egress);
-        let stream: Box<dyn ServerStream> = match (&proxies.http, &proxies.https) {
-            (Some(proxy), _) if !server.tls => return proxy.connect(egress).await,
-            (_, Some(proxy)) if server.tls => proxy.tunnel(&server.host, server.port, egress).await?,
-            _ if self.settings.uses_system_resolver && has_own_name_servers() => {
-                let found = resolve_with_system(&server.host, server.port, egress).await?;
-                Box::new(connect_any(&found).await?)
-            }
-            _ => connect(&server.host, server.port, None, egress).await?,
-        };
+    ) -> io::Result<(Box<dyn ServerStream>, Option<Peer>)> {
+        let (stream, peer) = self.connect_tcp(server).await?;
         if !server.tls {
-            return Ok(stream);
+            return Ok((Box::new(stream), peer));
         }
         let tls = self.custom_tls.clone();
         let mut tls = tls.unwrap_or_else(|| TlsClient::of_node(self.settings.verifies));
@@ -418,21 +422,45 @@ impl HttpClient {
         if self.settings.protocol == Protocol::Http2 {
             tls = tls.offering(b"h2");
         }
-        Ok(Box::new(tls.handshake(stream, &server.host).await?))
+        Ok((Box::new(tls.handshake(stream, &server.host).await?), peer))
+    }
+
+    async fn connect_tcp(&self, server: &Server) -> io::Result<(TcpStream, Option<Peer>)> {
+        let (proxies, egress) = (&self.settings.proxies, self.settings.egress);
+        let (stream, peer) = match (&proxies.http, &proxies.https) {
+            (Some(proxy), _) if !server.tls => proxy.connect(egress).await?,
+            (_, Some(proxy)) if server.tls => proxy.tunnel(&server.host, server.port, egress).await?,
+            _ if self.settings.uses_system_resolver && has_own_name_servers() => {
+                let found = resolve_with_system(&server.host, server.port, egress).await?;
+                return Ok((connect_any(&found).await?, None));
+            }
+            _ => connect_tcp(&server.host, server.port, egress).await?,
+        };
+        Ok((stream, Some(peer)))
     }
 
     /// Takes a matching idle connection from the pool. The most recently used one is chosen, so that surplus
     /// connections expire.
-    fn take_idle(&self, key: &ConnectionKey) -> Option<HttpConnection> {
+    fn take_idle(&self, key: &ConnectionKey) -> Option<Connection> {
         let mut pool = self.pool.lock().unwrap_or_else(PoisonError::into_inner);
         pool.remove_expired(self.settings.idle_time);
-        let at = pool.idle.iter().rposition(|idle| idle.key == *key)?;
-        Some(pool.idle.remove(at).connection)
+        if pool.silence.is_lasting() {
+            pool.idle.clear();
+        }
+        loop {
+            let at = pool.idle.iter().rposition(|idle| idle.key == *key)?;
+            let connection = pool.idle.remove(at).connection;
+            if !connection.peer.as_ref().is_some_and(Peer::has_moved) {
+                pool.silence.reused();
+                return Some(connection);
+            }
+        }
     }
 
-    fn keep(&self, key: ConnectionKey, connection: HttpConnection) {
+    fn keep(&self, key: ConnectionKey, connection: Connection) {
         let mut pool = self.pool.lock().unwrap_or_else(PoisonError::into_inner);
-        if pool.idle.len() < self.settings.idle_max && !connection.is_closed() {
+        pool.silence.answered();
+        if pool.idle.len() < self.settings.idle_max && !connection.http.is_closed() {
             pool.idle.push(Idle {
                 key,
                 connection,
@@ -450,7 +478,7 @@ impl Pool {
     /// empty.
     fn remove_expired(&mut self, idle_time: Duration) -> Option<Duration> {
         self.idle
-            .retain(|idle| idle.since.elapsed() < idle_time && !idle.connection.is_closed());
+            .retain(|idle| idle.since.elapsed() < idle_time && !idle.connection.http.is_closed());
         Some(idle_time.saturating_sub(self.idle.first()?.since.elapsed()))
     }
 }

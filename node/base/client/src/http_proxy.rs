@@ -1,12 +1,12 @@
 //! HTTP proxies between the gateway and the servers that plugins call.
 
-use crate::{
-    connect::{ServerStream, connect},
-    egress::Egress,
-};
+use crate::{connect::connect_tcp, egress::Egress, reuse::Peer};
 use http::Uri;
 use std::io;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpStream,
+};
 
 /// The maximum size of the proxy's response to `CONNECT`, which has only a few headers.
 const RESPONSE_MAX_BYTES: usize = 16 * 1024;
@@ -37,13 +37,13 @@ impl HttpProxy {
     }
 
     /// Opens a TCP connection to the proxy itself.
-    pub async fn connect(&self, egress: Egress) -> io::Result<Box<dyn ServerStream>> {
-        connect(&self.host, self.port, None, egress).await
+    pub async fn connect(&self, egress: Egress) -> io::Result<(TcpStream, Peer)> {
+        connect_tcp(&self.host, self.port, egress).await
     }
 
     /// Opens a tunnel to `host` and `port` through the proxy, using `CONNECT`.
-    pub async fn tunnel(&self, host: &str, port: u16, egress: Egress) -> io::Result<Box<dyn ServerStream>> {
-        let mut stream = self.connect(egress).await?;
+    pub async fn tunnel(&self, host: &str, port: u16, egress: Egress) -> io::Result<(TcpStream, Peer)> {
+        let (mut stream, peer) = self.connect(egress).await?;
         let authority = if host.contains(':') {
             format!("[{host}]:{port}")
         } else {
@@ -62,7 +62,7 @@ impl HttpProxy {
         }
         let status = response.split(|byte| *byte == b' ').nth(1).unwrap_or_default();
         if status.first() == Some(&b'2') {
-            Ok(stream)
+            Ok((stream, peer))
         } else {
             let status = String::from_utf8_lossy(&status[..status.len().min(3)]);
             Err(io::Error::other(format!(

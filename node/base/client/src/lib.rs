@@ -8,6 +8,8 @@
 //! | `connect.rs` | TCP, TLS, UDP and unix socket connections |
 //! | `connector.rs` | marks and probes the failed addresses of a name, and has the name looked up again |
 //! | `race.rs` | tries several addresses for one connection |
+//! | `reuse.rs` | when pools stop using their open connections |
+//! | `retransmissions.rs` | asks the kernel whether a connection's data is acknowledged |
 //! | `http_proxy.rs` | HTTP proxies and `CONNECT` tunnels |
 //! | `http_client.rs` | the HTTP client, with limits and a connection pool |
 //! | `redirects.rs` | follows redirects, for callers that opt in |
@@ -33,7 +35,9 @@ mod names;
 mod provider;
 mod race;
 mod redirects;
+mod retransmissions;
 mod retry_after;
+mod reuse;
 mod tls;
 mod trust_generation;
 mod verifier;
@@ -55,6 +59,7 @@ pub use local::{is_local, machine_addresses};
 pub use names::{name_servers, resolve, set_connector};
 pub use provider::tls_provider;
 pub use retry_after::retry_after;
+pub use reuse::{POOL_SILENCE_MAX, Peer, PoolSilence, has_moved};
 pub use tls::TlsClient;
 pub use trust_generation::{ResumingConfig, TrustGeneration};
 pub use verifier::{ServerCheck, no_verification, verifier};

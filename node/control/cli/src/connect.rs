@@ -246,7 +246,9 @@ pub(crate) async fn open_stream(
 async fn open_plain(address: &AdminAddress) -> io::Result<Box<dyn ServerStream>> {
     match address {
         AdminAddress::Plain(server) | AdminAddress::Tls(server) => {
-            connect(&server.host, server.port, None, Egress::Any).await
+            connect(&server.host, server.port, None, Egress::Any)
+                .await
+                .map(|(stream, _)| stream)
         }
         AdminAddress::Unix(path) => Ok(Box::new(connect_unix(path).await?)),
     }

@@ -14,7 +14,7 @@ use std::{
 use thiserror::Error;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_util::codec::{Decoder as _, Encoder as _};
-use troop_client::{Egress, ServerStream, ServerTls, TrustGeneration, connect, secure};
+use troop_client::{Egress, Peer, PoolSilence, ServerStream, ServerTls, TrustGeneration, connect, secure};
 
 /// The size limit for an LDAP response. A bind response contains only a result code and a short text.
 const RESPONSE_MAX_BYTES: usize = 32 * 1024;
@@ -55,11 +55,18 @@ pub(super) struct Directory {
     pub verify: bool,
     pub timeout: Duration,
     pub keepalive: Duration,
-    pub idle: Mutex<Vec<Connection>>,
+    pub idle: Mutex<Pool>,
+}
+
+#[derive(Default)]
+pub(super) struct Pool {
+    connections: Vec<Connection>,
+    silence: PoolSilence,
 }
 
 pub(super) struct Connection {
     stream: Box<dyn ServerStream>,
+    peer: Peer,
     codec: LdapCodec,
     received: BytesMut,
     last_id: i32,
@@ -100,18 +107,24 @@ impl Directory {
             _ => false,
         };
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        if idle.len() < IDLE_MAX {
-            idle.push(connection);
+        idle.silence.answered();
+        if idle.connections.len() < IDLE_MAX {
+            idle.connections.push(connection);
         }
         Ok(is_valid)
     }
 
     fn take_idle(&self) -> Option<Connection> {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        idle.retain(|connection| {
-            connection.used_at.elapsed() < self.keepalive && connection.generation.is_current()
+        if idle.silence.is_lasting() {
+            idle.connections.clear();
+        }
+        idle.connections.retain(|connection| {
+            connection.used_at.elapsed() < self.keepalive
+                && connection.generation.is_current()
+                && !connection.peer.has_moved()
         });
-        idle.pop()
+        idle.connections.pop().inspect(|_| idle.silence.reused())
     }
 
     async fn connect(&self) -> Result<Connection, LdapError> {
@@ -120,9 +133,12 @@ impl Directory {
             verify: self.verify,
         };
         let from_start = Some(&tls).filter(|_| self.encryption == Encryption::Ldaps);
+        let generation = TrustGeneration::current();
+        let (stream, peer) = connect(&self.host, self.port, from_start, self.egress).await?;
         let mut connection = Connection {
-            generation: TrustGeneration::current(),
-            stream: connect(&self.host, self.port, from_start, self.egress).await?,
+            generation,
+            stream,
+            peer,
             codec: LdapCodec::new(Some(RESPONSE_MAX_BYTES), Some(DEPTH_MAX)),
             received: BytesMut::new(),
             last_id: 0,

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 use tokio::{io::ReadBuf, task::yield_now, time::timeout};
-use troop_client::{Egress, ServerStream, ServerTls};
+use troop_client::{Egress, Peer, ServerStream, ServerTls};
 use troop_export::SendError;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub(crate) struct Destination {
 pub(super) async fn connect(
     destination: &Destination,
     within: Duration,
-) -> Result<Box<dyn ServerStream>, SendError> {
+) -> Result<(Box<dyn ServerStream>, Peer), SendError> {
     let tls = destination.tls.clone();
     let tls = tls.map(|name| ServerTls {
         name,

@@ -16,7 +16,7 @@ use tokio::{
     sync::watch,
     time::{sleep, timeout},
 };
-use troop_client::TrustGeneration;
+use troop_client::{Peer, TrustGeneration};
 use troop_stdx::Backoff;
 
 /// The longest delay between connection attempts, so a restarted server is reconnected within this time.
@@ -80,13 +80,13 @@ impl Connection {
         for number in 1_u64.. {
             let generation = TrustGeneration::current();
             match self.connect().await {
-                Ok((connection, driver)) => {
+                Ok((connection, driver, peer)) => {
                     if std::mem::take(&mut has_failed) {
                         tracing::info!(server = &*self.name, "connected to Redis again");
                     }
                     let since = Instant::now();
                     self.state.send_replace(State::Connected(connection, number));
-                    let next = match self.drive(driver, number, generation).await {
+                    let next = match self.drive(driver, &peer, number, generation).await {
                         None => State::Connecting,
                         Some(Fault::Silent) => {
                             has_failed = true;
@@ -123,7 +123,7 @@ impl Connection {
     }
 
     /// Makes one connection attempt, and restarts it if the target address changes meanwhile.
-    async fn connect(&mut self) -> Result<(MultiplexedConnection, Driver), RedisError> {
+    async fn connect(&mut self) -> Result<(MultiplexedConnection, Driver, Peer), RedisError> {
         loop {
             let found = self
                 .target
@@ -144,7 +144,13 @@ impl Connection {
 
     /// Drives a connection until it ends or has to be replaced. Returns the fault if a client has marked the connection
     /// as faulty.
-    async fn drive(&mut self, mut driver: Driver, number: u64, generation: TrustGeneration) -> Option<Fault> {
+    async fn drive(
+        &mut self,
+        mut driver: Driver,
+        peer: &Peer,
+        number: u64,
+        generation: TrustGeneration,
+    ) -> Option<Fault> {
         let faulty = &mut self.faulty;
         let given_up = async move {
             let faulty = faulty.wait_for(|(faulty, _)| *faulty >= number).await;
@@ -154,6 +160,7 @@ impl Connection {
             () = &mut driver => return None,
             // `given_up` returns an error if all clients have been dropped, which disables this branch.
             Ok(fault) = given_up => return Some(fault),
+            () = peer.moved() => {}
             () = generation.ended(), if self.login.is_verified => {}
             Ok(()) = self.target.changed() => {}
         }

@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use troop_client::{Egress, ServerStream, ServerTls, connect};
+use troop_client::{Egress, Peer, ServerStream, ServerTls, connect};
 use troop_plugin_api::Misconfigured;
 use troop_schema::Record;
 
@@ -163,13 +163,17 @@ pub(super) type Driver = BoxFuture<'static, ()>;
 
 impl Login {
     /// Connects to the server and logs in. The caller must apply the timeout.
-    pub async fn connect(&self, address: &Address) -> Result<(MultiplexedConnection, Driver), RedisError> {
+    pub async fn connect(
+        &self,
+        address: &Address,
+    ) -> Result<(MultiplexedConnection, Driver, Peer), RedisError> {
         let tls = self.uses_tls.then(|| ServerTls {
             name: self.server_name.as_ref().unwrap_or(&address.host).clone(),
             verify: self.is_verified,
         });
+        let (stream, peer) = connect(&address.host, address.port, tls.as_ref(), self.egress).await?;
         let stream = LimitedStream {
-            stream: connect(&address.host, address.port, tls.as_ref(), self.egress).await?,
+            stream,
             reply_max_bytes: self.reply_max_bytes,
             excess: 0,
         };
@@ -193,7 +197,7 @@ impl Login {
             () = &mut driver => Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
         };
         greeted?;
-        Ok((connection, driver))
+        Ok((connection, driver, peer))
     }
 
     /// Checks that the server responds, and that it is a primary if that is required. This needs no permissions: unlike

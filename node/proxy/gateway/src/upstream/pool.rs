@@ -11,7 +11,7 @@ use crate::{
 use rustc_hash::FxHashMap;
 use rustls::ClientConfig;
 use std::{
-    cell::{OnceCell, RefCell},
+    cell::{Cell, OnceCell, RefCell},
     hash::{Hash, Hasher},
     net::SocketAddr,
     ptr,
@@ -22,7 +22,7 @@ use std::{
 };
 use troop_backends::{CertifiedKeys, UpstreamTls};
 use troop_balancer::ActiveRequest;
-use troop_client::TrustGeneration;
+use troop_client::{POOL_SILENCE_MAX, TrustGeneration};
 use troop_endpoints::RemovedAddresses;
 use troop_http::{HeaderOverlay, KnownHeader, timer::TICK};
 
@@ -101,7 +101,11 @@ pub(crate) struct IdleConnections {
     options: KeepaliveOptions,
     is_private: bool,
     list: RefCell<Vec<IdleConnection>>,
+    /// When the first connection was reused since the backend's last response, or [`ANSWERED`].
+    silent_since_ms: Cell<u64>,
 }
+
+const ANSWERED: u64 = u64::MAX;
 
 struct IdleConnection {
     connection: Box<UpstreamConnection>,
@@ -139,12 +143,13 @@ impl Http1Pool {
             options: self.options,
             is_private: self.is_private,
             list: RefCell::default(),
+            silent_since_ms: Cell::new(ANSWERED),
         });
         backends.insert(key.clone(), Rc::clone(&idle));
         idle
     }
 
-    /// Closes connections that were idle for too long.
+    /// Closes connections that were idle for too long, or whose backend has gone silent.
     pub fn prune(&self, now_ms: u64) {
         self.closing.borrow_mut().retain(|idle| {
             idle.list.borrow_mut().clear();
@@ -152,6 +157,11 @@ impl Http1Pool {
         });
         self.backends.borrow_mut().retain(|_, idle| {
             let mut list = idle.list.borrow_mut();
+            let silence = Duration::from_millis(now_ms.saturating_sub(idle.silent_since_ms.get()));
+            // A private connection cannot be replaced without a new login.
+            if silence >= POOL_SILENCE_MAX && !self.is_private {
+                list.clear();
+            }
             list.retain(|idle_connection| now_ms <= idle_connection.until_ms);
             // Keep an empty list that is still referenced, because a request in progress will return its connection to
             // it.
@@ -275,6 +285,7 @@ impl IdleConnections {
                 list.remove(at)
             };
             if now_ms <= idle_connection.until_ms && !idle_connection.connection.is_closed(check, cx) {
+                self.silent_since_ms.set(self.silent_since_ms.get().min(now_ms));
                 return Some(idle_connection.connection);
             }
         }
@@ -312,7 +323,9 @@ pub(crate) struct PoolGuard {
 }
 
 impl PoolGuard {
+    /// Creates the guard when a response head has arrived.
     pub fn new(idle: Rc<IdleConnections>, active_request: Option<ActiveRequest>) -> Self {
+        idle.silent_since_ms.set(ANSWERED);
         PoolGuard { idle, active_request }
     }
 

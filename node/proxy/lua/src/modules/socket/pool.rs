@@ -3,7 +3,7 @@
 //! the total number of connections, in which case further connect calls wait in its backlog.
 
 use super::{
-    state::{Slot, TcpSocket},
+    state::{Address, Slot, TcpSocket},
     stream::{SocketError, Stream},
 };
 use mlua::Lua;
@@ -16,6 +16,7 @@ use std::{
     time::{Duration, Instant},
 };
 use tokio::{sync::Semaphore, task::yield_now, time::sleep};
+use troop_client::PoolSilence;
 
 /// The default number of idle connections per pool, the same as in nginx.
 pub(super) const SIZE: usize = 30;
@@ -41,11 +42,13 @@ struct Pools {
 #[derive(Default)]
 struct Pool {
     idle: VecDeque<Idle>,
+    silence: PoolSilence,
     limit: Option<Limit>,
 }
 
 struct Idle {
     stream: Stream,
+    address: Address,
     reused: u32,
     expires: Instant,
 }
@@ -76,10 +79,16 @@ pub(super) async fn take(lua: &Lua, name: &str) -> Option<(Stream, u32)> {
     // Yield once, so that the Tokio reactor can notice connections that the server has closed.
     yield_now().await;
     let mut pools = pools.pools.borrow_mut();
-    let idle = &mut pools.get_mut(name)?.idle;
+    let Pool { idle, silence, .. } = pools.get_mut(name)?;
+    if silence.is_lasting() {
+        idle.clear();
+    }
     while let Some(mut connection) = idle.pop_back() {
         let is_valid = connection.expires > Instant::now() && !connection.stream.has_outdated_trust();
-        if is_valid && is_open(&mut connection.stream) {
+        let has_moved =
+            matches!(&connection.address, Address::Host(host, _) if connection.stream.has_moved(host));
+        if is_valid && !has_moved && is_open(&mut connection.stream) {
+            silence.reused();
             return Some((connection.stream, connection.reused));
         }
     }
@@ -156,6 +165,7 @@ pub(super) fn keep(
     };
     let connection = Idle {
         stream,
+        address: target.address,
         reused: socket.reused.get(),
         expires: Instant::now() + idle.min(IDLE_MAX),
     };
@@ -163,6 +173,7 @@ pub(super) fn keep(
     let size = target.pool_size.or(size).unwrap_or(SIZE).min(SIZE_MAX);
     let mut all = pools.pools.borrow_mut();
     let pool = all.entry(target.pool).or_default();
+    pool.silence.answered();
     pool.idle.push_back(connection);
     if pool.idle.len() > size {
         pool.idle.pop_front();

@@ -46,6 +46,11 @@ impl Stream {
         matches!(self, Stream::Tls(_, peer) if peer.verified && !peer.generation.is_current())
     }
 
+    /// Returns whether the name `host` now has only other addresses than this connection's.
+    pub fn has_moved(&self, host: &str) -> bool {
+        matches!(self.transport(), Transport::Left(stream) if troop_client::has_moved(host, || stream.peer_addr().ok()))
+    }
+
     fn transport(&self) -> &Transport {
         match self {
             Stream::Plain(transport) => transport,
