@@ -33,8 +33,9 @@ fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
             ),
             (
                 "reopen",
-                flag(false)
-                    .describe("Whether the file is reopened for each write, so that it can be rotated."),
+                flag(false).describe(
+                    "Whether the file is reopened for each write. A rotated file is reopened in any case.",
+                ),
             ),
             ("custom_fields_by_lua", fields_field(scripts)),
         ],

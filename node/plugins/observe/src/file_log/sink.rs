@@ -1,5 +1,5 @@
-//! Appends log lines to a file. The file stays open, so after a rename lines still go to the old file, unless `reopen`
-//! is set. Each path uses at most one thread, however many plugin instances write to it. While a write to a path is
+//! Appends log lines to a file. The file is followed by its path, so it can be rotated without a signal.
+//! Each path uses at most one thread, however many plugin instances write to it. While a write to a path is
 //! blocked, further lines for that path are dropped.
 
 use crate::log_queue::{SendError, Sink};
@@ -8,9 +8,10 @@ use futures_util::{FutureExt, future::BoxFuture};
 use serde::Deserialize;
 use std::{
     collections::BTreeMap,
-    fs::File as Opened,
+    fs::{self, File as Opened},
     io::{self, Write as _},
-    path::PathBuf,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
     sync::{Arc, LazyLock, Mutex, PoisonError, Weak},
 };
 use tokio::{
@@ -91,7 +92,7 @@ impl File {
             let _turn = write_lock;
             let mut opened = opened.lock().unwrap_or_else(PoisonError::into_inner);
             target.watch.during(|| {
-                let still_open = opened.take().filter(|_| !reopens);
+                let still_open = opened.take().filter(|file| !reopens && is_at(file, &target.path));
                 let mut file = still_open.map_or_else(|| open_log_file(&target.path, MODE), Ok)?;
                 // Write all lines in one call, so that lines from several writers are not interleaved.
                 file.write_all(&lines)?;
@@ -106,6 +107,14 @@ impl File {
         while !self.target.watch.is_blocked() {
             sleep(WriteWatch::POLL_INTERVAL).await;
         }
+    }
+}
+
+/// Whether `path` still leads to the open file. If that cannot be told, the file stays in use.
+fn is_at(file: &Opened, path: &Path) -> bool {
+    match (file.metadata(), fs::metadata(path)) {
+        (Ok(open), Ok(named)) => (open.dev(), open.ino()) == (named.dev(), named.ino()),
+        (_, named) => !named.is_err_and(|error| error.kind() == io::ErrorKind::NotFound),
     }
 }
 
@@ -152,19 +161,22 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_renamed_file_is_still_written_unless_reopen_is_set() {
+    async fn lines_go_to_the_path_after_a_rotation() {
         let folder = tempfile::tempdir().expect("a folder");
-        for (reopen, old, new) in [(false, "a\nb\nc\n", None), (true, "a\nb\n", Some("c\n"))] {
-            let path = folder.path().join(format!("log-{reopen}"));
+        for (reopen, is_created) in [(false, false), (false, true), (true, false)] {
+            let path = folder.path().join(format!("log-{reopen}-{is_created}"));
             let moved = folder.path().join(format!("moved-{reopen}"));
             let config = json!({"path": path, "reopen": reopen});
             let mut file = read_with(crate::file_log::plugin, File::configure, &config).expect("a file");
             deliver(&mut file, "a").await;
             deliver(&mut file, "b").await;
             std::fs::rename(&path, &moved).expect("moved");
+            if is_created {
+                std::fs::write(&path, "").expect("created");
+            }
             deliver(&mut file, "c").await;
-            assert_eq!(std::fs::read_to_string(&moved).expect("a log"), old);
-            assert_eq!(std::fs::read_to_string(&path).ok().as_deref(), new);
+            assert_eq!(std::fs::read_to_string(&moved).expect("a log"), "a\nb\n");
+            assert_eq!(std::fs::read_to_string(&path).expect("a log"), "c\n");
         }
     }
 }
