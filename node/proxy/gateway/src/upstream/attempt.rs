@@ -231,6 +231,11 @@ impl<'a> Attempt<'a> {
         }
         if !log.failures.is_empty() {
             picker.avoid(log.failures.iter().map(|(backend, _)| *backend));
+        } else if self.request.client_pool.is_in_use() && log.pin == 0 {
+            picker.avoid(
+                pinning::without_login(config, service, self.context.resolver, self.request.client_pool)
+                    .into_iter(),
+            );
         }
         picker
     }

@@ -1,7 +1,8 @@
-//! Lets a plugin pin a request to the backend that holds its session. A backend is identified by a hash (the pin) that
-//! is the same on all nodes and hides its address. If that backend is gone or unhealthy, the request is balanced as
-//! usual.
+//! Pins a request to the backend that holds its session or has authenticated its connection. If that backend is gone or
+//! unhealthy, the request is balanced as usual. Plugins identify a backend by a hash (the pin) that is the same on all
+//! nodes and hides its address.
 
+use crate::upstream::pool::ClientPool;
 use siphasher::sip::SipHasher13;
 use std::{net::SocketAddr, sync::Arc};
 use tokio::time::timeout;
@@ -36,6 +37,20 @@ pub(crate) fn others(
     let mut all = backends(config, service, resolver);
     let count = all.len();
     all.retain(|backend| hash(service, *backend) != pin);
+    if all.len() < count { all } else { Vec::new() }
+}
+
+/// Returns the backends that a client should avoid because it has logged in to another one with NTLM or Negotiate.
+#[cold]
+pub(crate) fn without_login(
+    config: &CompiledConfig,
+    service: &Service,
+    resolver: &Resolver,
+    client: &ClientPool,
+) -> Vec<SocketAddr> {
+    let mut all = backends(config, service, resolver);
+    let count = all.len();
+    all.retain(|backend| !client.has_connection_to(*backend));
     if all.len() < count { all } else { Vec::new() }
 }
 

@@ -209,6 +209,24 @@ impl Http1Pool {
 }
 
 impl ClientPool {
+    /// Whether the client has ever sent credentials that authenticate a connection.
+    #[inline]
+    pub fn is_in_use(&self) -> bool {
+        self.0.get().is_some()
+    }
+
+    /// Whether the client has a connection of its own to `backend`, idle or busy.
+    pub fn has_connection_to(&self, backend: SocketAddr) -> bool {
+        let is_open =
+            |idle: &Rc<IdleConnections>| !idle.list.borrow().is_empty() || Rc::strong_count(idle) > 1;
+        self.0.get().is_some_and(|pool| {
+            pool.backends
+                .borrow()
+                .iter()
+                .any(|(key, idle)| key.address == backend && is_open(idle))
+        })
+    }
+
     /// Returns the idle connections that this client's request may use, either from the private pool or from `shared`,
     /// the pool for all clients.
     pub fn idle(

@@ -231,6 +231,31 @@ async fn a_connection_that_a_service_authenticated_belongs_to_one_client() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_login_stays_with_its_target_under_every_algorithm() {
+    for algorithm in ["round-robin", "least-connections", "latency"] {
+        let (harness, mut targets) = (TestGateway::plain().await, Vec::new());
+        for _ in 0..3 {
+            targets.push(windows_server().await.to_string());
+        }
+        harness.upstream(&targets, json!({"algorithm": algorithm})).await;
+        let service = harness.insert("services", json!({"host": "u"})).await;
+        harness.route("/", Some(service), json!({})).await;
+        for name in ["ann", "bob"] {
+            let mut client = RawClient::connect(harness.address()).await;
+            assert_eq!(ask(&mut client, "Authorization: NTLM hello\r\n").await.0, 401);
+            for authorization in [&format!("Authorization: NTLM {name}\r\n"), "", ""] {
+                assert_eq!(
+                    ask(&mut client, authorization).await,
+                    (200, name.to_owned()),
+                    "{algorithm}"
+                );
+            }
+        }
+        harness.close().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_retry_sends_the_request_body_again() {
     let harness = TestGateway::plain().await;
     let origin = Origin::start("a");
