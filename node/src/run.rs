@@ -133,6 +133,7 @@ pub struct Prepared {
 
 impl Prepared {
     fn read(args: &StartArgs, settings: &Settings) -> Result<Self> {
+        troop_client::set_forward_proxy(settings.forward_proxy.as_ref().map(|proxy| proxy.expose()))?;
         Ok(Prepared {
             token: join_token(settings)?,
             request_logs: RequestLogs::read(settings)?,

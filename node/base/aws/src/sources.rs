@@ -81,7 +81,7 @@ impl Sources {
             environment,
             region: region.to_owned(),
             uses_metadata_tokens,
-            token_client: client(),
+            token_client: client().for_provider(),
         }
     }
 

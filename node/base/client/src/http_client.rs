@@ -6,20 +6,20 @@
 
 use crate::{
     authorities::roots_of,
-    connect::{ServerStream, connect_any, connect_tcp},
-    egress::Egress,
+    connect::ServerStream,
+    forward_proxy::{PROXY_HINT, ProviderRoute},
     http_connection::{BoxError, HttpConnection, Protocol},
     http_proxy::Proxies,
-    names::{has_own_name_servers, resolve_with_system},
+    http_route::{Routing, Server},
     reuse::{Peer, PoolSilence},
     tls::TlsClient,
     trust_generation::TrustGeneration,
 };
 use bytes::Bytes;
-use futures_util::{TryFutureExt as _, future::BoxFuture};
+use futures_util::{FutureExt as _, TryFutureExt as _, future::BoxFuture};
 use http::{
     HeaderMap, HeaderValue, Method, Request, Response, Uri,
-    header::{CONTENT_LENGTH, HOST, USER_AGENT},
+    header::{CONTENT_LENGTH, HOST, PROXY_AUTHORIZATION, USER_AGENT},
     response::Parts,
 };
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
@@ -32,10 +32,7 @@ use std::{
     time::{Duration, Instant},
 };
 use thiserror::Error;
-use tokio::{
-    net::TcpStream,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 /// The default maximum number of idle connections. It is small because the results of calls are cached, so few calls
@@ -88,11 +85,8 @@ pub struct HttpSettings {
     /// The custom CA certificates as PEM text, if the client does not use the node's CAs.
     authorities: Option<String>,
     certificate: Option<Uuid>,
-    proxies: Proxies,
-    egress: Egress,
+    routing: Routing,
     protocol: Protocol,
-    /// Whether host names are resolved by the machine's name servers, even if the node's settings name others.
-    uses_system_resolver: bool,
     /// The timeout for a whole call, including connecting, sending and reading the response.
     timeout: Duration,
     connect_timeout: Duration,
@@ -141,13 +135,6 @@ struct ConnectionKey {
     certificate: Option<Vec<CertificateDer<'static>>>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Server {
-    host: String,
-    port: u16,
-    tls: bool,
-}
-
 /// A request extension that stops the client from adding its default `User-Agent` header.
 #[derive(Clone, Copy, Debug)]
 pub struct NoDefaultAgent;
@@ -189,10 +176,8 @@ impl HttpClient {
                 verifies: trust != Trust::NoVerification,
                 authorities: None,
                 certificate: None,
-                proxies: Proxies::default(),
-                egress: Egress::current(),
+                routing: Routing::direct(),
                 protocol: Protocol::Http1,
-                uses_system_resolver: false,
                 timeout,
                 connect_timeout: timeout,
                 idle_time: IDLE_TIME,
@@ -220,13 +205,20 @@ impl HttpClient {
     /// Makes the client ignore the name servers in the node's settings. This is for servers that CLI commands also call,
     /// because commands know only the machine's name servers.
     pub fn with_system_resolver(mut self) -> Self {
-        self.settings.uses_system_resolver = true;
+        self.settings.routing.uses_system_resolver = true;
         self
     }
 
     /// Sends requests through these proxies.
     pub fn through(mut self, proxies: Proxies) -> Self {
-        self.settings.proxies = proxies;
+        self.settings.routing.proxies = proxies;
+        self
+    }
+
+    /// Declares the servers to be outside providers, which are called through the node's forward proxy unless the client
+    /// has a proxy of its own.
+    pub fn for_provider(mut self) -> Self {
+        self.settings.routing.calls_provider = true;
         self
     }
 
@@ -338,8 +330,14 @@ impl HttpClient {
 
     async fn open(&self, url: &Uri) -> Result<(ConnectionKey, Connection), HttpError> {
         let (key, certificate) = self.connection_key(url).await?;
-        let connecting = self.connect(&key.server, certificate).map_err(HttpError::Connect);
-        let (stream, peer) = within(self.settings.connect_timeout, connecting).await?;
+        let (connecting, limit) = (
+            self.connect(&key.server, certificate).boxed(),
+            self.settings.connect_timeout,
+        );
+        let (stream, peer) = match self.settings.routing.route(&key.server) {
+            ProviderRoute::DirectDespiteEnvironment => with_proxy_hint(limit, connecting).await?,
+            _ => within(limit, connecting.map_err(HttpError::Connect)).await?,
+        };
         let http = HttpConnection::open(stream, self.settings.protocol)
             .await
             .map_err(HttpError::Protocol)?;
@@ -383,7 +381,14 @@ impl HttpClient {
             let host = HeaderValue::from_str(host).map_err(|_| HttpError::Url)?;
             request.headers_mut().entry(HOST).or_insert(host);
             // RFC 9112 §3.2.2: proxies need the whole URL.
-            if server.tls || self.settings.proxies.http.is_none() {
+            if let Some(proxy) = self.settings.routing.relay(server) {
+                request.headers_mut().extend(
+                    proxy
+                        .authorization
+                        .clone()
+                        .map(|value| (PROXY_AUTHORIZATION, value)),
+                );
+            } else {
                 let target = url.path_and_query().map_or("/", |target| target.as_str());
                 *request.uri_mut() = target.parse().map_err(|_| HttpError::Url)?;
             }
@@ -410,7 +415,7 @@ impl HttpClient {
         server: &Server,
         certificate: Option<CertifiedKey>,
     ) -> io::Result<(Box<dyn ServerStream>, Option<Peer>)> {
-        let (stream, peer) = self.connect_tcp(server).await?;
+        let (stream, peer) = self.settings.routing.connect(server).await?;
         if !server.tls {
             return Ok((Box::new(stream), peer));
         }
@@ -423,20 +428,6 @@ impl HttpClient {
             tls = tls.offering(b"h2");
         }
         Ok((Box::new(tls.handshake(stream, &server.host).await?), peer))
-    }
-
-    async fn connect_tcp(&self, server: &Server) -> io::Result<(TcpStream, Option<Peer>)> {
-        let (proxies, egress) = (&self.settings.proxies, self.settings.egress);
-        let (stream, peer) = match (&proxies.http, &proxies.https) {
-            (Some(proxy), _) if !server.tls => proxy.connect(egress).await?,
-            (_, Some(proxy)) if server.tls => proxy.tunnel(&server.host, server.port, egress).await?,
-            _ if self.settings.uses_system_resolver && has_own_name_servers() => {
-                let found = resolve_with_system(&server.host, server.port, egress).await?;
-                return Ok((connect_any(&found).await?, None));
-            }
-            _ => connect_tcp(&server.host, server.port, egress).await?,
-        };
-        Ok((stream, Some(peer)))
     }
 
     /// Takes a matching idle connection from the pool. The most recently used one is chosen, so that surplus
@@ -514,6 +505,21 @@ impl Server {
     }
 }
 
+/// Awaits a connection, and adds [`PROXY_HINT`] if it fails. It gives up just before `limit`, which may also be the
+/// timeout of the whole call.
+async fn with_proxy_hint<T>(
+    limit: Duration,
+    connecting: impl Future<Output = io::Result<T>>,
+) -> Result<T, HttpError> {
+    let connected = timeout(limit.saturating_sub(Duration::from_millis(5)), connecting).await;
+    let connected = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    connected.map_err(|error| match error.kind() {
+        // The server was reached, and callers look into the TLS error.
+        io::ErrorKind::InvalidData => HttpError::Connect(error),
+        kind => HttpError::Connect(io::Error::new(kind, format!("{error}; {PROXY_HINT}"))),
+    })
+}
+
 async fn within<T>(
     limit: Duration,
     work: impl Future<Output = Result<T, HttpError>>,
@@ -526,6 +532,7 @@ async fn within<T>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::egress::Egress;
     use tokio::{
         io::{AsyncReadExt as _, AsyncWriteExt as _},
         net::TcpListener,
@@ -580,6 +587,31 @@ mod tests {
         }
         assert_ne!(confined().settings(), client(60_000).settings());
         client(60_000).send(get(&url)).await.expect("a response");
+    }
+
+    #[tokio::test]
+    async fn the_nodes_proxy_is_asked_only_for_addresses_that_a_client_may_reach() {
+        let proxy = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        crate::set_forward_proxy(Some(&format!("http://{}", proxy.local_addr().unwrap()))).unwrap();
+        let confined = Egress::ExternalOnly.scope(|| client(60_000)).for_provider();
+        for url in ["http://localhost:1", "https://127.0.0.1:1", "http://[::1]:1"] {
+            let error = confined.send(get(url)).await.expect_err("refused");
+            assert!(error.to_string().contains("only local addresses"), "{error}");
+        }
+        let asked = async {
+            let mut line = [0; 23];
+            proxy
+                .accept()
+                .await
+                .unwrap()
+                .0
+                .read_exact(&mut line)
+                .await
+                .unwrap();
+            line
+        };
+        let (_, line) = tokio::join!(confined.send(get("http://203.0.113.7/")), asked);
+        assert_eq!(&line, b"CONNECT 203.0.113.7:80 ");
     }
 
     #[tokio::test]

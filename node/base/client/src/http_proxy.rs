@@ -1,7 +1,8 @@
 //! HTTP proxies between the gateway and the servers that plugins call.
 
-use crate::{connect::connect_tcp, egress::Egress, reuse::Peer};
-use http::Uri;
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use http::{HeaderValue, Uri};
+use percent_encoding::percent_decode_str;
 use std::io;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -15,6 +16,8 @@ const RESPONSE_MAX_BYTES: usize = 16 * 1024;
 pub struct HttpProxy {
     pub host: String,
     pub port: u16,
+    /// The value of `Proxy-Authorization`. It is marked as sensitive, so `Debug` does not show it.
+    pub authorization: Option<HeaderValue>,
 }
 
 /// The HTTP proxies to use for `http` and for `https` URLs.
@@ -24,7 +27,26 @@ pub struct Proxies {
     pub https: Option<HttpProxy>,
 }
 
+impl Proxies {
+    pub(crate) fn for_scheme(&self, uses_tls: bool) -> Option<&HttpProxy> {
+        if uses_tls {
+            self.https.as_ref()
+        } else {
+            self.http.as_ref()
+        }
+    }
+}
+
 impl HttpProxy {
+    pub fn at(host: String, port: u16) -> Self {
+        HttpProxy {
+            host,
+            port,
+            authorization: None,
+        }
+    }
+
+    /// Parses an `http` URL, which may have a percent-encoded user name and password.
     pub fn parse(url: &str) -> Option<Self> {
         let url: Uri = url
             .parse()
@@ -33,23 +55,28 @@ impl HttpProxy {
         Some(HttpProxy {
             host: url.host()?.trim_matches(['[', ']']).to_owned(),
             port: url.port_u16().unwrap_or(80),
+            authorization: url
+                .authority()?
+                .as_str()
+                .rsplit_once('@')
+                .and_then(|(login, _)| basic_authorization(login)),
         })
     }
 
-    /// Opens a TCP connection to the proxy itself.
-    pub async fn connect(&self, egress: Egress) -> io::Result<(TcpStream, Peer)> {
-        connect_tcp(&self.host, self.port, egress).await
+    /// Returns the header line with the proxy's credentials, or an empty string if it has none.
+    pub fn authorization_line(&self) -> String {
+        let value = self.authorization.as_ref().and_then(|value| value.to_str().ok());
+        value
+            .map(|value| format!("Proxy-Authorization: {value}\r\n"))
+            .unwrap_or_default()
     }
 
-    /// Opens a tunnel to `host` and `port` through the proxy, using `CONNECT`.
-    pub async fn tunnel(&self, host: &str, port: u16, egress: Egress) -> io::Result<(TcpStream, Peer)> {
-        let (mut stream, peer) = self.connect(egress).await?;
-        let authority = if host.contains(':') {
-            format!("[{host}]:{port}")
-        } else {
-            format!("{host}:{port}")
-        };
-        let request = format!("CONNECT {authority} HTTP/1.1\r\nHost: {authority}\r\n\r\n");
+    /// Turns a connection to this proxy into a tunnel to `authority`, using `CONNECT`.
+    pub async fn tunnel(&self, stream: &mut TcpStream, authority: &str) -> io::Result<()> {
+        let request = format!(
+            "CONNECT {authority} HTTP/1.1\r\nHost: {authority}\r\n{}\r\n",
+            self.authorization_line()
+        );
         stream.write_all(request.as_bytes()).await?;
         // The server sends nothing before the client does, so all data that arrives here belongs to the proxy's
         // response.
@@ -62,13 +89,29 @@ impl HttpProxy {
         }
         let status = response.split(|byte| *byte == b' ').nth(1).unwrap_or_default();
         if status.first() == Some(&b'2') {
-            Ok((stream, peer))
+            Ok(())
         } else {
             let status = String::from_utf8_lossy(&status[..status.len().min(3)]);
             Err(io::Error::other(format!(
                 "the proxy refused with status {status}"
             )))
         }
+    }
+}
+
+fn basic_authorization(login: &str) -> Option<HeaderValue> {
+    let mut decoded = Vec::from_iter(percent_decode_str(login));
+    decoded.extend((!login.contains(':')).then_some(b':'));
+    let mut value = HeaderValue::try_from(format!("Basic {}", BASE64_STANDARD.encode(decoded))).ok()?;
+    value.set_sensitive(true);
+    Some(value)
+}
+
+/// Joins a host and a port as a proxy expects them.
+pub fn authority(host: &str, port: u16) -> String {
+    match host.contains(':') {
+        true => format!("[{host}]:{port}"),
+        false => format!("{host}:{port}"),
     }
 }
 
@@ -87,7 +130,12 @@ mod tests {
             stream.write_all(response.as_bytes()).await.expect("sent");
             String::from_utf8_lossy(&request[..bytes]).into_owned()
         });
-        proxy.tunnel("a.test", 443, Egress::Any).await?;
+        proxy
+            .tunnel(
+                &mut TcpStream::connect((&*proxy.host, proxy.port)).await?,
+                "a.test:443",
+            )
+            .await?;
         Ok(served.await.expect("served"))
     }
 
@@ -100,6 +148,16 @@ mod tests {
         for refusal in ["HTTP/1.1 403 no\r\n\r\n", "", "nonsense\r\n\r\n"] {
             assert!(proxied(refusal).await.is_err(), "{refusal}");
         }
+    }
+
+    #[test]
+    fn a_password_is_decoded_and_never_shown() {
+        let proxy = HttpProxy::parse("http://ann:p%40ss@a.test").expect("a proxy");
+        assert_eq!(
+            proxy.authorization_line(),
+            "Proxy-Authorization: Basic YW5uOnBAc3M=\r\n"
+        );
+        assert!(!format!("{proxy:?}").contains("YW5u"));
     }
 
     #[test]

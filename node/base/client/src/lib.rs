@@ -11,6 +11,8 @@
 //! | `reuse.rs` | when pools stop using their open connections |
 //! | `retransmissions.rs` | asks the kernel whether a connection's data is acknowledged |
 //! | `http_proxy.rs` | HTTP proxies and `CONNECT` tunnels |
+//! | `forward_proxy.rs` | the node's proxy for calls to outside providers |
+//! | `http_route.rs` | whether an HTTP client connects directly or through a proxy |
 //! | `http_client.rs` | the HTTP client, with limits and a connection pool |
 //! | `redirects.rs` | follows redirects, for callers that opt in |
 //! | `tls.rs` | the TLS client configuration and the handshake |
@@ -27,9 +29,11 @@ mod chain;
 mod connect;
 mod connector;
 mod egress;
+mod forward_proxy;
 mod http_client;
 mod http_connection;
 mod http_proxy;
+mod http_route;
 mod local;
 mod names;
 mod provider;
@@ -50,11 +54,12 @@ pub use connect::{
 };
 pub use connector::{Connector, Host, SLOW_CONNECT};
 pub use egress::Egress;
+pub use forward_proxy::{InvalidProxy, PROXY_HINT, ProviderRoute, provider_route, set_forward_proxy};
 pub use http_client::{
     CertificateSource, HttpClient, HttpError, HttpSettings, NoDefaultAgent, Received, Reuse, Trust,
 };
 pub use http_connection::{HttpConnection, Protocol, SpeaksTls};
-pub use http_proxy::{HttpProxy, Proxies};
+pub use http_proxy::{HttpProxy, Proxies, authority};
 pub use local::{is_local, machine_addresses};
 pub use names::{name_servers, resolve, set_connector};
 pub use provider::tls_provider;

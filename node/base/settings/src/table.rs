@@ -526,6 +526,10 @@ settings! {
         dns_valid_ttl: Option<Duration> = "", kong "dns_valid_ttl";
         /// How long the gateway remembers that a host name does not exist.
         dns_not_found_ttl: Duration = "3", kong "dns_not_found_ttl";
+        /// [HTTP proxy for calls to outside providers](../operate/forward-proxy.md), such as certificate authorities,
+        /// models, identity providers and AWS. The value is a URL such as `http://user:password@proxy:3128`, `env` to
+        /// obey `HTTPS_PROXY` and `HTTP_PROXY`, or `off`. Hosts in `NO_PROXY` and ordinary services are reached directly.
+        forward_proxy: Option<Secret> = "", secret true;
     }
     Compression {
         /// Content encodings with which [responses are compressed](../guides/caching.md#compress-responses), in

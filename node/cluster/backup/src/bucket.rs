@@ -32,6 +32,9 @@ impl Bucket {
     /// # Errors
     /// Fails if the settings contradict each other, or if a file that they name cannot be read.
     pub(crate) fn new(name: &str, prefix: &str, settings: &Settings) -> io::Result<Self> {
+        // Commands that read backups do not start a node, which would apply this setting.
+        let proxy = settings.forward_proxy.as_ref().map(|proxy| proxy.expose());
+        troop_client::set_forward_proxy(proxy).map_err(io::Error::other)?;
         Ok(Bucket {
             access: Arc::new(BucketAccess::new(name, settings)?),
             prefix: Path::from(prefix),

@@ -59,6 +59,7 @@ fn http(authorities: &[u8], timeout: Duration, max_bytes: usize) -> io::Result<t
         troop_client::HttpClient::new(Trust::System, timeout, max_bytes).map_err(io::Error::other)?;
     Ok(client
         .trusting(&String::from_utf8_lossy(authorities))
+        .for_provider()
         .connecting_within(CONNECT_TIMEOUT)
         // Use the machine's DNS resolver, so that a restore finds the same server that the node wrote to.
         .with_system_resolver())

@@ -66,7 +66,7 @@ impl Aws {
                 session_name: fields.text_or("role_session_name", "KongVault"),
                 endpoint: fields.text("sts_endpoint_url"),
             }),
-            client: HttpClient::new(Trust::System, CALL_TIMEOUT, SECRET_MAX_BYTES)?,
+            client: HttpClient::new(Trust::System, CALL_TIMEOUT, SECRET_MAX_BYTES)?.for_provider(),
             credentials: Mutex::default(),
         })
     }

@@ -180,7 +180,7 @@ pub(crate) struct TextTransformer {
 impl TextTransformer {
     pub fn configure(setup: &Setup<'_>, plugin: &dyn Plugin) -> Result<Self, Misconfigured> {
         let config: TransformerOptions = setup.read(plugin)?;
-        let proxy = |(host, port)| HttpProxy { host, port };
+        let proxy = |(host, port)| HttpProxy::at(host, port);
         let trust = match config.https_verify.unwrap_or(true) {
             true => Trust::System,
             false => Trust::NoVerification,
@@ -195,6 +195,7 @@ impl TextTransformer {
             caller: ModelCaller::configure(&config.llm, setup)?,
             client: client
                 .map_err(|reason| wrong("https_verify", reason))?
+                .for_provider()
                 .through(Proxies {
                     http: config.http_proxy_host.zip(config.http_proxy_port).map(proxy),
                     https: config.https_proxy_host.zip(config.https_proxy_port).map(proxy),

@@ -21,10 +21,13 @@ const TOKEN_PATH: &str = "/computeMetadata/v1/instance/service-accounts/default/
 /// The longest lifetime that Google allows for the JWT in a token request.
 const LIFETIME: Duration = Duration::from_secs(3_600);
 
-static CLIENT: LazyLock<HttpClient> = LazyLock::new(|| {
+static METADATA_CLIENT: LazyLock<HttpClient> = LazyLock::new(client);
+static TOKEN_CLIENT: LazyLock<HttpClient> = LazyLock::new(|| client().for_provider());
+
+fn client() -> HttpClient {
     HttpClient::new(Trust::System, Duration::from_secs(10), 64 * 1024)
         .expect("invariant: only authorities of our own can be malformed")
-});
+}
 
 /// The reason why no access token could be obtained. It never contains a secret.
 #[derive(Debug, Error)]
@@ -61,11 +64,15 @@ impl GoogleAccount {
         let fetch = || {
             let key = self.key.clone();
             async move {
-                let request = match &key {
-                    Some(key) => key.token_request(SystemTime::now()),
-                    None => machine_request(),
+                let (client, request) = match &key {
+                    Some(key) => (&TOKEN_CLIENT, key.token_request(SystemTime::now())),
+                    None => (&METADATA_CLIENT, machine_request()),
                 };
-                fetch_token(request.ok_or_else(|| GoogleError("invalid request".to_owned()))?).await
+                fetch_token(
+                    client,
+                    request.ok_or_else(|| GoogleError("invalid request".to_owned()))?,
+                )
+                .await
             }
         };
         let found = self.token.get(fetch).await;
@@ -111,8 +118,8 @@ fn machine_request() -> Option<Request<Bytes>> {
     request.body(Bytes::new()).ok()
 }
 
-async fn fetch_token(request: Request<Bytes>) -> Result<Expiring<String>, GoogleError> {
-    let response = CLIENT.send(request).await;
+async fn fetch_token(client: &HttpClient, request: Request<Bytes>) -> Result<Expiring<String>, GoogleError> {
+    let response = client.send(request).await;
     let response = response.map_err(|error| GoogleError(error.to_string()))?;
     let status = response.status().as_u16();
     let document: Value = serde_json::from_slice(response.body()).unwrap_or_default();

@@ -70,7 +70,7 @@ impl Plugin for JwtKeycloak {
         let authorities = file
             .transpose()
             .map_err(|error| wrong("cafile", &error.to_string()))?;
-        let http = http_client(authorities.as_deref(), true, TIMEOUT, "cafile")?;
+        let http = http_client(authorities.as_deref(), true, TIMEOUT, "cafile")?.for_provider();
         // This plugin sets no cookies, so the default cookie keys are enough.
         let keys = Arc::new(CookieKeys::default());
         let resources = Resources::new(&self.providers, http, keys, setup.background_tasks);

@@ -80,7 +80,7 @@ impl Plugin for Oidc {
         let options = options::read(&config)?;
         let timeout = Milliseconds::or(config.timeout, 10_000);
         let is_verified = config.ssl_verify.as_deref() != Some("no");
-        let http = http_client(None, is_verified, timeout, "ssl_verify")?;
+        let http = http_client(None, is_verified, timeout, "ssl_verify")?.for_provider();
         let cookie_keys = match secret("session_secret", config.session_secret.as_deref())? {
             Some(secret) => Arc::new(CookieKeys::of_secret(secret)),
             None => {

@@ -89,7 +89,7 @@ impl Plugin for Oidcify {
         let authorities = files.iter().map(read).collect::<Result<Vec<_>, _>>()?.join("\n");
         let authorities = Some(authorities.as_str()).filter(|_| !files.is_empty());
         let is_verified = !config.insecure_skip_verify;
-        let http = http_client(authorities, is_verified, TIMEOUT, "ca_cert_files")?;
+        let http = http_client(authorities, is_verified, TIMEOUT, "ca_cert_files")?.for_provider();
         let secrets = [
             secret("cookie_hash_key_hex", config.cookie_hash_key_hex.as_deref())?,
             secret("cookie_block_key_hex", config.cookie_block_key_hex.as_deref())?,

@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 use troop_backends::{ConcurrencyLimit, RetryBudget, UpstreamTls};
+use troop_client::HttpProxy;
 use troop_endpoints::visible_host;
 use troop_entities::{EndpointRecord, Retry, RouteRecord, RouteTimeouts, ServiceRecord};
 use troop_expression::{Expression, Flavor, Subsystem};
@@ -51,6 +52,18 @@ pub struct Service {
     pub enabled: bool,
     /// Whether it is a TCP, TLS or UDP service, which takes no HTTP requests.
     pub raw: bool,
+    /// Set in the copy for one request that goes through the forward proxy. `host` and `port` are then the proxy's.
+    pub proxied: Option<Arc<ProxiedHost>>,
+    /// Advice for the operator if the service cannot be reached.
+    pub hint: Option<&'static str>,
+}
+
+/// A server behind the node's forward proxy.
+#[derive(Debug, PartialEq, Eq)]
+pub struct ProxiedHost {
+    pub proxy: &'static HttpProxy,
+    /// The server's host and port.
+    pub authority: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,6 +110,8 @@ impl Service {
             path: record.path.as_deref().map(Into::into),
             retries: record.retries,
             retry_budget: Arc::default(),
+            proxied: None,
+            hint: None,
             limit: record
                 .max_concurrent_requests
                 .map(|max| ConcurrencyLimit::new(max, record.max_waiting_requests.unwrap_or(0))),

@@ -8,6 +8,7 @@ pub(crate) mod attempt;
 pub(crate) mod attempt_log;
 pub(crate) mod connect;
 pub(crate) mod context;
+pub(crate) mod forward_proxy;
 pub(crate) mod http1;
 pub(crate) mod http2;
 pub(crate) mod io;

@@ -88,6 +88,9 @@ pub const USED_BACKEND: Key<u32> = Key::new("used backend");
 pub const SENT_REQUESTS: Key<Vec<SentRequest>> = Key::new("sent requests");
 /// The headers of the upstream's error response, available in `fail_over`.
 pub const FAILED_HEADERS: Key<HeaderMap> = Key::new("failed response headers");
+/// A handler sets this if the destination that it has chosen is an outside provider. The gateway then reaches that host
+/// through the node's forward proxy.
+pub const CALLS_PROVIDER: Key<()> = Key::new("calls provider");
 /// The gateway sets this if the upstream got the request, but did not respond in time. It may still be working on it.
 pub const RESPONSE_TIMED_OUT: Key<()> = Key::new("response timed out");
 /// A check that detects errors in the body of a 200 response. A handler that implements `fail_over` sets it.

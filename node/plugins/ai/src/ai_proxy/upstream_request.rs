@@ -4,7 +4,7 @@ use super::credentials;
 use crate::{call_limits::Demand, client_api::api::ResponseForm, model::Model, request::error};
 use bytes::Bytes;
 use http::{HeaderValue, Request, header};
-use troop_plugin_api::{Destination, Exchange, PluginError};
+use troop_plugin_api::{Destination, Exchange, PluginError, keys};
 use troop_plugins_shared::stop::Stop;
 
 /// A request for the provider.
@@ -78,5 +78,6 @@ pub(super) fn send_instead(
     if !model.has_custom_url() {
         upstream.tls_verify = Some(true);
     }
+    exchange.shared.set(keys::CALLS_PROVIDER, ());
     Ok(())
 }

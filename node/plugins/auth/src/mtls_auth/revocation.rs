@@ -122,7 +122,7 @@ impl Revocation {
         caches: &Arc<Caches>,
         tasks: &Arc<dyn BackgroundTasks>,
     ) -> Result<Arc<Self>, Misconfigured> {
-        let proxy = |host: Option<String>, port| host.zip(port).map(|(host, port)| HttpProxy { host, port });
+        let proxy = |host: Option<String>, port| host.zip(port).map(|(host, port)| HttpProxy::at(host, port));
         let proxies = Proxies {
             http: proxy(config.http_proxy_host, config.http_proxy_port),
             https: proxy(config.https_proxy_host, config.https_proxy_port),
@@ -136,7 +136,7 @@ impl Revocation {
         let client = |max_bytes| {
             let client =
                 HttpClient::new(trust, timeout, max_bytes).map_err(|reason| wrong("ssl_verify", reason));
-            client.map(|client| client.through(proxies.clone()))
+            client.map(|client| client.for_provider().through(proxies.clone()))
         };
         let configured_lists = config.crl.as_deref().map(RevocationList::all_of_pem).transpose();
         Ok(Arc::new(Revocation {

@@ -34,7 +34,7 @@ impl TokenIssuer {
         tasks: &Arc<dyn BackgroundTasks>,
     ) -> Result<Self, &'static str> {
         let trust = authorities.map_or(Trust::System, Trust::CustomCas);
-        let http = HttpClient::new(trust, TIMEOUT, RESPONSE_MAX_BYTES)?;
+        let http = HttpClient::new(trust, TIMEOUT, RESPONSE_MAX_BYTES)?.for_provider();
         let options = ProviderOptions::new(issuer);
         let source = ProviderSource::new(options.clone(), Arc::new(http), tasks);
         let provider = Provider::new(source, &options);

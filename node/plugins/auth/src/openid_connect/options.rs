@@ -146,7 +146,7 @@ impl Config {
     fn http(&self, is_verified: bool, tasks: &Arc<dyn BackgroundTasks>) -> Result<HttpClient, Misconfigured> {
         let timeout = Milliseconds::or(self.timeout, 10_000);
         let authorities = self.ssl_trusted_certificate.as_deref();
-        let http = http_client(authorities, is_verified, timeout, "ssl_trusted_certificate")?;
+        let http = http_client(authorities, is_verified, timeout, "ssl_trusted_certificate")?.for_provider();
         let http = http.through(self.proxies()?);
         let Some(id) = self.tls_client_auth_cert_id else {
             return Ok(http);

@@ -47,6 +47,7 @@ impl LastResponse {
 pub(super) fn client() -> HttpClient {
     HttpClient::new(Trust::System, CALL_TIMEOUT, RESPONSE_MAX_BYTES)
         .expect("invariant: only authorities of our own can be malformed")
+        .for_provider()
 }
 
 impl Connection {

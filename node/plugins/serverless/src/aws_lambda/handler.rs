@@ -112,7 +112,10 @@ impl Function {
             region,
             options: setup.read(plugin)?,
             event: setup.read(plugin)?,
-            client: client.map_err(|reason| wrong("host", reason))?.through(proxies),
+            client: client
+                .map_err(|reason| wrong("host", reason))?
+                .for_provider()
+                .through(proxies),
         })
     }
 

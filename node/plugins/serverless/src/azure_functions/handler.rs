@@ -79,7 +79,9 @@ impl Function {
         Ok(Function {
             url: format!("{scheme}://{app}.{domain}{prefix}/{function}"),
             keys,
-            client: client.map_err(|reason| wrong("https_verify", reason))?,
+            client: client
+                .map_err(|reason| wrong("https_verify", reason))?
+                .for_provider(),
         })
     }
 

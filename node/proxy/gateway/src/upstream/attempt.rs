@@ -7,6 +7,7 @@ use crate::upstream::{
     attempt_log::AttemptLog,
     connect::Dial,
     context::{UpstreamContext, UpstreamRequest},
+    forward_proxy::address_to_proxy,
     http1::{
         connection::{LivenessCheck, UpstreamConnection},
         request_body::Http1RequestBody,
@@ -72,6 +73,7 @@ pub(crate) struct NoResponse {
     pub is_repeatable: bool,
     /// The backend, and what went wrong with it.
     failed: Option<(SocketAddr, FailedAttempt)>,
+    hint: Option<&'static str>,
 }
 
 /// The attempt that is under way.
@@ -144,7 +146,11 @@ impl<'a> Attempt<'a> {
                 context.metrics.upstream_connects.increment();
             }
             let head = request.head(request.host.unwrap_or(&picked.host), body.length());
-            head.write_to(connection.begin_request());
+            let written = connection.begin_request();
+            head.write_to(written);
+            if let (Some(proxied), None) = (&service.proxied, &key.tls) {
+                address_to_proxy(written, proxied);
+            }
             let responded = Http1Exchange::new(
                 &mut connection,
                 body,
@@ -335,6 +341,7 @@ impl<'a> Attempt<'a> {
             error: failed.to_proxy_error(),
             failure: failed.failure(),
             is_repeatable,
+            hint: self.service.hint.filter(|_| !failed.sent),
             failed: Some((picked.address, failed)),
         })
     }
@@ -349,7 +356,7 @@ impl<'a> Attempt<'a> {
         };
         let request = String::from_utf8_lossy(self.request.forwarded.request_id);
         let (service, host) = (self.service.id, &*self.service.host_header);
-        tracing::error!(%service, %request, host, reason, "no address for the service");
+        tracing::error!(%service, %request, host, reason, hint = self.service.hint, "no address for the service");
         NoResponse::new(error, Some(UpstreamFailure::Error { was_sent: false }), false)
     }
 }
@@ -382,6 +389,7 @@ impl NoResponse {
             failure,
             is_repeatable,
             failed: None,
+            hint: None,
         })
     }
 
@@ -389,7 +397,7 @@ impl NoResponse {
     pub fn log(&self, service: &Service, request: &str, is_over_budget: bool) {
         if let (Some((peer, failed)), Some(_)) = (&self.failed, self.failure) {
             let (service, cause) = (service.id, is_over_budget.then_some("retry_budget"));
-            tracing::error!(%service, %request, %peer, sent = failed.sent, error = %failed.error, cause, "no valid response from the service");
+            tracing::error!(%service, %request, %peer, sent = failed.sent, error = %failed.error, cause, hint = self.hint, "no valid response from the service");
         }
     }
 }

@@ -64,10 +64,10 @@ impl Dial<'_> {
         in_time(timer.until_deadline(connecting).await)
     }
 
-    /// Performs the TLS handshake, if `key` asks for one.
+    /// Performs the TLS handshake, if `key` asks for one, and first opens the tunnel that it needs.
     pub async fn secure(
         self,
-        stream: TcpStream,
+        mut stream: TcpStream,
         key: &ConnectionKey,
         protocol: Option<&[u8]>,
     ) -> Result<UpstreamIo, UpstreamError> {
@@ -77,6 +77,14 @@ impl Dial<'_> {
         let (connector, timer) = (TlsConnector::from(tls.config(protocol)), self.context.timer);
         let name = tls_server_name(&tls.name, tls.upstream_tls.verifies(), key.address.ip());
         let name = name.map_err(UpstreamError::Connect)?;
+        if let Some(tunnel) = &tls.tunnel {
+            timer.extend(self.service.timeouts.connect);
+            in_time(
+                timer
+                    .until_deadline(tunnel.proxy.tunnel(&mut stream, &tunnel.authority))
+                    .await,
+            )?;
+        }
         timer.extend(self.service.timeouts.connect);
         let stream = in_time(timer.until_deadline(connector.connect(name, stream)).await)?;
         Ok(UpstreamIo::Tls(Box::new(stream)))

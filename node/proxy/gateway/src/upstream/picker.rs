@@ -484,5 +484,6 @@ pub(crate) fn tls_key(
             .filter(|_| !upstream_tls.has_client_certificate())
             .cloned(),
         generation: TrustGeneration::current(),
+        tunnel: service.proxied.clone(),
     })
 }

@@ -23,6 +23,7 @@ use std::{
 use troop_backends::{CertifiedKeys, UpstreamTls};
 use troop_balancer::ActiveRequest;
 use troop_client::{POOL_SILENCE_MAX, TrustGeneration};
+use troop_compiled::compile::ProxiedHost;
 use troop_endpoints::RemovedAddresses;
 use troop_http::{HeaderOverlay, KnownHeader, timer::TICK};
 
@@ -45,6 +46,8 @@ pub(crate) struct TlsKey {
     /// The version of the node's CA files and client certificate. It changes when these files are replaced, so that old
     /// connections are not reused.
     pub generation: TrustGeneration,
+    /// The server to which the connection is a tunnel, if its address is that of the forward proxy.
+    pub tunnel: Option<Arc<ProxiedHost>>,
 }
 
 impl TlsKey {
@@ -63,7 +66,9 @@ impl TlsKey {
 
 impl PartialEq for TlsKey {
     fn eq(&self, other: &Self) -> bool {
-        self.identity() == other.identity() && self.generation == other.generation
+        self.identity() == other.identity()
+            && self.generation == other.generation
+            && self.tunnel == other.tunnel
     }
 }
 

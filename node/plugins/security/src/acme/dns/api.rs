@@ -44,7 +44,7 @@ impl ProviderApi {
         Ok(ProviderApi {
             name,
             base: base.trim_end_matches('/').to_owned(),
-            http: HttpClient::new(Trust::System, CALL_TIMEOUT, RESPONSE_MAX_BYTES)?,
+            http: HttpClient::new(Trust::System, CALL_TIMEOUT, RESPONSE_MAX_BYTES)?.for_provider(),
             is_throttling,
         })
     }

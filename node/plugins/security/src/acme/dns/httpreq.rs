@@ -28,7 +28,7 @@ impl Webhook {
             value
         };
         Ok(Webhook {
-            http: HttpClient::new(Trust::System, CALL_TIMEOUT, RESPONSE_MAX_BYTES)?,
+            http: HttpClient::new(Trust::System, CALL_TIMEOUT, RESPONSE_MAX_BYTES)?.for_provider(),
             endpoint: endpoint.to_owned(),
             authorization: login.map(basic),
             is_raw,

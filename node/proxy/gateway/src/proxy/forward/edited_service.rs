@@ -3,7 +3,7 @@
 use crate::{
     in_place::boxed,
     proxy::{RequestState, forward::edited_tls, route::routed_request::RoutedRequest},
-    upstream::pinning,
+    upstream::{forward_proxy, pinning},
 };
 use std::{
     net::{IpAddr, SocketAddr},
@@ -24,7 +24,10 @@ impl RequestState<'_> {
         service: &Service,
     ) -> Option<Service> {
         let worker = &self.client.worker;
-        let service = edited(service, self.edits.upstream.as_ref()?, &worker.default_tls);
+        let mut service = edited(service, self.edits.upstream.as_ref()?, &worker.default_tls);
+        if self.shared.has(keys::CALLS_PROVIDER) {
+            forward_proxy::route(routed.config, &mut service);
+        }
         if let Some(pin @ 1..) = self.shared.value(keys::WANTED_BACKEND).copied() {
             self.attempt_log.pin = pin;
             boxed(|| pinning::resolve(routed.config, &service, &worker.resolver)).await;
