@@ -58,6 +58,7 @@ pub fn gateway_options(
             requests_max: settings.upstream_keepalive_max_requests,
             idle_timeout: settings.upstream_keepalive_idle_timeout,
         },
+        sends_proxy_header: settings.stream_proxy_protocol,
         resolves_for_process: true,
         dns: gateway::DnsOptions {
             name_servers: settings.dns_resolver.addresses.clone(),

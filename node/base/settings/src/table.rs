@@ -515,6 +515,9 @@ settings! {
         upstream_keepalive_max_requests: u64 = "10000", kong "upstream_keepalive_max_requests";
         /// How long an idle upstream connection stays open; 0 disables the limit.
         upstream_keepalive_idle_timeout: Duration = "60", kong "upstream_keepalive_idle_timeout";
+        /// Sends a PROXY header of version 1, with the client's address, to the TCP services whose `proxy_protocol` is
+        /// null.
+        stream_proxy_protocol: bool = "off", kong "nginx_stream_proxy_protocol";
         /// DNS servers that resolve host names, queried in the order given. By default, the system's name servers
         /// are used.
         dns_resolver: NameServers = "", kong "dns_resolver";

@@ -27,7 +27,7 @@ pub use route::{
     },
     matching::{MatchFields, PathFields, RuleFields, ValueFields, Wildcard},
 };
-pub use service::{SansRecord, ServiceRecord};
+pub use service::{ProxyProtocol, SansRecord, ServiceRecord};
 pub use target::TargetRecord;
 pub use upstream::{
     ActiveRecord, ChecksRecord, HashingRecord, HealthyRecord, PassiveRecord, UnhealthyRecord, UpstreamRecord,

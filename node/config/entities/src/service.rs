@@ -27,6 +27,7 @@ pub struct ServiceRecord {
     pub tls_sans: Option<SansRecord>,
     pub tls_server_name: Option<Arc<str>>,
     pub http2: Option<bool>,
+    pub proxy_protocol: Option<ProxyProtocol>,
     pub max_concurrent_requests: Option<u32>,
     pub max_waiting_requests: Option<u32>,
     pub enabled: bool,
@@ -36,6 +37,15 @@ impl ServiceRecord {
     pub fn traffic(&self) -> Traffic {
         Traffic::of(&self.protocol)
     }
+}
+
+/// The version of the PROXY header that begins a connection to the service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ProxyProtocol {
+    Off,
+    V1,
+    V2,
 }
 
 /// Additional subject alternative names that are accepted in an upstream's certificate.

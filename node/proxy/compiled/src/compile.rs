@@ -13,7 +13,7 @@ use std::{
 use troop_backends::{ConcurrencyLimit, RetryBudget, UpstreamTls};
 use troop_client::HttpProxy;
 use troop_endpoints::visible_host;
-use troop_entities::{EndpointRecord, Retry, RouteRecord, RouteTimeouts, ServiceRecord};
+use troop_entities::{EndpointRecord, ProxyProtocol, Retry, RouteRecord, RouteTimeouts, ServiceRecord};
 use troop_expression::{Expression, Flavor, Subsystem};
 use troop_http::{
     Timeouts,
@@ -52,6 +52,8 @@ pub struct Service {
     pub enabled: bool,
     /// Whether it is a TCP, TLS or UDP service, which takes no HTTP requests.
     pub raw: bool,
+    /// The PROXY header for TCP sessions, or `None` if the node's setting decides.
+    pub proxy_protocol: Option<ProxyProtocol>,
     /// Set in the copy for one request that goes through the forward proxy. `host` and `port` are then the proxy's.
     pub proxied: Option<Arc<ProxiedHost>>,
     /// Advice for the operator if the service cannot be reached.
@@ -110,6 +112,7 @@ impl Service {
             path: record.path.as_deref().map(Into::into),
             retries: record.retries,
             retry_budget: Arc::default(),
+            proxy_protocol: record.proxy_protocol,
             proxied: None,
             hint: None,
             limit: record

@@ -77,6 +77,8 @@ pub struct GatewayOptions {
     /// Header or protocol from which the client address is taken when the sender is trusted.
     pub real_ip: RealIp,
     pub keepalive: KeepaliveOptions,
+    /// Whether TCP services get a PROXY header of version 1, unless they choose otherwise.
+    pub sends_proxy_header: bool,
     /// The settings for resolving host names.
     pub dns: DnsOptions,
     /// Whether all calls to other servers in this process use this gateway's resolver. The gateway must then live as long
@@ -373,6 +375,7 @@ impl Default for GatewayOptions {
             upstream_verification: UpstreamVerification::default(),
             real_ip: RealIp::default(),
             keepalive: KeepaliveOptions::default(),
+            sends_proxy_header: false,
             dns: DnsOptions::default(),
             resolves_for_process: false,
             endpoints: Arc::default(),

@@ -16,5 +16,6 @@ pub(crate) mod large_reads;
 pub(crate) mod picker;
 pub(crate) mod pinning;
 pub(crate) mod pool;
+pub(crate) mod proxy_protocol;
 pub(crate) mod retry;
 pub(crate) mod sent_requests;

@@ -129,6 +129,7 @@ pub(crate) fn table() -> Entity {
             ("tls_sans", tls_sans()),
             ("tls_server_name", tls_server_name()),
             ("http2", http2()),
+            ("proxy_protocol", proxy_protocol()),
             (CONCURRENT, max_concurrent_requests()),
             (WAITING, max_waiting_requests()),
             (
@@ -158,6 +159,12 @@ pub(crate) fn table() -> Entity {
             "protocol",
             Match::not_one_of(["http", "https"]),
             "http2",
+            Match::eq(Value::Null),
+        ))
+        .check(Check::conditional(
+            "protocol",
+            Match::not_one_of(["tcp", "tls", "tls_passthrough"]),
+            "proxy_protocol",
             Match::eq(Value::Null),
         ));
     TLS_ONLY.into_iter().fold(table, |table, field| {
@@ -214,6 +221,16 @@ fn http2() -> Field {
         .default(false)
         .unlisted()
         .since(4)
+        .describe(about)
+}
+
+fn proxy_protocol() -> Field {
+    let about = "Version of the PROXY protocol with which each TCP connection tells the service the client's \
+                 address. If null, the setting `stream_proxy_protocol` decides.";
+    Field::string()
+        .one_of(["off", "v1", "v2"])
+        .unlisted()
+        .since(8)
         .describe(about)
 }
 

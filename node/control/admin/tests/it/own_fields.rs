@@ -65,6 +65,12 @@ fn entities() -> Vec<Sample> {
             }),
         ),
         sample(
+            "services",
+            "/services/ID",
+            json!({"host": "h", "protocol": "tcp"}),
+            json!({"proxy_protocol": "v2"}),
+        ),
+        sample(
             "routes",
             "/routes/ID",
             json!({"protocols": ["tls"], "snis": ["a.test"]}),

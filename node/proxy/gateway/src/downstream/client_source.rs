@@ -41,7 +41,7 @@ pub(crate) async fn identify_client(
         .await
         {
             Ok(forwarded_address) => {
-                forwarded_address.map(|forwarded_address| forwarded_address.ip().to_canonical())
+                forwarded_address.map(|address| (address.ip().to_canonical(), address.port()).into())
             }
             Err(error) => {
                 tracing::debug!(client = %ClientAddr::from(address), %error, "missing or invalid PROXY header");
@@ -109,7 +109,7 @@ fn counted_address(worker: &Worker, source: &ClientSource, is_raw: bool) -> Opti
         return socket_address.ip();
     }
     if is_raw || options.real_ip.source == RealIpHeader::ProxyProtocol {
-        source.forwarded_address
+        source.forwarded_address.map(|address| address.ip())
     } else {
         None
     }

@@ -180,7 +180,7 @@ impl Client {
             may_be_trusted: true,
             withheld_token: None,
             options_seen: worker.options.clone(),
-            forwarded_address: source.forwarded_address,
+            forwarded_address: source.forwarded_address.map(|address| address.ip()),
             min_rate: MinRate::new(&worker.options.limits),
             flushed: None,
             newly_sent_bytes: Cell::new(0),
@@ -503,7 +503,7 @@ pub(crate) struct ClientSource {
     /// The socket's remote address, or `None` on a Unix socket.
     pub address: Option<SocketAddr>,
     /// The client's address from the PROXY header.
-    pub forwarded_address: Option<IpAddr>,
+    pub forwarded_address: Option<SocketAddr>,
     /// The permit from the per-address connection limit, or `None` if that limit does not apply.
     pub permit: Option<ConnectionPermit>,
     pub slot: Rc<ConnectionSlot>,

@@ -122,6 +122,8 @@ pub(crate) struct StreamSession {
     pub timer: Rc<ConnectionTimer>,
     /// The client's address; behind a trusted load balancer, the address from the PROXY header.
     pub client: ClientAddr,
+    /// The port that belongs to `client`, or 0 for a unix socket.
+    pub client_port: u16,
     /// The address of the TCP or UDP peer; `None` for a unix socket.
     pub source: Option<SocketAddr>,
     /// The local address; `None` for a unix socket.

@@ -29,6 +29,7 @@ use crate::{
         io::UpstreamIo,
         picker::{PickedBackend, tls_key},
         pool::ConnectionKey,
+        proxy_protocol::send_header,
     },
 };
 use std::{
@@ -38,9 +39,10 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::io::AsyncWriteExt as _;
+use tokio::{io::AsyncWriteExt as _, net::TcpStream};
 use troop_api_types::signals::Signal;
 use troop_compiled::{Listener, Protocol, Service};
+use troop_entities::ProxyProtocol;
 use troop_http::{ConnectionState, ConnectionTimer};
 use troop_plugin_api::{ReplyBody, Scope};
 use troop_router::{ConnectionInfo, Protocols, UNSPECIFIED_ADDRESS};
@@ -119,10 +121,11 @@ async fn run_session(
     inbound: Inbound,
     number: u64,
 ) {
-    let tls = inbound.tls;
+    let (tls, client) = (inbound.tls, client_address(&worker, &source));
     let mut session = StreamSession {
         slot: Rc::clone(&source.slot),
-        client: client_address(&worker, &source),
+        client: client.into(),
+        client_port: client.map_or(0, |address| address.port()),
         source: source.address,
         destination: stream.local().or(listener),
         transport: Transport::Tcp,
@@ -224,12 +227,36 @@ fn count_end(session: &StreamSession, end: &SessionEnd, error: Option<&StreamErr
 
 /// Returns the connection's remote address, or the address from its PROXY header if the sender is trusted. Kong: this
 /// does not depend on `real_ip_header`, which applies only to HTTP.
-fn client_address(worker: &Worker, source: &ClientSource) -> ClientAddr {
+fn client_address(worker: &Worker, source: &ClientSource) -> Option<SocketAddr> {
     let socket_address = ClientAddr::from(source.address);
     let reported = source
         .forwarded_address
         .filter(|_| worker.options.is_trusted(socket_address));
-    reported.map_or(socket_address, ClientAddr::Ip)
+    reported.or(source.address)
+}
+
+/// Sends the PROXY header that the service or the node's settings ask for. It precedes a TLS handshake.
+async fn announce_client(
+    session: &StreamSession,
+    service: &Service,
+    backend: &mut TcpStream,
+) -> Result<(), UpstreamError> {
+    let of_node = session
+        .worker
+        .options
+        .sends_proxy_header
+        .then_some(ProxyProtocol::V1);
+    let Some(version) = service.proxy_protocol.or(of_node) else {
+        return Ok(());
+    };
+    let destination = session.destination.unwrap_or(UNSPECIFIED_ADDRESS);
+    let ends = session
+        .client
+        .ip()
+        .map(|ip| ((ip, session.client_port).into(), destination));
+    send_header(backend, version, ends)
+        .await
+        .map_err(UpstreamError::Connect)
 }
 
 /// Forwards bytes in both directions. Returns the client's stream if it is to be closed with [`linger`].
@@ -274,7 +301,9 @@ async fn relay(
                     picked.certified_keys.as_ref(),
                 ),
             };
-            dial.stream(&key, protocol.as_deref()).await
+            let mut backend = dial.tcp(key.address).await?;
+            announce_client(session, service, &mut backend).await?;
+            dial.secure(backend, &key, protocol.as_deref()).await
         };
     let (backend, _occupied) = session
         .connect(&config, service, &mut session_end.attempt_log, connect_to)

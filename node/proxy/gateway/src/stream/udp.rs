@@ -162,6 +162,7 @@ fn start_session(
         let session = StreamSession {
             slot,
             client: endpoints.client.into(),
+            client_port: endpoints.client.port(),
             source: Some(endpoints.client),
             destination: Some(endpoints.destination),
             transport: Transport::Udp,
