@@ -52,6 +52,10 @@ use troop_stdx::ClientAddr;
 /// clients do not retry every request that hits a closed connection.
 pub(crate) const DRAIN_GRACE: Duration = Duration::from_secs(1);
 
+/// The same for a connection that has completed a TLS handshake and carried no request yet. No client retries a request
+/// that fails on a new connection, and one lost packet delays it by more than a second on a slow line.
+const FIRST_REQUEST_GRACE: Duration = Duration::from_secs(4);
+
 pub(crate) struct Client {
     pub worker: Rc<Worker>,
     pub timer: Rc<ConnectionTimer>,
@@ -373,10 +377,18 @@ impl Client {
             .set_write_deadline(time_left.map_or(timeout, |time_left| time_left.min(timeout)));
     }
 
-    /// Shortens the timeout of an idle connection to [`DRAIN_GRACE`], because the node is draining.
+    /// Returns how long the connection may stay idle once it is draining.
+    pub fn drain_grace(&self) -> Duration {
+        match self.tls.is_some() && self.requests.get() == 0 {
+            true => FIRST_REQUEST_GRACE,
+            false => DRAIN_GRACE,
+        }
+    }
+
+    /// Shortens the timeout of an idle connection to [`Client::drain_grace`], because the node is draining.
     pub fn start_draining(&self) {
         if self.timer.state() == ConnectionState::Idle {
-            self.timer.shorten(DRAIN_GRACE);
+            self.timer.shorten(self.drain_grace());
         }
     }
 

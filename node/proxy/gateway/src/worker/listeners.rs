@@ -14,7 +14,7 @@ use crate::{
     protections::admission::connections::ConnectionSlot,
     proxy::{
         client::{
-            Client, ClientSource, DRAIN_GRACE,
+            Client, ClientSource,
             port_connection::{PortConnection, server_name},
         },
         worker::Worker,
@@ -257,6 +257,8 @@ impl TcpPort {
     /// Serves HTTP, and drains the connection when the port closes.
     async fn serve_requests(&self, client: Client, stream: ClientIo, http2: bool) {
         let (shared, timer) = (Rc::clone(&client.cache), Rc::clone(&client.timer));
+        // No shutdown waits for this connection, so it keeps the grace of a new one.
+        let grace = client.drain_grace();
         let mut serving = pin!(serve_http(client, stream, http2));
         let mut closed = pin!(until_closed(self.open.clone()));
         let mut is_closed = false;
@@ -267,7 +269,7 @@ impl TcpPort {
             }
             let polled = serving.as_mut().poll(cx);
             if is_closed && timer.state() == ConnectionState::Idle {
-                timer.shorten(DRAIN_GRACE);
+                timer.shorten(grace);
             }
             polled
         })

@@ -7,6 +7,7 @@ use crate::{
     origin::Origin,
     raw_client::{RawClient, TIMEOUT, get, until},
     stream_proxying,
+    tls_client::{self, TlsClientOptions},
 };
 use serde_json::json;
 use std::{os::fd::AsRawFd, sync::Arc, time::Duration};
@@ -50,6 +51,24 @@ async fn draining_closes_idle_connections_and_lets_requests_finish() {
     })
     .await;
     assert_eq!(harness.drain_and_close().await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_request_after_a_handshake_may_come_late_when_the_gateway_drains() {
+    let mut options = options();
+    options.listeners[0].tls = true;
+    let harness = TestGateway::build(options, Vec::new()).await;
+    let connection = tls_client::connect(harness.address(), "a.test", TlsClientOptions::default()).await;
+    let mut client = RawClient {
+        stream: connection.stream,
+        buffer: Vec::new(),
+    };
+    harness.gateway.drain();
+    // This is the time in which a client repeats a lost packet.
+    tokio::time::sleep(Duration::from_millis(1_500)).await;
+    client.send(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n").await;
+    assert_eq!(client.read_response().await.header("connection"), Some("close"));
+    harness.close().await;
 }
 
 /// Most clients do not repeat a `POST` that finds its connection closed.
