@@ -78,7 +78,12 @@ func (c *client) run() []string {
 func again[T any](ctx context.Context, dial func() (T, error)) (T, error) {
 	connection, err := dial()
 	for attempt := 0; err != nil && ctx.Err() == nil && attempt < 3; attempt++ {
+		// On a busy machine, a port may stay open for a moment after its listener is gone.
+		time.Sleep(ms(100))
 		connection, err = dial()
+	}
+	if err != nil {
+		err = fmt.Errorf("in the handshake: %w", err)
 	}
 	return connection, err
 }
