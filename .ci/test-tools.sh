@@ -32,6 +32,12 @@ provide() { # NAME
         Valkey) provide Redis && install_from_conda_forge VALKEY valkey-server valkey-server "$valkey_version" ;;
         OpenLDAP) PATH=$PATH:/usr/sbin && need_command slapd slapd ;;
         Chromium) need_command chromedriver chromium chromium-driver ;;
+        tinyproxy) need_command tinyproxy tinyproxy-bin ;;
+        HAProxy) PATH=$PATH:/usr/sbin && need_command haproxy haproxy ;;
+        'dnsmasq, nftables and the Python clients')
+            PATH=$PATH:/usr/sbin && need_command dnsmasq dnsmasq-base && need_command nft nftables && need_command ip iproute2 &&
+                { [ "$(id -u)" -eq 0 ] || missing root "network namespaces need it"; } && install_clients
+            ;;
         decK) need_command deck deck ;;
         'Lua modules in C') dpkg -s "${lua_modules[@]}" >/dev/null 2>&1 || need_packages "${lua_modules[@]}" ;;
         pebble) need_command pebble pebble ;;
