@@ -1,4 +1,5 @@
-//! Each kind of caller reaches a server whose name only the name server of `dns_resolver` knows.
+//! Each kind of caller reaches a server whose name only the name server of `dns_resolver` knows, and follows it when
+//! the network changes.
 
 use serde_json::{Value, json};
 use std::{
@@ -16,6 +17,8 @@ use troop_tests::{
     node::Node,
     origin::Origin,
     ports,
+    program::{finish_within, program},
+    seeds::seeds,
     wire::Request,
 };
 
@@ -204,4 +207,26 @@ fn spans_reach_the_tracing_endpoint() {
         node.fetch("/p").expecting(200);
         collector.spans().pop().ok_or_else(|| node.log())
     });
+}
+
+#[test]
+#[ignore = "needs dnsmasq, nftables and the Python clients"]
+fn every_caller_follows_real_servers_that_move_and_fail() {
+    for seed in seeds(1) {
+        let mut script = Command::new("unshare");
+        script
+            .args(["--net", "--mount", "--pid", "--kill-child", "--mount-proc"])
+            .arg(crate::clients::python().get_program());
+        script
+            .arg("-B")
+            .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/clients/changing_world"))
+            .arg(program())
+            .arg(seed.to_string());
+        println!(
+            "{}",
+            finish_within(script, Duration::from_secs(600))
+                .expecting(0)
+                .stdout
+        );
+    }
 }

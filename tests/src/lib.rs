@@ -36,10 +36,9 @@ mod queued_log;
 pub mod relay;
 pub mod release;
 pub mod s3;
-pub mod seeds;
 pub mod tls_server;
 
 pub use troop_test_kit::{
-    deadline, http_server, http3, listener, origin, ports, received, redis, redis_groups, response,
+    deadline, http_server, http3, listener, origin, ports, received, redis, redis_groups, response, seeds,
     tls_files, wire,
 };

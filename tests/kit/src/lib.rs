@@ -22,5 +22,6 @@ pub mod received;
 pub mod redis;
 pub mod redis_groups;
 pub mod response;
+pub mod seeds;
 pub mod tls_files;
 pub mod wire;

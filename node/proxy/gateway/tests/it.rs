@@ -138,6 +138,8 @@ mod tried_requests;
 mod unix_sockets;
 #[path = "it/upstream_tls.rs"]
 mod upstream_tls;
+#[path = "it/vanished_backends.rs"]
+mod vanished_backends;
 #[path = "it/websockets.rs"]
 mod websockets;
 #[path = "it/weighted_backends.rs"]
