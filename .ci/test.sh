@@ -8,6 +8,13 @@
 # The tests that tests/release-tier.txt lists are a third tier, which runs before a release and not in CI.
 : "${target:?}" "${with_nodes:?}"
 
+# These count what a whole node does during an operation. On a busy machine the node's timers add to that, so the quick tier
+# runs them after the other tests.
+cost_tests=(
+    request_cost::a_request_stays_below_its_ceilings_of_allocations_and_system_calls
+    write_cost::a_write_stays_below_its_ceiling_of_allocations
+)
+
 run_tests() { # [--all|--rest|--before-release] [ARGUMENTS OF CARGO TEST]
     local tier=quick logs=$target/test-logs notes=() unprovided=0 programs began=$SECONDS
     case ${1:-} in
@@ -56,11 +63,14 @@ run_own_tests() { # [ARGUMENTS OF CARGO TEST]
     fi
     if [ "$tier" != all ]; then
         selected=$(select_tests_with_nodes "$tier" "$(grep "$with_nodes" <<<"$programs")")
-        [ "$tier" = rest ] || selected+=$'\n'$(grep -v "$with_nodes" <<<"$programs")
+        [ "$tier" = rest ] || selected+=" ${cost_tests[*]/#/--skip }"$'\n'$(grep -v "$with_nodes" <<<"$programs")
     fi
     run_test_programs "$logs" 4 <<<"$selected"
+    if [ "$tier" = quick ]; then
+        notes+=("$(($(total filtered) - ${#cost_tests[@]})) more tests start real processes: ./ci test --all")
+        RUST_TEST_THREADS=1 run_test_programs "$logs" 1 <<<"$(grep "$with_nodes" <<<"$programs") --exact ${cost_tests[*]}"
+    fi
     [ "$tier" = rest ] || count_as_test 'the short fault test' short_fault_test
-    [ "$tier" != quick ] || notes+=("$(total filtered) more tests start real processes: ./ci test --all")
 }
 
 # Other profiles need the optimised RocksDB, and examples in docs are no test programs.
