@@ -34,6 +34,12 @@ pub(crate) fn describe(change: &Change, counts: &Counts, comparison: &Comparison
         Subject::Target(address) => format!("attempts at the new target {address}"),
     };
     let outcome = match comparison.failure {
+        // A session's failure is counted under a status that its client never sees.
+        Failure::Error(..)
+            if matches!(group.subject, Subject::Target(_)) && has_only_sessions(change, counts) =>
+        {
+            "were TCP sessions that failed"
+        }
         Failure::Error(status, ..) => &format!("got {status}"),
         Failure::Signal(BusyWorker) => return format!("the {subject} keep workers busy"),
         Failure::Signal(Late(step)) => &format!("waited over {} ms", LATE_MS[usize::from(*step)]),
@@ -65,6 +71,27 @@ pub(crate) fn describe(change: &Change, counts: &Counts, comparison: &Comparison
         text.extend(refused_callers(counts, comparison.failure));
     }
     text
+}
+
+/// Whether the routes that the change affects have had TCP sessions, and no HTTP requests.
+fn has_only_sessions(change: &Change, counts: &Counts) -> bool {
+    let routes = change.routes();
+    let is_affected = |row: &&TrafficRow| {
+        routes
+            .as_ref()
+            .zip(row.route.as_ref())
+            .is_none_or(|(all, route)| all.contains(&route.id))
+    };
+    let stats = || {
+        counts
+            .routes
+            .changed
+            .rows
+            .iter()
+            .filter(is_affected)
+            .map(|row| &row.stats)
+    };
+    stats().all(|stats| stats.requests == 0) && stats().any(|stats| stats.signals.get(Session) > 0)
 }
 
 /// Returns a text suffix that names the changed record which explains the failure most directly.
