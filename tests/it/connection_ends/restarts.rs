@@ -17,7 +17,9 @@ const RATE: u64 = 200_000;
 #[test]
 #[ignore = "needs the clients in Go, Python and Chromium"]
 fn a_rolling_restart_loses_nothing_under_any_client() {
-    with_cluster_and(3, &[("drain_notice", "2s")], |cluster| {
+    // The lines need more time for the open downloads than the short `drain_timeout` of other tests allows.
+    let settings = [("drain_notice", "2s"), ("drain_timeout", "30s")];
+    with_cluster_and(3, &settings, |cluster| {
         let (site, grpc_address) = (Site::start(), ports::free());
         let restart_all = |cluster: &mut Cluster| {
             for n in cluster.numbers() {
