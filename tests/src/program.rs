@@ -97,6 +97,8 @@ pub fn command_of(program: &Path) -> Command {
     for (name, _) in env::vars().filter(|(name, _)| ours(name)) {
         command.env_remove(name);
     }
+    // A command asks no questions while this is set, and the tests must run alike everywhere.
+    command.env_remove("CI");
     command
 }
 

@@ -38,9 +38,7 @@ fn terminal(node: &Node, variables: &str, arguments: &str) -> Command {
     let (program, admin) = (program::program().display(), node.addresses().admin);
     let line = format!("{variables} TROOP_ADMIN={admin} {program} {arguments}");
     let mut command = program::command_of(Path::new("script"));
-    command
-        .env_remove("CI")
-        .args(["--quiet", "--return", "--command", &line, "/dev/null"]);
+    command.args(["--quiet", "--return", "--command", &line, "/dev/null"]);
     command
 }
 
