@@ -105,7 +105,7 @@ fn when_a_backend_dies_the_open_first_page_names_service_and_cause() {
         browser.wait_text("#flow .stage:last-child", "refuses connections");
         browser.wait_text("#causes", "upstream");
         browser.enter(".plot", "\u{E012}");
-        browser.wait_text(".plot .tip", "5xx");
+        browser.wait_text(".plot .tip", "failed");
         assert_eq!(
             browser.run(
                 "return document.querySelectorAll('.mark').length >= 3",
