@@ -10,13 +10,20 @@ short_fault_test() {
         --out "$target/faults/short"
 }
 
-# Each kind of fault once; root can inject more kinds.
-fault_test() {
+# One fault of each family: processes, members, and in CI also the network and the disks.
+sampled_fault_test() {
+    local faults=kill-majority,pause-leader,replace,fsync-fails
+    [ "${CI:-}" != true ] || faults+=,halves,power-all,disk-full,edge-alone
+    fault_test --minutes 1 --faults "$faults"
+}
+
+# Without arguments, each kind of fault happens once, which takes a quarter of an hour. Root can inject more kinds.
+fault_test() { # [ARGUMENTS OF TROOP-JEPSEN RUN]
     local network=auto
     install_fault_tools
     # Without it, a machine that cannot make network namespaces would pass with the easier half of the faults.
     [ "${CI:-}" != true ] || network=on
-    "$target/debug/troop-jepsen" run --nodes 3 --minutes 2 --seed 27 --network "$network"
+    "$target/debug/troop-jepsen" run --nodes 3 --seed 27 --network "$network" "$@"
 }
 
 # Each greedy fault once, for 20 s. Needs no privileges. Snapshots are frequent, so that the store needs new files.

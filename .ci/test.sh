@@ -45,8 +45,11 @@ run_tests() { # [--all|--rest|--before-release] [ARGUMENTS OF CARGO TEST]
     fi
     if [ $# -eq 0 ]; then
         case $tier in
-            all | rest) count_as_test 'the fault test' fault_test ;;
-            before-release) count_as_test 'the isolation test' isolation_fault_test ;;
+            all | rest) count_as_test 'the sampled fault test' sampled_fault_test ;;
+            before-release)
+                count_as_test 'the fault test' fault_test
+                count_as_test 'the isolation test' isolation_fault_test
+                ;;
         esac
         report_times
     fi
