@@ -4,6 +4,7 @@
 //! A [`Topic`] defines a call and its reply, and [`Handlers`] respond to it. [`Channel::ask_all`] asks once, while
 //! [`keep_exchanging`] calls periodically, as an [`Exchange`] decides. The connections are abstracted by [`Network`].
 
+mod call_schedule;
 mod channel;
 mod contacts;
 mod exchange;
@@ -13,6 +14,7 @@ mod network;
 mod tests;
 mod topic;
 
+pub use call_schedule::CallSchedule;
 pub use channel::{Channel, ChannelState, NodeReply};
 pub use exchange::{Exchange, keep_exchanging};
 pub use handlers::Handlers;

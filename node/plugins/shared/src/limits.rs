@@ -2,7 +2,6 @@
 //! schema fields.
 
 pub mod admission;
-pub mod call_schedule;
 pub mod cluster_counters;
 pub mod counter_sync;
 pub mod counters;

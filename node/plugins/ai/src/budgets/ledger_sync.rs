@@ -13,7 +13,7 @@ use std::{
     sync::{Arc, atomic::Ordering::SeqCst},
     time::{Duration, Instant},
 };
-use troop_plugins_shared::limits::call_schedule::CallSchedule;
+use troop_topics::CallSchedule;
 
 const VERSION: u8 = 1;
 

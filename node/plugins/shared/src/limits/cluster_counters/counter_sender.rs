@@ -5,7 +5,6 @@
 
 use super::{Ack, ClusterCounters, CounterUpdate, Progress, ROUND, counter_update, lock};
 use crate::limits::{
-    call_schedule::CallSchedule,
     counters::{Counters, ROW},
     dirty_rows::Rows,
 };
@@ -14,6 +13,7 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
+use troop_topics::CallSchedule;
 
 /// A node that has not acknowledged an update for this long counts as unreachable. This is three heartbeats, so that
 /// one or two lost messages do not matter.
