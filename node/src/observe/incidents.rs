@@ -28,6 +28,7 @@ fn code(kind: IncidentKind) -> ReasonCode {
         IncidentKind::RouteLost => ReasonCode::RouteLost,
         IncidentKind::FieldsLost => ReasonCode::FieldsLost,
         IncidentKind::ServiceStuck => ReasonCode::ServiceStuck,
+        IncidentKind::LedgerFull => ReasonCode::LedgerFull,
         IncidentKind::CountersFull => ReasonCode::CountersFull,
         IncidentKind::PrivateCached => ReasonCode::PrivateCached,
         IncidentKind::UndoFailed => ReasonCode::UndoFailed,

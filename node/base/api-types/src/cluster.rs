@@ -403,6 +403,8 @@ reason_codes! {
     /// A rate limit or an AI budget has more clients than troop can track in its [memory for
     /// counters](rate-limits.md#memory-for-counters).
     CountersFull = "counters_full": Warning,
+    /// The node has deleted old [usage](../guides/usage.md#space) early, or has dropped new usage, for lack of room.
+    LedgerFull = "ledger_full": Warning,
     /// A route's cache ignores `Cache-Control`, and stores or sends [responses marked `private` or
     /// `no-store`](../guides/caching.md#who-gets-a-stored-response).
     PrivateCached = "private_cached": Warning,

@@ -25,3 +25,4 @@ pub mod signals;
 pub mod tail;
 pub mod targets;
 pub mod traffic;
+pub mod usage;

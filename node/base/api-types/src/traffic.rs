@@ -1,5 +1,5 @@
 //! The reports of `/troop/traffic/services`, `/routes`, `/targets`, `/consumers` and `/clients`: cluster-wide request
-//! statistics for up to the last hour. A request is counted once its response headers are known, and a
+//! statistics. A request is counted once its response headers are known, and a
 //! failure that no status shows is counted when the exchange ends.
 
 use crate::{cluster::NodeId, signals::Signals};
@@ -12,8 +12,14 @@ use troop_reason::Reason;
 use troop_stdx::Network;
 use uuid::Uuid;
 
-/// The longest window of a traffic report, in seconds. Nodes discard older counts.
+/// The longest window of a traffic report with all details, in seconds.
 pub const WINDOW_MAX_S: u64 = 3_600;
+
+/// The longest window of a report by service, in seconds. Beyond [`WINDOW_MAX_S`], it has no causes of errors.
+pub const LONG_WINDOW_MAX_S: u64 = 30 * 86_400;
+
+/// Like [`RESOLUTIONS_S`], for the windows beyond [`WINDOW_MAX_S`].
+pub const LONG_RESOLUTIONS_S: [(u64, u64); 2] = [(86_400, 600), (LONG_WINDOW_MAX_S, 3_600)];
 /// The resolutions of traffic counts, as pairs of the longest window and the interval at which it is counted, both in
 /// seconds.
 pub const RESOLUTIONS_S: [(u64, u64); 3] = [(30, 1), (300, 10), (WINDOW_MAX_S, 60)];
@@ -39,8 +45,11 @@ pub fn is_baseline_id(rollout: u64) -> bool {
 /// Returns the resolution of the counts for a window, in seconds. The start of the window and the step of its time
 /// series are multiples of it.
 pub fn resolution_s(window_s: u64) -> u64 {
-    let [finer @ .., (_, coarsest)] = RESOLUTIONS_S;
-    let fitting = finer.into_iter().find(|(longest, _)| window_s <= *longest);
+    let [finer, (_, coarsest)] = LONG_RESOLUTIONS_S;
+    let fitting = RESOLUTIONS_S
+        .into_iter()
+        .chain([finer])
+        .find(|(longest, _)| window_s <= *longest);
     fitting.map_or(coarsest, |(_, resolution)| resolution)
 }
 

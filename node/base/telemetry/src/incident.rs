@@ -35,6 +35,7 @@ pub enum IncidentKind {
     FieldsLost,
     ServiceStuck,
     CountersFull,
+    LedgerFull,
     PrivateCached,
     UndoFailed,
     InternalRedirect,

@@ -64,6 +64,11 @@ const TEXTS: &[(Code, &str, &str)] = &[
         "Limit by something that clients cannot choose freely, such as the consumer",
     ),
     (
+        Code::LedgerFull,
+        "the ledger has no room for all usage",
+        "Raise ledger_max_size or lower usage_retention, and check the disk",
+    ),
+    (
         Code::PrivateCached,
         "the cache stores responses that their service marks as private, and other clients may get them",
         "Set cache_control=true for the route's cache, or disable the cache there",

@@ -10,6 +10,7 @@ mod baseline;
 mod caller;
 mod callers;
 mod cause;
+pub mod columns;
 mod counts;
 mod failures;
 mod history;

@@ -68,7 +68,7 @@ impl Question {
 
     fn step_s(&self) -> Option<u64> {
         let step = self.query.step_s?;
-        Some(step.clamp(resolution_s(self.query.window_s), WINDOW_MAX_S))
+        Some(step.clamp(resolution_s(self.query.window_s.min(WINDOW_MAX_S)), WINDOW_MAX_S))
     }
 
     pub(crate) fn points(&self) -> impl Iterator<Item = u64> {

@@ -30,7 +30,7 @@ pub struct Tally {
     pub signals: Signals,
     /// The counts of each caller. The worker fills them in when it sends the tally to the collector.
     pub callers: Vec<(Caller, CallerCounts)>,
-    classes: [u32; CLASSES],
+    pub(crate) classes: [u32; CLASSES],
     pub(crate) errors: Errors,
     /// The attempts at this backend that failed. They count only for the backend, because their requests got a response
     /// from elsewhere.

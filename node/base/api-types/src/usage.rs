@@ -1,0 +1,88 @@
+//! The responses of `/troop/usage`, `/troop/usage/credentials` and `/troop/quotas`.
+
+use crate::traffic::{MissingNode, TrafficEntity};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// One page of a usage report.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UsageReport {
+    /// The rows, ordered by period, and then by the ids of consumer and service.
+    pub data: Vec<UsageRow>,
+    /// The value of `offset` for the next page, or `None` on the last page.
+    pub offset: Option<String>,
+    /// The first day for which any usage is stored, such as `2027-01-31`.
+    pub kept_since: Option<String>,
+    /// The nodes of which some requests may be missing from the report.
+    pub missing: Vec<MissingNode>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UsageRow {
+    /// The day or the month in UTC, such as `2027-01-31` or `2027-01`.
+    pub period: String,
+    /// `None` for requests without a consumer, and in a report by service. A deleted entity has its last known name.
+    pub consumer: Option<TrafficEntity>,
+    pub service: Option<TrafficEntity>,
+    /// The sum of the four outcomes that follow.
+    pub requests: u64,
+    pub succeeded: u64,
+    /// The requests that troop or a plugin has refused.
+    pub refused: u64,
+    /// The other requests with a 4xx status.
+    pub client_errors: u64,
+    /// The requests with a 5xx status, and the responses that broke off.
+    pub failed: u64,
+    /// The size of the requests' bodies.
+    pub bytes_received: u64,
+    /// The size of the responses' bodies.
+    pub bytes_sent: u64,
+    pub prompt_tokens: u64,
+    pub completion_tokens: u64,
+    /// The cost of calls to models, in the currency of their prices.
+    pub cost: f64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LastUseReport {
+    pub data: Vec<LastUse>,
+    /// The first day for which any usage is stored. Nothing is known of earlier uses.
+    pub kept_since: Option<String>,
+    /// The nodes at which a credential may have been used later.
+    pub missing: Vec<MissingNode>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LastUse {
+    /// The id of the credential.
+    pub id: Uuid,
+    /// The start of the minute in which the credential last authenticated a request.
+    pub last_used_at: Option<u64>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct QuotaList {
+    pub data: Vec<QuotaCount>,
+}
+
+/// What one caller has used of one limit in its current window.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct QuotaCount {
+    /// The name of the plugin.
+    pub plugin: String,
+    /// The id of the plugin instance.
+    pub plugin_id: Uuid,
+    /// What the limit counts, such as `requests`.
+    pub counts: String,
+    /// The name of the window, such as `month`, or its length in seconds.
+    pub window: String,
+    pub limit: f64,
+    pub used: u64,
+    pub resets_at: u64,
+}

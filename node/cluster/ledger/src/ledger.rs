@@ -1,0 +1,186 @@
+//! The ledger of a running node: its book, the accounts and the usage that go into it, and what it knows of other nodes.
+
+use crate::{
+    accounts::Table,
+    book::Book,
+    calendar::Day,
+    key::Kind,
+    peers::{Peers, Standing},
+    quotas::Quotas,
+    runs::{Run, State},
+    storage::{Storage, locked},
+    usage::{Intake, Unwritten},
+};
+use futures_util::future::BoxFuture;
+use std::{
+    io,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+    time::Duration,
+};
+use tokio::sync::Notify;
+use troop_stdx::clock::now_ms;
+use troop_telemetry::incident::{self, IncidentKind};
+use troop_topics::Channel;
+
+/// An operator's question takes longer than this only if the disk hangs.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// What the ledger needs from the cluster.
+pub trait Host: Send + Sync {
+    fn channel(&self) -> Channel<'_>;
+
+    /// Returns a time that the clocks of this node and of a majority have reached, or 0 if there is no majority. A single
+    /// wrong clock thus deletes nothing.
+    fn agreed_time_ms(&self) -> BoxFuture<'_, u64>;
+}
+
+pub struct Options {
+    pub node_name: String,
+    /// How long usage is kept. With `None`, this node counts no usage.
+    pub retention: Option<Duration>,
+    pub disk_max_bytes: Option<u64>,
+    /// The limit for each kind of row that waits in memory for the disk.
+    pub waiting_rows_max: usize,
+}
+
+pub struct Ledger {
+    pub(crate) host: Arc<dyn Host>,
+    pub(crate) options: Options,
+    pub(crate) book: Book,
+    pub(crate) peers: Peers,
+    pub(crate) quotas: Arc<Quotas>,
+    pub(crate) tables: Vec<Arc<dyn Table>>,
+    pub(crate) intake: Arc<Intake>,
+    /// The usage that is being written, and the time of this process's last note about itself.
+    unwritten: Mutex<(Unwritten, Option<u64>)>,
+    /// Notified after this node has written counts of its own.
+    pub(crate) written: Notify,
+    /// Whether this ledger has ever got a message from another.
+    pub(crate) has_company: AtomicBool,
+    pub(crate) has_heard_all: AtomicBool,
+    pub(crate) is_closed: AtomicBool,
+}
+
+impl Ledger {
+    /// Opens the ledger with blocking I/O, and fills the tables whose accounts are always in memory.
+    pub fn open(
+        host: Arc<dyn Host>,
+        storage: Arc<dyn Storage>,
+        options: Options,
+        quotas: Arc<Quotas>,
+        mut tables: Vec<Arc<dyn Table>>,
+    ) -> io::Result<Arc<Ledger>> {
+        let book = Book::open(storage, options.waiting_rows_max)?;
+        tables.push(quotas.accounts.clone());
+        tables.iter().try_for_each(|table| table.attach(&book))?;
+        Ok(Arc::new(Ledger {
+            has_company: AtomicBool::new(book.first_number(Kind::Cursor.all())?.is_some()),
+            intake: Arc::new(Intake::new(options.waiting_rows_max)),
+            host,
+            options,
+            book,
+            peers: Peers::default(),
+            quotas,
+            tables,
+            unwritten: Mutex::default(),
+            written: Notify::new(),
+            has_heard_all: AtomicBool::new(false),
+            is_closed: AtomicBool::new(false),
+        }))
+    }
+
+    /// Returns where workers put their usage, or `None` if this node counts none.
+    pub fn intake(&self) -> Option<Arc<Intake>> {
+        self.options.retention.map(|_| Arc::clone(&self.intake))
+    }
+
+    pub fn quotas(&self) -> &Quotas {
+        &self.quotas
+    }
+
+    pub fn standing(&self, node: u64) -> Standing {
+        self.peers.get(node).standing
+    }
+
+    /// Whether every node of the cluster has a ledger, and has recently sent all its changes.
+    pub fn has_heard_all(&self) -> bool {
+        self.has_heard_all.load(SeqCst)
+    }
+
+    /// Writes all that this node has counted to the disk, and syncs it. This blocks.
+    pub fn save(&self) -> io::Result<()> {
+        let saved = self.save_accounts().and(self.save_usage());
+        // The sync also retries the writes that the disk has refused, which makes room for those that have failed here.
+        self.book.sync().and(saved)
+    }
+
+    pub(crate) fn save_accounts(&self) -> io::Result<()> {
+        self.tables.iter().try_for_each(|table| table.save(&self.book))
+    }
+
+    fn save_usage(&self) -> io::Result<()> {
+        let (unwritten, noted_ms) = &mut *locked(&self.unwritten);
+        let (now_ms, is_closed) = (now_ms(), self.is_closed.load(SeqCst));
+        let today = Day::of(now_ms / 1_000);
+        unwritten.write(&self.book, today)?;
+        *unwritten = self.intake.take();
+        if unwritten.is_empty() && !(is_closed && noted_ms.is_some()) {
+            return Ok(());
+        }
+        // A later note must win even if the clock was set back.
+        let at_ms = *noted_ms.insert(now_ms.max(noted_ms.unwrap_or_default()));
+        let run = |state| Run {
+            state,
+            process: self.book.process,
+            node: self.host.channel().network.me(),
+            name: self.options.node_name.clone(),
+        };
+        unwritten.add_note(run(if is_closed { State::Closed } else { State::Open }).row(at_ms));
+        if self.intake.take_dropped() {
+            unwritten.add_note(run(State::Dropped).row(at_ms));
+            incident::report(IncidentKind::LedgerFull, "intake", || {
+                "usage was dropped, because it came faster than the disk took it".to_owned()
+            });
+        }
+        unwritten.write(&self.book, today)?;
+        self.written.notify_waiters();
+        Ok(())
+    }
+
+    pub(crate) fn is_edge(&self) -> bool {
+        self.host.channel().network.is_edge()
+    }
+
+    pub(crate) fn other_members(&self) -> Vec<u64> {
+        let network = self.host.channel().network;
+        network
+            .members()
+            .into_iter()
+            .filter(|member| *member != network.me())
+            .collect()
+    }
+
+    /// Runs work for an operator, who is told if the disk hangs.
+    pub(crate) async fn read<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Ledger) -> T + Send + 'static,
+    ) -> Result<T, &'static str> {
+        let result = tokio::time::timeout(READ_TIMEOUT, self.blocking(move |ledger| Ok(work(ledger)))).await;
+        result
+            .ok()
+            .and_then(Result::ok)
+            .ok_or("the disk of this node does not answer")
+    }
+
+    /// Runs work that may wait for the disk.
+    pub(crate) async fn blocking<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Ledger) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let ledger = Arc::clone(self);
+        troop_runtime::blocking::spawn(move || work(&ledger)).await?
+    }
+}

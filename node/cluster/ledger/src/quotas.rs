@@ -1,0 +1,162 @@
+//! Quotas are the counts of rate limits for an hour or longer. They are on disk, and in memory while they are in use.
+
+use crate::{
+    accounts::{Account, AccountKey, Accounts, Column, KeyedShare},
+    calendar::Day,
+    codec::{decode, encode},
+    key::Kind,
+    row::{Share, Writer},
+    storage::locked,
+};
+use serde::{Deserialize, Serialize};
+use std::sync::{
+    Arc, Mutex, Weak,
+    atomic::{AtomicBool, Ordering::Relaxed},
+};
+use troop_api_types::usage::QuotaCount;
+
+/// The writer of the share that holds what nodes without a ledger have counted.
+const EARLIER_RELEASES: Writer = Writer {
+    day: Day::NEVER,
+    process: 0,
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct QuotaKey {
+    /// A keyed hash of the limit and the caller. The caller itself is not stored, because it may be a secret in a header.
+    pub name: u64,
+    pub ends_s: u64,
+}
+
+impl AccountKey for QuotaKey {
+    const KIND: Kind = Kind::Quota;
+    const TOPIC: &'static str = "quotas";
+    // The counters of the shorter windows are exchanged with the same nodes, and the verdict watches those.
+    const WATCHED_AS: Option<&'static str> = None;
+    const IS_RESIDENT: bool = false;
+
+    fn day(now_ms: u64) -> Day {
+        Day::of(now_ms / 1_000)
+    }
+
+    fn expires_s(&self) -> u64 {
+        self.ends_s
+    }
+
+    fn to_stored(&self) -> (Vec<u8>, Vec<u8>) {
+        (self.name.to_be_bytes().to_vec(), Vec::new())
+    }
+
+    fn from_stored(ends_s: u64, subject: &[u8], _: &[u8]) -> Option<Self> {
+        Some(QuotaKey {
+            name: u64::from_be_bytes(subject.try_into().ok()?),
+            ends_s,
+        })
+    }
+
+    fn write(shares: &[KeyedShare<Self>], out: &mut Vec<u8>) {
+        out.extend(encode(&Vec::from_iter(
+            shares.iter().map(|(key, share)| (**key, share)),
+        )));
+    }
+
+    fn read(bytes: &[u8]) -> Option<Vec<KeyedShare<Self>>> {
+        let shares: Vec<(QuotaKey, Share)> = decode(bytes).ok()?;
+        Some(
+            shares
+                .into_iter()
+                .map(|(key, share)| (Arc::new(key), share))
+                .collect(),
+        )
+    }
+}
+
+/// Who decides how many different callers a limit sees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Callers {
+    /// The configuration decides, as with consumers. These callers have room even during a flood.
+    Known,
+    /// Clients decide, as with addresses.
+    Anybody,
+}
+
+/// One caller's window of a configured limit.
+pub struct CallerWindow {
+    /// The description of the window, with `used` still zero.
+    pub count: QuotaCount,
+    /// The accounts that make up the window's count, each with the factor by which it counts.
+    pub accounts: Vec<(QuotaKey, f64)>,
+}
+
+/// A configured limit. It returns the window of the caller with a given identifier, at a time in milliseconds.
+pub type Rule = dyn Fn(&[u8], u64) -> CallerWindow + Send + Sync;
+
+#[derive(Default)]
+pub struct Quotas {
+    pub accounts: Arc<Accounts<QuotaKey>>,
+    rules: Mutex<Vec<Weak<Rule>>>,
+    /// Whether quotas have filled their part of the disk.
+    pub(crate) is_flooded: AtomicBool,
+    pub(crate) is_suspended: AtomicBool,
+}
+
+impl Quotas {
+    /// Makes a limit known to operators, for as long as the caller holds `rule`.
+    pub fn add_rule(&self, rule: &Arc<Rule>) {
+        let mut rules = locked(&self.rules);
+        if rules.len() == rules.capacity() {
+            rules.retain(|rule| rule.strong_count() > 0);
+            let living = rules.len();
+            rules.reserve(living);
+        }
+        rules.push(Arc::downgrade(rule));
+        self.accounts.mark_needed();
+    }
+
+    /// Returns the configured limits, the newest first.
+    pub(crate) fn rules(&self) -> Vec<Arc<Rule>> {
+        locked(&self.rules)
+            .iter()
+            .rev()
+            .filter_map(Weak::upgrade)
+            .collect()
+    }
+
+    /// Whether this node is an edge whose members have no ledger yet, so that it cannot share accounts.
+    pub fn is_suspended(&self) -> bool {
+        self.is_suspended.load(Relaxed)
+    }
+
+    /// Returns an account, which may still have to be read from the disk, or `None` if there is no room for it.
+    pub fn account(&self, key: QuotaKey, callers: Callers) -> Option<Arc<Account<QuotaKey>>> {
+        let account = self.accounts.get(&key).or_else(|| {
+            let (count, count_max) = self.accounts.occupancy();
+            let has_room = match callers {
+                Callers::Known => count < count_max,
+                Callers::Anybody => count < count_max / 4 * 3 && !self.is_flooded.load(Relaxed),
+            };
+            has_room.then(|| self.accounts.open(&Arc::new(key)))
+        })?;
+        self.accounts.want(&account);
+        Some(account)
+    }
+
+    /// Raises what the nodes without a ledger have counted together.
+    pub fn raise_earlier_releases(&self, counts: impl Iterator<Item = (QuotaKey, u64)>) {
+        let share = |count: u64| Share {
+            writer: EARLIER_RELEASES,
+            version: count,
+            columns: [(Column::Used as u8, count)].into_iter().collect(),
+        };
+        self.accounts
+            .merge(counts.map(|(key, count)| (Arc::new(key), share(count))).collect());
+    }
+
+    /// Returns what the nodes with a ledger have counted in an account.
+    pub fn without_earlier_releases(&self, account: &Account<QuotaKey>) -> u64 {
+        account
+            .total()
+            .used
+            .saturating_sub(self.accounts.used_by(&account.key, EARLIER_RELEASES))
+    }
+}
