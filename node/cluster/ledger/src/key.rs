@@ -9,7 +9,7 @@ pub type Key = Vec<u8>;
 /// The numbers are stored. A new node receives rows in this order, so those that decide on requests come first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// The one value that the storage keeps for itself.
+    /// The values that the storage keeps for itself.
     Storage = 1,
     Head = 2,
     /// How far this node has read another node's changes, by the id of that node.
