@@ -7,6 +7,9 @@
 //! {"blocks":…,"digest":…}\n            totals: one line of JSON
 //! SHA-256 of all bytes before it, as 64 hexadecimal digits, and \n
 //! ```
+//!
+//! The ledger follows the rows. Each part of it is a second deflated block behind a block without rows, within one length.
+//! Releases without a ledger stop reading at the end of the first block, so they can still verify and restore the file.
 
 use serde::{Deserialize, Serialize};
 use troop_store::{Revision, state::StateSummary};

@@ -2,7 +2,7 @@
 //! be complete only after the last block, so nothing read from it may be used before then.
 
 use crate::format::{BLOCK_MAX_BYTES, Contents, FORMAT, Head, LINE_MAX_BYTES, SHA256_DIGITS, Totals};
-use flate2::read::DeflateDecoder;
+use flate2::bufread::DeflateDecoder;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use std::io::{self, BufRead, BufReader, ErrorKind, Read};
@@ -30,6 +30,7 @@ pub struct SnapshotReader<R> {
     head: Head,
     totals: Totals,
     finished: Option<Contents>,
+    ledger: Vec<Pair>,
 }
 
 /// The format number of a snapshot file. It is parsed first, because the rest of a newer header may not parse.
@@ -61,6 +62,7 @@ impl<R: Read> SnapshotReader<R> {
                 events_from: 0,
             },
             finished: None,
+            ledger: Vec::new(),
         };
         let line = reader.line()?;
         let Format {
@@ -96,15 +98,21 @@ impl<R: Read> SnapshotReader<R> {
         }
         let mut deflated = vec![0; length as usize];
         self.fill(&mut deflated)?;
-        let mut frame = Vec::new();
-        let mut inflating = DeflateDecoder::new(&deflated[..]).take(u64::from(BLOCK_MAX_BYTES));
-        inflating
-            .read_to_end(&mut frame)
-            .map_err(|e| damaged(e.to_string()))?;
-        let (table, pairs) = block::decode(ordinal, &frame).map_err(|e| damaged(e.to_string()))?;
+        let mut rest = &deflated[..];
+        let (table, pairs) = inflate(ordinal, &mut rest).map_err(damaged)?;
+        self.ledger = if rest.is_empty() {
+            Vec::new()
+        } else {
+            inflate(ordinal, &mut rest).map_err(damaged)?.1
+        };
         check_rows(table, &pairs).map_err(|e| damaged(e.to_string()))?;
         self.totals.add(table, &pairs);
         Ok(Some((table, pairs)))
+    }
+
+    /// Returns the part of the ledger that came with the last block.
+    pub fn take_ledger(&mut self) -> Vec<Pair> {
+        std::mem::take(&mut self.ledger)
     }
 
     /// Returns the description of the file, once [`SnapshotReader::next_block`] has returned `None`.
@@ -174,6 +182,16 @@ impl<R: Read> SnapshotReader<R> {
         self.bytes += read.len() as u64;
         self.sha256.update(read);
     }
+}
+
+/// Reads one deflated block, and leaves in `bytes` what follows it.
+fn inflate(ordinal: u64, bytes: &mut &[u8]) -> Result<(Table, Vec<Pair>), String> {
+    let (mut frame, mut inflating) = (
+        Vec::new(),
+        DeflateDecoder::new(bytes).take(u64::from(BLOCK_MAX_BYTES)),
+    );
+    inflating.read_to_end(&mut frame).map_err(|e| e.to_string())?;
+    block::decode(ordinal, &frame).map_err(|e| e.to_string())
 }
 
 /// Verifies each row's own checksum, which also covers its key, and its format version.

@@ -58,15 +58,34 @@ impl<W: Write> SnapshotWriter<W> {
     }
 
     pub fn add(&mut self, table: Table, pairs: &[Pair]) -> io::Result<()> {
+        self.write_block(&self.deflated(table, pairs)?)?;
+        self.totals.add(table, pairs);
+        Ok(())
+    }
+
+    pub fn add_ledger(&mut self, pairs: &[Pair]) -> io::Result<()> {
+        self.write_block(
+            &[
+                self.deflated(Table::Rows, &[])?,
+                self.deflated(Table::Rows, pairs)?,
+            ]
+            .concat(),
+        )?;
+        self.totals.add(Table::Rows, &[]);
+        Ok(())
+    }
+
+    fn deflated(&self, table: Table, pairs: &[Pair]) -> io::Result<Vec<u8>> {
         let frame = block::encode(self.totals.blocks, table, pairs).map_err(io::Error::other)?;
         let mut deflated = DeflateEncoder::new(Vec::new(), Compression::fast());
         deflated.write_all(&frame)?;
-        let deflated = deflated.finish()?;
+        deflated.finish()
+    }
+
+    fn write_block(&mut self, deflated: &[u8]) -> io::Result<()> {
         let length = u32::try_from(deflated.len()).map_err(io::Error::other)?;
         self.out.write(&length.to_le_bytes())?;
-        self.out.write(&deflated)?;
-        self.totals.add(table, pairs);
-        Ok(())
+        self.out.write(deflated)
     }
 
     /// Completes the file and returns what was written.
