@@ -5,6 +5,7 @@ pub mod admit;
 pub mod announce;
 pub mod bootstrap;
 pub mod catch_up;
+pub mod counter_secret;
 pub(crate) mod discovery;
 pub(crate) mod empty_node;
 pub mod ephemeral;

@@ -47,7 +47,7 @@ pub use credentials::{
 pub use duties::{backup_duty, certificates, clocks, feature_levels, flavor_check, memory_limits, retention};
 pub use edge::{absent_edges, endpoint_file, endpoint_relay};
 pub use health::{freshness, observe};
-pub use joining::{admit, announce, bootstrap, catch_up, ephemeral, tokens};
+pub use joining::{admit, announce, bootstrap, catch_up, counter_secret, ephemeral, tokens};
 pub use membership::{edges, leadership, members, removal, voters};
 pub use records::{authority_records, member_records, stopped_edges, writer};
 pub use recovery::recover;

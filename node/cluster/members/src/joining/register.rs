@@ -148,7 +148,7 @@ impl Registration<'_> {
         let ancestor = bootstrap::restored_from(&self.0.dir).map_err(|e| e.to_string())?;
         ops.extend(ancestor.map(|cluster_id| Op::Put {
             key: member_records::ancestor_key(&cluster_id),
-            value: Bytes::new(),
+            value: Bytes::from_static(member_records::WITH_LEDGER),
         }));
         let written = self.0.writer.write(guards, ops).await;
         written.map(drop).map_err(|e| e.to_string())

@@ -198,6 +198,26 @@ pub(crate) fn ancestor_key(cluster_id: &str) -> Key {
     Key::system("ancestor", cluster_id.as_bytes())
 }
 
+/// The value of an ancestor's row if the restore has taken over its ledger. Earlier releases write an empty value.
+pub(crate) const WITH_LEDGER: &[u8] = b"ledger";
+
+/// Returns the id of the cluster in which this cluster's ledger began, if a restore has brought it here. `restored_from`
+/// is the ancestor of a restored node, whose row may not be written yet.
+pub(crate) fn origin_of_ledger(
+    view: &dyn ReadView,
+    restored_from: Option<String>,
+) -> Result<Option<String>, MemberRecordsError> {
+    let prefix = ancestor_key("");
+    let ancestors = view.scan(&prefix, None, MEMBER_RECORDS_MAX)?.into_iter();
+    let first = ancestors
+        .filter(|(_, row)| row.value == WITH_LEDGER)
+        .min_by_key(|(_, row)| row.created);
+    let first = first
+        .map(|(key, _)| String::from_utf8_lossy(key.strip_prefix(&prefix).unwrap_or_default()).into_owned());
+    let is_founded = view.get(&authority_key())?.is_some();
+    Ok(first.or(restored_from.filter(|_| !is_founded)))
+}
+
 pub fn token_key(id: &TokenId) -> Key {
     Key::system(TOKENS, id.as_bytes())
 }
