@@ -20,7 +20,7 @@ use troop_admin::{Service, WithPluginEndpoints};
 use troop_gateway::Plugins;
 use troop_lua::InstallError;
 use troop_plugin_api::{AdminEndpoints, Plugin, PluginFiles};
-use troop_plugins::{AiMcpProxy, ClusterCounters, Ledger};
+use troop_plugins::{AiMcpProxy, ClusterCounters, Spending};
 use troop_schema::{Descriptors, Flavor, Registry};
 use troop_settings::{PluginNames, Settings, nearest_name};
 use troop_writer::ConfigStore;
@@ -44,10 +44,10 @@ pub struct Allowed {
 pub fn allowed(
     settings: &Settings,
     cluster_counters: &Arc<ClusterCounters>,
-    ledger: &Arc<Ledger>,
+    spending: &Arc<Spending>,
     lua: &Arc<troop_lua::Runtime>,
 ) -> Result<Allowed> {
-    let mut plugins = troop_plugins::bundled_with(cluster_counters, ledger, &troop_lua::scripts(lua));
+    let mut plugins = troop_plugins::bundled_with(cluster_counters, spending, &troop_lua::scripts(lua));
     if settings.mcp_legacy
         && let Some(mcp) = plugins
             .iter_mut()

@@ -6,6 +6,7 @@ mod control;
 mod duties;
 mod installed_plugins;
 mod joining;
+mod ledger;
 mod open_store;
 mod proxy;
 mod reload;

@@ -195,7 +195,7 @@ pub async fn recover(machine: Machine, settings: Settings) -> Result<()> {
 
 /// Returns a snapshot file.
 pub fn back_up(store: &RaftStore) -> Result<Vec<u8>> {
-    let mut stored = StoredRows(store.backup(is_in_snapshot)?);
+    let mut stored = StoredRows(store.backup(is_in_snapshot)?, None);
     let head = rows::head(store.cluster(), &stored, Flavor::default().as_str(), now_ms());
     Ok(rows::write_snapshot(&mut stored, head, Vec::new())?.0)
 }

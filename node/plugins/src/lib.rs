@@ -25,7 +25,7 @@ use troop_plugins_traffic as traffic;
 use troop_plugins_transform as transform;
 use troop_schema::PluginSchema;
 
-pub use ai::{Ledger, LedgerFile, ai_mcp_proxy::AiMcpProxy, budget_sync};
+pub use ai::{Spending, ai_mcp_proxy::AiMcpProxy, budget_file};
 pub use auth::TokenIssuer;
 pub use shared::limits::{cluster_counters::ClusterCounters, counter_sync};
 
@@ -45,14 +45,14 @@ pub fn bundled() -> Vec<Arc<dyn Plugin>> {
     )
 }
 
-/// Returns all bundled plugins. They use the cluster's shared rate limit counters and AI spending `ledger`, and run the
+/// Returns all bundled plugins. They use the cluster's shared rate limit counters and the `spending` of budgets, and run the
 /// Lua code of their configurations with `scripts`.
 pub fn bundled_with(
     cluster_counters: &Arc<ClusterCounters>,
-    ledger: &Arc<Ledger>,
+    spending: &Arc<Spending>,
     scripts: &Arc<dyn Scripts>,
 ) -> Vec<Arc<dyn Plugin>> {
-    let shared = Shared::new(cluster_counters, ledger, scripts);
+    let shared = Shared::new(cluster_counters, spending, scripts);
     CONSTRUCTORS.iter().map(|construct| construct(&shared)).collect()
 }
 
@@ -72,17 +72,17 @@ fn fresh(name: &str) -> Option<Arc<dyn Plugin>> {
 /// What several plugins of a node use together.
 struct Shared {
     counters: Arc<ClusterCounters>,
-    ledger: Arc<Ledger>,
+    spending: Arc<Spending>,
     scripts: Arc<dyn Scripts>,
     redis: shared::redis_client::RedisClients,
     providers: auth::Providers,
 }
 
 impl Shared {
-    fn new(counters: &Arc<ClusterCounters>, ledger: &Arc<Ledger>, scripts: &Arc<dyn Scripts>) -> Self {
+    fn new(counters: &Arc<ClusterCounters>, spending: &Arc<Spending>, scripts: &Arc<dyn Scripts>) -> Self {
         Shared {
             counters: Arc::clone(counters),
-            ledger: Arc::clone(ledger),
+            spending: Arc::clone(spending),
             scripts: Arc::clone(scripts),
             redis: shared::redis_client::RedisClients::default(),
             providers: auth::Providers::default(),
@@ -95,7 +95,7 @@ type Constructor = fn(&Shared) -> Arc<dyn Plugin>;
 const CONSTRUCTORS: &[Constructor] = &[
     |_| Arc::new(auth::acl::Acl),
     |_| Arc::new(security::acme::Acme::default()),
-    |node| Arc::new(ai::ai_budget::AiBudget::with(&node.ledger)),
+    |node| Arc::new(ai::ai_budget::AiBudget::with(&node.spending)),
     |_| Arc::new(AiMcpProxy { is_legacy: false }),
     |_| Arc::new(ai::ai_prompt_decorator::AiPromptDecorator),
     |_| Arc::new(ai::ai_prompt_guard::AiPromptGuard),

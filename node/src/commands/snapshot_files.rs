@@ -8,10 +8,12 @@ use std::{
     io::{ErrorKind, Read},
     path::Path,
     process::ExitCode,
+    sync::Arc,
 };
 use troop_backup::{BackupName, SnapshotReader, Target, rows, target::write_private, verify};
 use troop_cli::StartArgs;
 use troop_cluster::{data_dir::DataDir, member_records::FIRST_NODE_ID};
+use troop_ledger_store::Database;
 use troop_raft_store::Backup;
 use troop_replica::{
     Process,
@@ -110,7 +112,17 @@ fn salvage_with(file: &Path, process: &Process<'_>) -> Result<()> {
     let identity = dir.load_identity().ok().flatten();
     let cluster = identity.map_or("unknown".to_owned(), |identity| identity.cluster_id().to_string());
     let options = process.store_options(&dir, FIRST_NODE_ID);
-    let mut stored = StoredRows(Backup::of_stopped(&options, is_in_snapshot)?);
+    let state = Backup::of_stopped(&options, is_in_snapshot)?;
+    let ledger = Database::open(dir.path(), || false).and_then(|ledger| {
+        ledger.all().try_for_each(|pair| pair.map(drop))?;
+        Ok(Arc::new(ledger))
+    });
+    if let Err(error) = &ledger {
+        print(&format!(
+            "Quotas, budgets and usage are left out, because they cannot be read: {error}\n"
+        ))?;
+    }
+    let mut stored = StoredRows(state, ledger.ok());
     let head = rows::head(&cluster, &stored, settings.router_flavor.as_str(), now_ms());
     let revision = head.revision;
     write_private(file, |out| -> Result<()> {

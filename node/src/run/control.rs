@@ -23,7 +23,8 @@ use troop_backup::Backups;
 use troop_cluster::freshness::FreshnessWatch;
 use troop_gateway::sharing::{cluster_tail, cluster_traffic, request_samples};
 use troop_kubernetes::supervision::Kubernetes;
-use troop_plugins::{budget_sync, counter_sync};
+use troop_ledger::accounts;
+use troop_plugins::counter_sync;
 use troop_replica::{Process, Replica};
 use troop_store::Store;
 use troop_telemetry::trace::Spans;
@@ -117,7 +118,10 @@ impl Control<'_> {
         let (cluster, plugins, gateway) = (&self.replica.cluster, self.plugins, &self.proxy.gateway);
         let counters = counter_sync::connect(&mut handlers, plugins.counters.clone(), cluster.is_edge());
         self.exchange(counters);
-        self.exchange(budget_sync::connect(&mut handlers, plugins.ledger.clone()));
+        self.exchange(accounts::connect(&mut handlers, plugins.spending.clone()));
+        if let Some(open) = self.replica.ledger() {
+            open.ledger.connect(&mut handlers);
+        }
         let (traffic, me) = (gateway.status().traffic, cluster.node_id());
         self.exchange(cluster_traffic::connect(&mut handlers, traffic, me));
         self.exchange(cluster_tail::connect(&mut handlers, gateway.tail.clone(), me));

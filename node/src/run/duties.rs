@@ -12,7 +12,7 @@ use troop_replica::{Process, Replica, backups::BackupNode};
 use troop_telemetry::LogLevelHandle;
 
 pub fn start_backups(process: &Process<'_>, replica: &Replica, target: Option<Target>) -> Arc<Backups> {
-    let node = BackupNode::new(&replica.cluster, &replica.store);
+    let node = BackupNode::new(&replica.cluster, &replica.store, replica.ledger().cloned());
     let backups = Backups::new(
         node,
         replica.store.readable(),

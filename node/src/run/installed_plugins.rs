@@ -5,12 +5,12 @@ use crate::{
     plugins,
 };
 use anyhow::{Context, Result};
-use std::{path::Path, sync::Arc};
-use troop_cluster::{durable::write_private, identity::NodeIdentity};
+use std::sync::Arc;
+use troop_cluster::identity::NodeIdentity;
 use troop_gateway::Plugins;
 use troop_plugin_api::Node;
 use troop_plugin_server::Supervisor;
-use troop_plugins::{ClusterCounters, Ledger, LedgerFile, budget_sync};
+use troop_plugins::{ClusterCounters, Spending};
 use troop_replica::Process;
 use troop_schema::{Descriptors, Registry};
 use uuid::Uuid;
@@ -21,7 +21,7 @@ pub struct InstalledPlugins {
     pub lua: Arc<troop_lua::Runtime>,
     pub servers: Supervisor,
     pub counters: Arc<ClusterCounters>,
-    pub ledger: Arc<Ledger>,
+    pub spending: Arc<Spending>,
     /// This node as plugins see it.
     pub node: Node,
     pub node_uuid: Uuid,
@@ -53,12 +53,8 @@ impl InstalledPlugins {
         let mut configuration = kong_configuration::all(process.loaded);
         configuration.insert("cluster_id".to_owned(), identity.cluster_id().to_string().into());
         let lua = troop_lua::Runtime::new(part_options::lua_options(settings, configuration, node.clone()));
-        let ledger = Arc::<Ledger>::default();
-        // Load the saved budget spending now, so that it applies from the first request.
-        let file = open_ledger_file(&settings.data_dir, &ledger)?;
-        let saving = budget_sync::keep_saved(Arc::clone(&ledger), file, process.shutdown.clone());
-        process.tasks.spawn("budget file", saving);
-        let allowed = plugins::allowed(settings, &counters, &ledger, &lua)?;
+        let spending = Arc::<Spending>::default();
+        let allowed = plugins::allowed(settings, &counters, &spending, &lua)?;
         let schemas = troop_plugins::schemas(&allowed.plugins);
         let registry = Registry::of_flavor(settings.router_flavor, schemas)
             .context("the plugins' schemas contradict each other")?
@@ -72,20 +68,9 @@ impl InstalledPlugins {
             lua,
             servers,
             counters,
-            ledger,
+            spending,
             node,
             node_uuid,
         })
     }
-}
-
-/// Opens the file that persists budget spending, and loads what this node had recorded before it last stopped.
-fn open_ledger_file(data_dir: &Path, ledger: &Arc<Ledger>) -> Result<LedgerFile> {
-    let path = data_dir.join("budgets");
-    LedgerFile::open(path.clone(), Arc::clone(ledger), write_private).with_context(|| {
-        format!(
-            "the spending of budgets cannot be read from {}; move it away to start with what the other nodes know",
-            path.display()
-        )
-    })
 }

@@ -43,6 +43,7 @@ impl Program for StartSteps<'_> {
     }
 
     async fn configure(&mut self, replica: &Replica, plugins: &InstalledPlugins) -> Result<()> {
+        super::ledger::start(self.process, replica, plugins)?;
         plugins::refresh(&plugins.all, &replica.records).await?;
         kong_database::import_once(self.process, replica, &plugins.all.catalog().load()).await?;
         if let Some(declarative_config) = self.declarative_config.take()

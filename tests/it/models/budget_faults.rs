@@ -64,8 +64,8 @@ fn spending_outlives_its_node_and_the_kill_of_all_nodes() {
         assert_eq!(served(cluster.node(1), &call, 6), 3);
         assert_eq!(spending(cluster.node(1), "")["synchronized"], false);
 
-        // Also the node that has lost its file, and an edge that is new.
-        fs::remove_file(cluster.node(3).data_dir().join("budgets")).unwrap();
+        // Also the node that has lost its ledger, and an edge that is new.
+        fs::remove_dir_all(cluster.node(3).data_dir().join("ledger")).unwrap();
         cluster.start_stopped();
         let edge = cluster.join("edge");
         for node in [1, 2, 3, edge] {

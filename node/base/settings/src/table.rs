@@ -737,6 +737,12 @@ settings! {
         history_max_size: ByteSize = "1g";
         /// How long changes stay in the configuration history. 0 disables the limit.
         history_max_age: Duration = "0";
+        /// How long the [usage](../guides/usage.md) of each day is kept. With 0, this node counts neither usage, nor the last
+        /// use of credentials, nor traffic beyond an hour. Set the same value on every node.
+        usage_retention: Duration = "400d";
+        /// How much disk space quotas, budgets and usage may take. Beyond it, the oldest days of usage are deleted. 0 disables
+        /// the limit.
+        ledger_max_size: ByteSize = "4g";
         /// Where the leader stores backups: a directory outside of `data_dir`, or `s3://BUCKET/PREFIX`. By default,
         /// no backups are made. See [Backups](../operate/backups.md).
         backup_target: Option<BackupTarget> = "";

@@ -19,7 +19,7 @@ use troop_store::{Store, read};
 const REWRITE_VALUES: usize = 2_000;
 
 pub struct Sealed {
-    pub database: Database,
+    pub database: Arc<Database>,
     operator: Arc<Keys>,
     keys: ArcSwap<LedgerKeys>,
     /// This is locked during each write.
@@ -52,7 +52,7 @@ impl Sealed {
             next_rewritten: database.get(&key_of_progress())?,
         };
         Ok(Sealed {
-            database,
+            database: Arc::new(database),
             operator,
             keys: ArcSwap::from_pointee(keys),
             state: Mutex::new(state),
@@ -63,7 +63,7 @@ impl Sealed {
         self.keys.load().current().is_some()
     }
 
-    /// Takes the keys that fit the encryption of `store`. They are written with the next value, or by [`Sealed::rewrite`].
+    /// Takes the keys that fit the encryption of `store`. They are written with the next value, or by [`Sealed::save_keys`].
     pub fn follow(&self, store: &dyn Store) -> io::Result<()> {
         let (mut state, before) = (self.state(), self.keys.load());
         if let Some(keys) =
@@ -78,13 +78,19 @@ impl Sealed {
         Ok(())
     }
 
-    /// Gives some more values the current form, and returns whether others remain.
-    pub fn rewrite(&self) -> io::Result<bool> {
-        let (mut state, keys) = (self.state(), self.keys.load());
+    pub fn save_keys(&self) -> io::Result<()> {
+        let mut state = self.state();
         if state.has_new_keys && self.database.exists() {
             self.write_stored(&mut state, Batch::new())?;
             self.database.sync()?;
         }
+        Ok(())
+    }
+
+    /// Gives some more values the current form, and returns whether others remain.
+    pub fn rewrite(&self) -> io::Result<bool> {
+        self.save_keys()?;
+        let (mut state, keys) = (self.state(), self.keys.load());
         let Some(first) = state.next_rewritten.clone() else {
             return Ok(false);
         };
@@ -100,7 +106,7 @@ impl Sealed {
         }
         let has_more = next.is_some();
         batch.insert(key_of_progress(), next.clone());
-        self.database.write(&batch)?;
+        self.write_stored(&mut state, batch)?;
         state.next_rewritten = next;
         drop(state);
         if !has_more {

@@ -33,6 +33,7 @@ use troop_gateway::sharing::{
     cluster_tail, cluster_traffic, request_samples, rollout_reports::RolloutReports,
 };
 use troop_impact::ClusterSample;
+use troop_ledger::Ledger;
 use troop_runtime::Shutdown;
 use troop_store::{ProposeError, Revision};
 use troop_topics::{Json, Topic};
@@ -52,10 +53,22 @@ pub struct AdminCluster {
     /// This field and `backups` are `None` during the import from Kong, which runs before the proxy starts.
     pub rollout_reports: Option<RolloutReports>,
     pub backups: Option<Arc<Backups>>,
+    pub(crate) ledger: Option<Arc<Ledger>>,
     pub(crate) encryption: Arc<AdminEncryption>,
 }
 
 impl AdminCluster {
+    /// Lets members hand over their counts before their removal, after which the others refuse their calls.
+    pub(crate) async fn take_over_counts(&self, leaving: &[u64]) -> Result<(), ControlError> {
+        match &self.ledger {
+            Some(ledger) => ledger
+                .wait_for_handover(leaving)
+                .await
+                .map_err(ControlError::Conflict),
+            None => Ok(()),
+        }
+    }
+
     fn health_of(&self, verdict: &Verdict) -> Health {
         Health::of(verdict, troop_health::warnings(verdict, self.cluster.node_id()))
     }
@@ -200,7 +213,11 @@ impl ClusterControl for AdminCluster {
     }
 
     fn remove_node(&self, id: u64) -> BoxFuture<'_, Result<(), ControlError>> {
-        async move { NodeRemoval(&self.cluster).remove(id).await.map_err(change_failed) }.boxed()
+        async move {
+            self.take_over_counts(&[id]).await?;
+            NodeRemoval(&self.cluster).remove(id).await.map_err(change_failed)
+        }
+        .boxed()
     }
 
     fn request_sample(&self) -> BoxFuture<'_, ClusterSample> {

@@ -65,12 +65,17 @@ fn certificate_of(node: NodeCertificateStatus, current: Fingerprint) -> NodeCert
 
 impl MemberControl for AdminCluster {
     fn change_voters(&self, change: VoterChange) -> BoxFuture<'_, Result<(), ControlError>> {
+        let leaving = Vec::from_iter(change.demote.iter().copied().filter(|_| change.remove));
         let change = voters::VoterChange {
             promote: change.promote.into_iter().collect(),
             demote: change.demote.into_iter().collect(),
             remove: change.remove,
         };
-        async move { Voters::change(&self.cluster, change).await.map_err(change_failed) }.boxed()
+        async move {
+            self.take_over_counts(&leaving).await?;
+            Voters::change(&self.cluster, change).await.map_err(change_failed)
+        }
+        .boxed()
     }
 
     fn certificates(&self) -> BoxFuture<'_, Result<Certificates, ControlError>> {

@@ -1,6 +1,6 @@
 //! Connects backups with the cluster and the store.
 
-use crate::store_handle::StoreHandle;
+use crate::{ledger::OpenLedger, store_handle::StoreHandle};
 use futures_util::{FutureExt as _, future::BoxFuture};
 use std::{io, sync::Arc};
 use troop_backup::{
@@ -8,6 +8,7 @@ use troop_backup::{
     schedule::{Node, last_key},
 };
 use troop_cluster::{backup_duty, cluster::Cluster, member_records, writer::Writer};
+use troop_ledger_store::Database;
 use troop_raft_store::{Backup, RaftStore};
 use troop_stdx::clock::now_ms;
 use troop_store::{Guard, Key, Op, Outcome, ProposeError, Table, state::Pair, state_machine::StateSummary};
@@ -21,14 +22,20 @@ pub struct BackupNode {
     cluster: Arc<Cluster>,
     store: Arc<RaftStore>,
     writer: Writer,
+    ledger: Option<OpenLedger>,
 }
 
 impl BackupNode {
-    pub fn new(cluster: &Arc<Cluster>, StoreHandle(store): &StoreHandle) -> Arc<Self> {
+    pub fn new(
+        cluster: &Arc<Cluster>,
+        StoreHandle(store): &StoreHandle,
+        ledger: Option<OpenLedger>,
+    ) -> Arc<Self> {
         Arc::new(BackupNode {
             cluster: Arc::clone(cluster),
             store: Arc::clone(store),
             writer: Writer::new(store.clone(), format!("node {}", store.node_id())),
+            ledger,
         })
     }
 }
@@ -60,7 +67,14 @@ impl Node for BackupNode {
     }
 
     fn rows(&self) -> io::Result<Box<dyn Rows>> {
-        Ok(Box::new(StoredRows(self.store.backup(is_in_snapshot)?)))
+        if let Some(Err(error)) = self.ledger.as_ref().map(|open| open.ledger.save()) {
+            tracing::warn!(%error, "the snapshot lacks the counts that the disk has refused");
+        }
+        let ledger = self
+            .ledger
+            .as_ref()
+            .map(|open| Arc::clone(&open.storage.database));
+        Ok(Box::new(StoredRows(self.store.backup(is_in_snapshot)?, ledger)))
     }
 
     fn write(&self, guards: Vec<Guard>, ops: Vec<Op>) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
@@ -68,7 +82,8 @@ impl Node for BackupNode {
     }
 }
 
-pub struct StoredRows(pub Backup);
+/// The replicated state, and the ledger if the snapshot is to have it.
+pub struct StoredRows(pub Backup, pub Option<Arc<Database>>);
 
 impl Rows for StoredRows {
     fn summary(&self) -> StateSummary {
@@ -77,5 +92,10 @@ impl Rows for StoredRows {
 
     fn next_pairs(&mut self) -> io::Result<Option<(Table, Vec<Pair>)>> {
         Ok(self.0.next_pairs()?)
+    }
+
+    fn ledger(&self) -> Box<dyn Iterator<Item = io::Result<Pair>> + '_> {
+        let pairs = self.1.iter().flat_map(|database| database.all());
+        Box::new(pairs.map(|pair| pair.map(|(key, value)| (key.into(), value.into()))))
     }
 }

@@ -14,6 +14,7 @@ mod diverged_edge;
 mod encryption;
 mod endpoints;
 pub mod leadership;
+pub mod ledger;
 mod lost_fields;
 mod node_versions;
 mod options;

@@ -4,10 +4,14 @@ use crate::{
     admin_cluster::AdminCluster,
     encryption::AdminEncryption,
     leadership::leads,
+    ledger::OpenLedger,
     process::{ExitReason, Process},
     store_handle::StoreHandle,
 };
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 use tokio::sync::watch;
 use troop_admin::{Admin, AdminParts, NodeInfo, Options};
 use troop_backup::Backups;
@@ -18,6 +22,7 @@ use troop_cluster::{
 };
 use troop_encryption::rewriter::Rewriter;
 use troop_gateway::sharing::rollout_reports::RolloutReports;
+use troop_ledger::{accounts::Table, quotas::Quotas};
 use troop_runtime::TaskSet;
 use troop_store::Revision;
 use troop_topics::{Exchange, keep_exchanging};
@@ -30,6 +35,9 @@ pub const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// because the other nodes keep calling for as long as they get replies.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(200);
 
+/// How long the ledger's compactions get to end. They need this time only if the disk hangs.
+const LEDGER_END_TIMEOUT: Duration = Duration::from_secs(2);
+
 pub struct Replica {
     pub cluster: Arc<Cluster>,
     pub store: StoreHandle,
@@ -40,9 +48,25 @@ pub struct Replica {
     pub is_joining: bool,
     pub(crate) catalog: CurrentCatalog,
     pub(crate) peer_port: TaskSet,
+    pub(crate) ledger: OnceLock<OpenLedger>,
 }
 
 impl Replica {
+    /// Opens the ledger with blocking I/O, and starts its tasks. `tables` has the accounts other than quotas.
+    pub fn start_ledger(
+        &self,
+        process: &Process<'_>,
+        quotas: Arc<Quotas>,
+        tables: Vec<Arc<dyn Table>>,
+    ) -> anyhow::Result<&OpenLedger> {
+        let opened = OpenLedger::start(process, &self.cluster, &self.store.0, quotas, tables)?;
+        Ok(self.ledger.get_or_init(|| opened))
+    }
+
+    pub fn ledger(&self) -> Option<&OpenLedger> {
+        self.ledger.get()
+    }
+
     /// Builds the APIs' interface to the cluster. `served` is the configuration revision that the proxy currently
     /// serves.
     pub fn admin_cluster(
@@ -58,6 +82,7 @@ impl Replica {
             shutdown: process.shutdown.clone(),
             rollout_reports,
             backups,
+            ledger: self.ledger().map(|open| Arc::clone(&open.ledger)),
             encryption: Arc::new(AdminEncryption(Arc::clone(&self.encryption))),
         })
     }
@@ -120,6 +145,10 @@ impl Replica {
 
     /// Stops Raft and the background tasks.
     pub async fn end(self, process: &Process<'_>) {
+        // An edge hands its counts over while it is still listed.
+        if let Some(open) = self.ledger() {
+            open.ledger.close().await;
+        }
         tokio::select! {
             () = EdgeList(&self.cluster).report_stop() => {}
             () = process.shutdown.stopping() => {}
@@ -129,6 +158,9 @@ impl Replica {
         // drained.
         self.store.stop().await;
         self.peer_port.finish(REPLY_TIMEOUT).await;
+        if let Some(open) = self.ledger.get() {
+            open.end(&self.store.0, LEDGER_END_TIMEOUT).await;
+        }
         let unfinished = process.tasks.finish(STOP_TIMEOUT).await;
         if !unfinished.is_empty() {
             tracing::warn!(?unfinished, "tasks did not end in time");

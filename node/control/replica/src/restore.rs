@@ -12,6 +12,8 @@ use troop_cluster::{
     data_dir::DataDir,
     member_records::FIRST_NODE_ID,
 };
+use troop_ledger::storage::{Batch, Storage as _};
+use troop_ledger_store::Database;
 use troop_raft_store::Restore;
 
 /// Creates the cluster in an empty data directory, and returns the message for the user.
@@ -23,9 +25,19 @@ pub fn restore(
 ) -> Result<String> {
     let options = process.store_options(dir, FIRST_NODE_ID);
     let mut building = Restore::begin(&options)?;
+    let ledger = Database::open(dir.path(), || true)?;
     while let Some((table, pairs)) = snapshot.next_block()? {
         building.take(table, pairs)?;
+        let counts: Batch = snapshot
+            .take_ledger()
+            .into_iter()
+            .map(|(key, value)| (key.into(), Some(value.into())))
+            .collect();
+        if !counts.is_empty() {
+            ledger.write(&counts)?;
+        }
     }
+    ledger.sync()?;
     let contents = snapshot.contents().context("the snapshot has no end")?;
     let continues = building.finish(&contents.summary(), &address)?;
     set_restored_from(dir, &contents.head.cluster)?;

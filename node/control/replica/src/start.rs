@@ -170,6 +170,7 @@ async fn open(
         catalog,
         is_joining,
         peer_port,
+        ledger: Default::default(),
     })
 }
 

@@ -5,7 +5,7 @@ mod endpoints;
 mod handler;
 
 use crate::{
-    budgets::{account::Per, ledger::Ledger},
+    budgets::{account::Per, spending::Spending},
     call_limits::Measure,
     conditions,
 };
@@ -32,17 +32,17 @@ const BUDGETS_MAX: usize = 64;
 const NAME_MAX_BYTES: usize = 64;
 
 pub struct AiBudget {
-    ledger: Arc<Ledger>,
+    spending: Arc<Spending>,
     endpoints: Arc<endpoints::SpendingEndpoints>,
     first_contact: Arc<handler::FirstContact>,
 }
 
 impl AiBudget {
-    pub fn with(ledger: &Arc<Ledger>) -> Self {
+    pub fn with(spending: &Arc<Spending>) -> Self {
         AiBudget {
-            ledger: Arc::clone(ledger),
+            spending: Arc::clone(spending),
             endpoints: Arc::new(endpoints::SpendingEndpoints {
-                ledger: Arc::clone(ledger),
+                spending: Arc::clone(spending),
                 store: OnceLock::new(),
             }),
             first_contact: Arc::default(),
@@ -50,11 +50,12 @@ impl AiBudget {
     }
 
     fn handler(&self, setup: &Setup<'_>, group: Option<Uuid>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        self.ledger.mark_needed();
+        self.spending.mark_needed();
         self.endpoints
             .store
             .get_or_init(|| Arc::clone(setup.background_tasks));
-        let handler = handler::BudgetGuard::new(setup.read(self)?, &self.ledger, &self.first_contact, group)?;
+        let handler =
+            handler::BudgetGuard::new(setup.read(self)?, &self.spending, &self.first_contact, group)?;
         Ok(Arc::new(handler))
     }
 }

@@ -38,4 +38,4 @@ pub(crate) mod threads;
 pub(crate) mod tokens;
 pub(crate) mod unsigned_thoughts;
 
-pub use budgets::{budget_sync, ledger::Ledger, ledger_file::LedgerFile};
+pub use budgets::{released_file as budget_file, spending::Spending};

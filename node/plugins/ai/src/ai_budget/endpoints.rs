@@ -3,8 +3,8 @@
 
 use crate::{
     budgets::{
-        account::{Account, AccountKey, Per},
-        ledger::Ledger,
+        account::{BudgetKey, Per},
+        spending::Spending,
     },
     call_limits::Measure,
 };
@@ -17,6 +17,7 @@ use std::{
     hash::Hasher as _,
     sync::{Arc, OnceLock},
 };
+use troop_ledger::accounts::{Account, AccountKey as _, Table as _};
 use troop_plugin_api::{AdminEndpoints, AdminRequest, BackgroundTasks};
 use troop_stdx::clock::now_s;
 use troop_web::query::{arguments, encoded};
@@ -34,7 +35,7 @@ const SPENT_MAX: f64 = 1e13;
 const DAY_S: u64 = 86_400;
 
 pub(super) struct SpendingEndpoints {
-    pub ledger: Arc<Ledger>,
+    pub spending: Arc<Spending>,
     /// Gives access to the store, to look up the names of consumers and groups. It is set when the first plugin
     /// instance is configured.
     pub store: OnceLock<Arc<dyn BackgroundTasks>>,
@@ -63,7 +64,7 @@ fn entity(per: Per) -> (&'static str, &'static str, &'static str) {
 
 /// Returns a hash of the whole account key. The id distinguishes an owner's accounts in different budgets that have the
 /// same name.
-fn account_id(key: &AccountKey) -> String {
+fn account_id(key: &BudgetKey) -> String {
     let (per, measure, mut hasher) = (key.per.name(), key.measure.name(), SipHasher13::new());
     let parts = json!([key.budget, per, key.owner, measure, key.starts_s, key.ends_s]);
     hasher.write(parts.to_string().as_bytes());
@@ -107,12 +108,12 @@ impl Filter {
         Ok(filter)
     }
 
-    fn matches(&self, key: &AccountKey, now_s: u64) -> bool {
+    fn matches(&self, key: &BudgetKey, now_s: u64) -> bool {
         let is_of_owner = |(per, owner): &(Per, String)| key.per == *per && key.owner == *owner;
         self.budget.as_ref().is_none_or(|budget| key.budget == *budget)
             && self.owner.as_ref().is_none_or(is_of_owner)
             && (key.ends_s <= now_s) == self.is_previous
-            && !key.is_expired(now_s)
+            && now_s < key.expires_s()
             && self.id.as_ref().is_none_or(|id| account_id(key) == *id)
     }
 }
@@ -138,13 +139,13 @@ impl SpendingEndpoints {
             return Err((StatusCode::BAD_REQUEST, message));
         };
         let filter = self.filter(query).await?;
-        let (mut accounts, now_s) = (self.ledger.accounts(), now_s());
+        let (mut accounts, now_s) = (self.spending.all(), now_s());
         accounts.retain(|account| filter.matches(&account.key, now_s));
         let (status, message) = match &accounts[..] {
-            [account] if self.ledger.is_synchronized() => {
+            [account] if self.spending.is_synchronized() => {
                 let (key, before) = (&account.key, account.total().spent());
                 let after = (spent * key.measure.scale()).round() as u64;
-                self.ledger.correct(account, after);
+                self.spending.correct(key, after);
                 tracing::info!(budget = %key.budget, owner = %key.owner, before, after, "spending was corrected");
                 return Ok(self.shown(account).await);
             }
@@ -165,10 +166,10 @@ impl SpendingEndpoints {
         let filter = self.filter(query).await?;
         // Read the synchronization state before the accounts, so that the accounts are at least as recent as that
         // state.
-        let has_majority = self.ledger.is_synchronized();
-        let unheard = self.ledger.unheard.load().to_vec();
+        let has_majority = self.spending.is_synchronized();
+        let unheard = self.spending.unheard();
         let is_synchronized = has_majority && unheard.is_empty();
-        let (mut accounts, now_s) = (self.ledger.accounts(), now_s());
+        let (mut accounts, now_s) = (self.spending.all(), now_s());
         accounts.retain(|account| filter.matches(&account.key, now_s));
         let mut data = Vec::new();
         for account in accounts.iter().skip(filter.offset).take(filter.size) {
@@ -178,7 +179,7 @@ impl SpendingEndpoints {
         let next = (end < accounts.len()).then(|| format!("{PATH}?{}offset={end}", filter.next_page_query));
         Ok(
             json!({"data": data, "next": next, "synchronized": is_synchronized,
-                "unsynchronized_nodes": unheard, "saved": self.ledger.is_saved()}),
+                "unsynchronized_nodes": unheard, "saved": self.spending.is_saved()}),
         )
     }
 
@@ -198,7 +199,7 @@ impl SpendingEndpoints {
         Ok(found.and_then(|record| Some(record.get("id")?.as_str()?.to_owned())))
     }
 
-    async fn shown(&self, account: &Account) -> Value {
+    async fn shown(&self, account: &Account<BudgetKey>) -> Value {
         let (key, total, limit) = (&account.key, account.total(), account.limit());
         let number = |amount: u64| match key.measure {
             Measure::Cost => Value::from(amount as f64 / key.measure.scale()),

@@ -4,8 +4,8 @@
 
 use crate::{
     budgets::{
-        account::{AccountKey, Amounts, Per, TEXT_MAX_BYTES},
-        ledger::{Denial, Ledger, Reservation},
+        account::{BudgetKey, Per, TEXT_MAX_BYTES},
+        spending::{Denial, Reservation, Spending},
     },
     call_limits::{self, CallLimit, Measure, Permit, PlannedCall, Prices, Spent},
     conditions::{self, ConditionOptions, Conditions},
@@ -19,6 +19,7 @@ use std::{
     sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
+use troop_ledger::accounts::Amounts;
 use troop_plugin_api::{
     AccessResult, Action, ConsumerGroups, Edits, Exchange, Handler, Misconfigured, Phases, PluginError,
     Reason, Refused, Reply,
@@ -71,7 +72,7 @@ pub(super) struct BudgetGuard {
 
 struct Budgets {
     all: Vec<Budget>,
-    ledger: Arc<Ledger>,
+    spending: Arc<Spending>,
     first_contact: Arc<FirstContact>,
     reserved_completion_tokens: u64,
     charges_reservation: bool,
@@ -106,7 +107,7 @@ struct Reservations {
 impl BudgetGuard {
     pub fn new(
         options: Options,
-        ledger: &Arc<Ledger>,
+        spending: &Arc<Spending>,
         first_contact: &Arc<FirstContact>,
         group: Option<Uuid>,
     ) -> Result<Self, Misconfigured> {
@@ -136,7 +137,7 @@ impl BudgetGuard {
             group,
             budgets: Arc::new(Budgets {
                 all,
-                ledger: Arc::clone(ledger),
+                spending: Arc::clone(spending),
                 first_contact: Arc::clone(first_contact),
                 reserved_completion_tokens: options.reserved_completion_tokens,
                 charges_reservation: options.aborted_calls != "estimated",
@@ -202,13 +203,13 @@ impl Handler for BudgetGuard {
 
 impl Budgets {
     /// Returns whether this node may admit calls based on the spending that it knows. Just after startup, it first
-    /// waits briefly for the ledger to synchronize.
+    /// waits briefly for the spending to synchronize.
     async fn may_decide(&self) -> bool {
         let first = self.first_contact.0.get_or_init(Instant::now);
-        while !self.ledger.is_synchronized() && first.elapsed() < FIRST_CONTACT_MAX {
+        while !self.spending.is_synchronized() && first.elapsed() < FIRST_CONTACT_MAX {
             tokio::time::sleep(FIRST_CONTACT_POLL).await;
         }
-        self.fault_tolerant || self.ledger.is_synchronized()
+        self.fault_tolerant || self.spending.is_synchronized()
     }
 }
 
@@ -235,9 +236,8 @@ impl RequestBudgets {
             let amount = budget.measure.amount(tokens, call.prices_for(budget.measure)?);
             let mut left = budget.limit;
             for owner in owners {
-                let reserved = budgets
-                    .ledger
-                    .reserve(budget.key(owner, now_s), amount, budget.limit);
+                let reserved =
+                    Reservation::make(&budgets.spending, budget.key(owner, now_s), amount, budget.limit);
                 let reservation = reserved.map_err(|denial| budget.refusal(&denial, now_s))?;
                 left = left.min(budget.limit.saturating_sub(reservation.used_before));
                 all.push((budget.measure, reservation));
@@ -276,8 +276,8 @@ impl CallLimit for RequestBudgets {
 }
 
 impl Budget {
-    fn key(&self, owner: &str, now_s: u64) -> AccountKey {
-        AccountKey {
+    fn key(&self, owner: &str, now_s: u64) -> BudgetKey {
+        BudgetKey {
             budget: self.name.clone(),
             per: self.per,
             owner: owner.to_owned(),

@@ -1,25 +1,26 @@
-//! Tests of ledgers that exchange shares and write files, without a network.
+//! Tests of nodes that exchange their spending and store it, without a network.
 
 use super::{
-    account::{AccountKey, Amounts, Per},
-    ledger::{Denial, Ledger},
-    ledger_file::LedgerFile,
-    ledger_sync::LedgerSync,
-    share::SHARES_MAX,
+    account::{BudgetKey, Per},
+    released_file,
+    spending::{Denial, Reservation, Spending},
 };
 use crate::call_limits::Measure;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::{
-    fs,
-    path::Path,
     sync::Arc,
     thread,
     time::{Duration, Instant},
 };
+use troop_ledger::{
+    accounts::{AccountSync, Amounts, SHARES_MAX, Table},
+    book::Book,
+    storage::{MemoryStorage, Storage},
+};
 use troop_stdx::clock::now_s;
 
-fn key(owner: usize) -> AccountKey {
-    AccountKey {
+fn key(owner: usize) -> BudgetKey {
+    BudgetKey {
         budget: "b".to_owned(),
         per: Per::Consumer,
         owner: owner.to_string(),
@@ -29,13 +30,13 @@ fn key(owner: usize) -> AccountKey {
     }
 }
 
-fn spend(ledger: &Ledger, owner: usize, amount: u64) {
-    let reservation = ledger.reserve(key(owner), 50, u64::MAX);
+fn spend(spending: &Spending, owner: usize, amount: u64) {
+    let reservation = Reservation::make(spending, key(owner), 50, u64::MAX);
     reservation.expect("a reservation").settle(amount);
 }
 
-fn total(ledger: &Ledger) -> Amounts {
-    let accounts = ledger.accounts();
+fn total(spending: &Spending) -> Amounts {
+    let accounts = spending.all();
     accounts
         .iter()
         .fold(Amounts::default(), |sum, account| sum.plus(account.total()))
@@ -46,20 +47,27 @@ fn spent(used: u64) -> Amounts {
 }
 
 struct TestNode {
-    ledger: Arc<Ledger>,
-    sync: LedgerSync,
-    file: LedgerFile,
+    spending: Arc<Spending>,
+    sync: AccountSync<BudgetKey>,
+    book: Book,
 }
 
-fn start(path: &Path) -> TestNode {
-    let ledger = Arc::new(Ledger::default());
-    let file = LedgerFile::open(path.to_owned(), Arc::clone(&ledger), |path, bytes| {
-        fs::write(path, bytes)
-    });
+impl TestNode {
+    fn save(&self) {
+        self.spending.save(&self.book).expect("room in memory");
+    }
+}
+
+fn start(disk: &Arc<MemoryStorage>) -> TestNode {
+    let (spending, book) = (
+        Arc::new(Spending::default()),
+        Book::open(disk.clone(), 1).expect("a book"),
+    );
+    spending.attach(&book).expect("readable rows");
     TestNode {
-        sync: LedgerSync::new(Arc::clone(&ledger)),
-        file: file.expect("a file"),
-        ledger,
+        sync: AccountSync::new(Arc::clone(&spending)),
+        book,
+        spending,
     }
 }
 
@@ -72,16 +80,16 @@ fn call(nodes: &mut [TestNode], from: usize, to: usize, now: Instant, loses_repl
     let Some(call) = nodes[from].sync.call_for(to as u64, now) else {
         return false;
     };
-    let reply = LedgerSync::respond(&nodes[to].ledger, &call).filter(|_| !loses_reply);
+    let reply = AccountSync::respond(&nodes[to].spending, &call).filter(|_| !loses_reply);
     nodes[from].sync.replied(to as u64, reply.as_deref(), now)
 }
 
 #[test]
 fn calls_at_the_same_time_exceed_a_limit_by_less_than_one() {
-    let ledger = Ledger::default();
+    let spending = Spending::default();
     let reserve = || {
         (0..100)
-            .filter_map(|_| ledger.reserve(key(0), 30, 1_000).ok())
+            .filter_map(|_| Reservation::make(&spending, key(0), 30, 1_000).ok())
             .collect::<Vec<_>>()
     };
     let open: Vec<_> = thread::scope(|scope| {
@@ -95,33 +103,35 @@ fn calls_at_the_same_time_exceed_a_limit_by_less_than_one() {
         used: 1_020,
         reserved: 1_020,
     };
-    assert_eq!(ledger.reserve(key(0), 1, 1_000).err(), Some(Denial::UsedUp(all)));
+    assert_eq!(
+        Reservation::make(&spending, key(0), 1, 1_000).err(),
+        Some(Denial::UsedUp(all))
+    );
     open.into_iter()
         .take(10)
         .for_each(|reservation| reservation.settle(7));
-    assert_eq!(total(&ledger), spent(70));
+    assert_eq!(total(&spending), spent(70));
 }
 
 #[test]
 fn lost_replies_and_restarts_neither_lose_nor_repeat_what_was_saved() {
     for seed in 0..20 {
-        let (directory, mut random) = (tempfile::tempdir().unwrap(), StdRng::seed_from_u64(seed));
-        let paths = [0, 1, 2].map(|node| directory.path().join(node.to_string()));
-        let (mut nodes, mut now, mut expected) =
-            (paths.each_ref().map(|path| start(path)), Instant::now(), 0);
+        let mut random = StdRng::seed_from_u64(seed);
+        let disks = [(); 3].map(|()| Arc::default());
+        let (mut nodes, mut now, mut expected) = (disks.each_ref().map(start), Instant::now(), 0);
         for _ in 0..300 {
             now += Duration::from_millis(100);
             let (node, step) = (random.random_range(0..3), random.random_range(1..3));
             match random.random_range(0..10) {
                 0..4 => {
-                    spend(&nodes[node].ledger, random.random_range(0..5), 3);
-                    nodes[node].file.save(false).unwrap();
+                    spend(&nodes[node].spending, random.random_range(0..5), 3);
+                    nodes[node].save();
                     expected += 3;
                 }
-                4 => nodes[node] = start(&paths[node]),
+                4 => nodes[node] = start(&disks[node]),
                 _ => _ = call(&mut nodes, node, (node + step) % 3, now, random.random_bool(0.3)),
             }
-            assert!(total(&nodes[node].ledger).used <= expected, "{seed}");
+            assert!(total(&nodes[node].spending).used <= expected, "{seed}");
         }
         // The last node acts as an edge node: it makes calls but never receives any.
         for (from, to) in [(2, 0), (1, 0)].repeat(3) {
@@ -129,7 +139,7 @@ fn lost_replies_and_restarts_neither_lose_nor_repeat_what_was_saved() {
             call(&mut nodes, from, to, now, false);
         }
         assert_eq!(
-            nodes.each_ref().map(|node| total(&node.ledger)),
+            nodes.each_ref().map(|node| total(&node.spending)),
             [spent(expected); 3],
             "{seed}"
         );
@@ -138,41 +148,39 @@ fn lost_replies_and_restarts_neither_lose_nor_repeat_what_was_saved() {
 
 #[test]
 fn a_new_node_is_synchronized_when_it_has_all_and_no_longer_after_silence() {
-    let (directory, now) = (tempfile::tempdir().unwrap(), Instant::now());
-    let mut nodes = ["a", "b"].map(|name| start(&directory.path().join(name)));
-    (0..=SHARES_MAX).for_each(|owner| spend(&nodes[0].ledger, owner, 1));
+    let now = Instant::now();
+    let mut nodes = [(); 2].map(|()| start(&Arc::default()));
+    (0..=SHARES_MAX).for_each(|owner| spend(&nodes[0].spending, owner, 1));
     let is_synchronized = |node: &mut TestNode, after_s| {
         node.sync.round(&[0], now + Duration::from_secs(after_s));
-        node.ledger.is_synchronized()
+        node.spending.is_synchronized()
     };
     assert!(call(&mut nodes, 1, 0, now, false));
     assert!(!is_synchronized(&mut nodes[1], 0));
     while call(&mut nodes, 1, 0, now, false) {}
-    assert_eq!(total(&nodes[1].ledger), spent(SHARES_MAX as u64 + 1));
+    assert_eq!(total(&nodes[1].spending), spent(SHARES_MAX as u64 + 1));
     assert!(is_synchronized(&mut nodes[1], 3) && !is_synchronized(&mut nodes[1], 4));
 }
 
 #[test]
 fn a_message_has_the_bytes_of_version_one() {
-    let ledger = Ledger::default();
+    let spending = Spending::default();
     let call = [&[1][..], &[0; 17]].concat();
-    let reply = [&[1][..], &ledger.process.to_le_bytes(), &[0; 9]].concat();
-    assert_eq!(LedgerSync::respond(&ledger, &call), Some(reply));
+    let reply = [&[1][..], &spending.process.to_le_bytes(), &[0; 9]].concat();
+    assert_eq!(AccountSync::respond(&spending, &call), Some(reply));
     for wrong in [&[][..], &call[..17], &[2; 18], &[1; 19]] {
-        assert_eq!(LedgerSync::respond(&ledger, wrong), None);
+        assert_eq!(AccountSync::respond(&spending, wrong), None);
     }
 }
 
 #[test]
 fn a_file_that_is_cut_or_damaged_keeps_its_other_blocks() {
-    let directory = tempfile::tempdir().unwrap();
-    let path = directory.path().join("budgets");
-    let mut node = start(&path);
+    let mut whole = released_file::write(&Spending::default());
     for (owner, amount) in [(0, 1), (1, 10), (2, 100)] {
-        spend(&node.ledger, owner, amount);
-        node.file.save(true).unwrap();
+        let spending = Spending::default();
+        spend(&spending, owner, amount);
+        whole.extend(&released_file::write(&spending)[16..]);
     }
-    let whole = fs::read(&path).unwrap();
     assert_eq!(
         (&whole[..20], whole.len()),
         (&b"troop budgets 1\n\x3e\0\0\0"[..], 16 + 3 * 74)
@@ -184,49 +192,60 @@ fn a_file_that_is_cut_or_damaged_keeps_its_other_blocks() {
         (&whole[..whole.len() - 1], 11),
         (&damaged[..], 101),
     ] {
-        fs::write(&path, bytes).unwrap();
-        let mut node = start(&path);
-        spend(&node.ledger, 0, 1_000);
-        node.file.save(true).unwrap();
-        assert_eq!(total(&start(&path).ledger), spent(1_000 + expected));
+        let disk = Arc::default();
+        let node = start(&disk);
+        assert_eq!(
+            released_file::read(bytes, &node.spending) == Some(0),
+            expected == 111
+        );
+        spend(&node.spending, 0, 1_000);
+        node.save();
+        let restarted = start(&disk).spending;
+        assert_eq!(total(&restarted), spent(1_000 + expected));
+        released_file::read(bytes, &restarted).unwrap();
+        assert_eq!(total(&restarted), spent(1_000 + expected));
     }
-    fs::write(&path, "troop budgets 2\n").unwrap();
-    assert!(LedgerFile::open(path, Arc::default(), |_, _| Ok(())).is_err());
+    assert_eq!(
+        released_file::read(b"troop budgets 2\n", &Spending::default()),
+        None
+    );
 }
 
 #[test]
-fn a_file_does_not_grow_without_end_and_drops_old_periods() {
-    let directory = tempfile::tempdir().unwrap();
-    let path = directory.path().join("budgets");
-    let mut node = start(&path);
+fn the_stored_spending_does_not_grow_without_end_and_drops_old_periods() {
+    let disk = Arc::default();
+    let node = start(&disk);
     for _ in 0..100 {
-        (0..300).for_each(|owner| spend(&node.ledger, owner, 1));
-        node.file.save(false).unwrap();
+        (0..300).for_each(|owner| spend(&node.spending, owner, 1));
+        node.save();
     }
-    assert!(fs::metadata(&path).unwrap().len() < 1_100_000);
+    assert!(disk.bytes(vec![0]..vec![255]) < 50_000);
     for (ended_ago_s, amount) in [(3_600, 5), (86_401, 70)] {
         let ends_s = now_s() - ended_ago_s;
-        let day = AccountKey {
+        let day = BudgetKey {
             starts_s: ends_s - 86_400,
             ends_s,
             ..key(0)
         };
-        node.ledger.reserve(day, 1, 100).unwrap().settle(amount);
+        Reservation::make(&node.spending, day, 1, 100)
+            .unwrap()
+            .settle(amount);
     }
-    node.file.save(true).unwrap();
-    assert_eq!(total(&start(&path).ledger), spent(30_005));
+    node.save();
+    assert_eq!(total(&start(&disk).spending), spent(30_005));
 }
 
 #[test]
 fn a_budget_that_fills_the_ledger_is_named_and_leaves_room_for_others() {
-    let mut ledger = Ledger::default();
-    ledger.accounts_max = 100;
+    let spending = Spending::default();
+    spending.set_accounts_max(100);
     let admitted = |budget: &str| {
-        let keys = (0..1_000).map(|owner| AccountKey {
+        let keys = (0..1_000).map(|owner| BudgetKey {
             budget: budget.to_owned(),
             ..key(owner)
         });
-        keys.flat_map(|key| ledger.reserve(key, 1, 10)).count()
+        keys.flat_map(|key| Reservation::make(&spending, key, 1, 10))
+            .count()
     };
     assert_eq!(["flooded", "other", "flooded"].map(admitted), [100, 20, 100]);
     let (incidents, named) = (
@@ -242,34 +261,34 @@ fn a_budget_that_fills_the_ledger_is_named_and_leaves_room_for_others() {
 #[test]
 fn fifty_edges_admit_at_most_one_call_more_than_the_budget() {
     let start = || {
-        let ledger = Arc::new(Ledger::default());
-        (Arc::clone(&ledger), LedgerSync::new(ledger))
+        let spending = Arc::new(Spending::default());
+        (Arc::clone(&spending), AccountSync::new(spending))
     };
     for seed in 0..5 {
         let (mut random, mut now) = (StdRng::seed_from_u64(seed), Instant::now());
-        let (members, mut edges) = ([(); 3].map(|()| Ledger::default()), [(); 50].map(|()| start()));
+        let (members, mut edges) = ([(); 3].map(|()| Spending::default()), [(); 50].map(|()| start()));
         // The number of rounds depends on the seed, to vary the timing of calls relative to heartbeats.
         for round in 0..100 + seed as usize {
             now += Duration::from_millis(100);
-            for (ledger, sync) in &mut edges {
+            for (spending, sync) in &mut edges {
                 sync.round(&[0, 1, 2], now);
                 for (node, member) in (0..).zip(&members) {
                     let Some(call) = sync.call_for(node, now) else {
                         continue;
                     };
                     if random.random_bool(0.1) {
-                        LedgerSync::respond(member, &call).expect("a reply to the duplicate");
+                        AccountSync::respond(member, &call).expect("a reply to the duplicate");
                     }
-                    let reply = LedgerSync::respond(member, &call).filter(|_| random.random_bool(0.95));
+                    let reply = AccountSync::respond(member, &call).filter(|_| random.random_bool(0.95));
                     sync.replied(node, reply.as_deref(), now);
                 }
-                assert!(total(ledger).used <= 6, "{seed}");
+                assert!(total(spending).used <= 6, "{seed}");
             }
             if let Some(round) = round
                 .checked_sub(2 * seed as usize)
                 .filter(|round| round.is_multiple_of(4))
             {
-                if let Ok(reservation) = edges[round / 4].0.reserve(key(0), 1, 5) {
+                if let Ok(reservation) = Reservation::make(&edges[round / 4].0, key(0), 1, 5) {
                     reservation.settle(1);
                 }
                 edges[(round / 4 + 49) % 50] = start();
@@ -281,19 +300,20 @@ fn fifty_edges_admit_at_most_one_call_more_than_the_budget() {
 
 #[test]
 fn a_correction_reaches_other_nodes_and_outlives_a_restart() {
-    let directory = tempfile::tempdir().unwrap();
-    let paths = ["a", "b"].map(|name| directory.path().join(name));
-    let (mut nodes, now) = (paths.each_ref().map(|path| start(path)), Instant::now());
-    spend(&nodes[1].ledger, 0, 900);
+    let disks = [(); 2].map(|()| Arc::default());
+    let (mut nodes, now) = (disks.each_ref().map(start), Instant::now());
+    spend(&nodes[1].spending, 0, 900);
     call(&mut nodes, 0, 1, now, false);
     for corrected in [100, 100, 500, 20] {
-        nodes[0].ledger.correct(&nodes[0].ledger.accounts()[0], corrected);
+        nodes[0]
+            .spending
+            .correct(&nodes[0].spending.all()[0].key, corrected);
         call(&mut nodes, 0, 1, now, false);
-        assert_eq!(total(&nodes[1].ledger), spent(corrected));
+        assert_eq!(total(&nodes[1].spending), spent(corrected));
     }
-    nodes[1].file.save(false).unwrap();
-    let ledger = start(&paths[1]).ledger;
-    assert_eq!(ledger.accounts()[0].limit(), u64::MAX);
-    assert!(ledger.reserve(key(0), 1, 20).is_err());
-    assert!(ledger.reserve(key(0), 1, 21).is_ok());
+    nodes[1].save();
+    let spending = start(&disks[1]).spending;
+    assert_eq!(spending.all()[0].limit(), u64::MAX);
+    assert!(Reservation::make(&spending, key(0), 1, 20).is_err());
+    assert!(Reservation::make(&spending, key(0), 1, 21).is_ok());
 }

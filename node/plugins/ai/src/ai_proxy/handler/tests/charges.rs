@@ -1,8 +1,9 @@
 //! Tests of the amounts that model calls are charged to a budget.
 
 use super::*;
-use crate::{Ledger, ai_budget::AiBudget, budgets::ledger_sync::LedgerSync};
+use crate::{Spending, ai_budget::AiBudget};
 use std::sync::Arc;
+use troop_ledger::accounts::AccountSync;
 
 const STREAM: &str = r#"{"stream":true,"max_tokens":32000,"messages":[{"role":"user","content":"q"}]}"#;
 
@@ -35,15 +36,15 @@ impl Handler for Budgeted {
 /// Returns the cost of a stream that contains `event`, in millionths of the currency unit, and the result of the
 /// exchange.
 fn charged(provider: &str, route_type: &str, target: &'static str, event: &Value) -> (u64, TestResult) {
-    let ledger = Arc::new(Ledger::default());
-    LedgerSync::new(Arc::clone(&ledger)).round(&[], Instant::now());
+    let spending = Arc::new(Spending::default());
+    AccountSync::new(Arc::clone(&spending)).round(&[], Instant::now());
     let budget =
         json!({"name": "b", "limit": 9, "period": "day", "per": "all", "tokens_count_strategy": "cost"});
     let prices =
         json!({"input_cost": 3, "output_cost": 15, "cache_read_cost": 0.3, "cache_write_cost": 3.75});
     let model = json!({"provider": provider, "name": "m", "options": prices});
     let handler = Budgeted {
-        budget: configured(&AiBudget::with(&ledger), json!({"budgets": [budget]})),
+        budget: configured(&AiBudget::with(&spending), json!({"budgets": [budget]})),
         proxy: configured(&AiProxy, json!({"route_type": route_type, "model": model})),
     };
     let event: &'static str = format!("data: {event}\n\n").leak();
@@ -54,7 +55,7 @@ fn charged(provider: &str, route_type: &str, target: &'static str, event: &Value
     };
     let result = exchange.run(&handler);
     assert_eq!(result.refused(), None);
-    let used = ledger.accounts().iter().map(|account| account.total().used).sum();
+    let used = spending.all().iter().map(|account| account.total().used).sum();
     (used, result)
 }
 
