@@ -27,7 +27,10 @@ use troop_schema::PluginSchema;
 
 pub use ai::{Spending, ai_mcp_proxy::AiMcpProxy, budget_file};
 pub use auth::TokenIssuer;
-pub use shared::limits::{cluster_counters::ClusterCounters, counter_sync};
+pub use shared::limits::{
+    cluster_counters::{ClusterCounters, earlier_releases::EarlierReleases},
+    counter_sync,
+};
 
 /// Returns the schemas that validate writes of plugin instances. For a bundled plugin, the schema also refuses any
 /// configuration for which the plugin's `configure` fails.

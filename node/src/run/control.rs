@@ -24,7 +24,7 @@ use troop_cluster::freshness::FreshnessWatch;
 use troop_gateway::sharing::{cluster_tail, cluster_traffic, request_samples};
 use troop_kubernetes::supervision::Kubernetes;
 use troop_ledger::accounts;
-use troop_plugins::counter_sync;
+use troop_plugins::{EarlierReleases, counter_sync};
 use troop_replica::{Process, Replica};
 use troop_store::Store;
 use troop_telemetry::trace::Spans;
@@ -121,6 +121,15 @@ impl Control<'_> {
         self.exchange(accounts::connect(&mut handlers, plugins.spending.clone()));
         if let Some(open) = self.replica.ledger() {
             open.ledger.connect(&mut handlers);
+            self.exchange(accounts::connect(
+                &mut handlers,
+                open.ledger.quotas().accounts.clone(),
+            ));
+            self.exchange(EarlierReleases::new(
+                plugins.counters.clone(),
+                open.ledger.clone(),
+                cluster.is_edge(),
+            ));
         }
         let (traffic, me) = (gateway.status().traffic, cluster.node_id());
         self.exchange(cluster_traffic::connect(&mut handlers, traffic, me));

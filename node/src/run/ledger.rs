@@ -4,7 +4,7 @@
 use super::installed_plugins::InstalledPlugins;
 use anyhow::{Context, Result};
 use std::{fs, io::ErrorKind, path::Path, sync::Arc};
-use troop_cluster::durable::write_private;
+use troop_cluster::{counter_secret::counter_secret, durable::write_private};
 use troop_ledger::{Ledger, quotas::Quotas};
 use troop_plugins::{Spending, budget_file};
 use troop_replica::{Process, Replica};
@@ -16,6 +16,8 @@ const LEVEL_WITHOUT_FILE: u32 = 8;
 
 pub fn start(process: &Process<'_>, replica: &Replica, plugins: &InstalledPlugins) -> Result<()> {
     let (quotas, spending) = (Arc::<Quotas>::default(), Arc::clone(&plugins.spending));
+    let secret = counter_secret(&replica.cluster).map_err(anyhow::Error::msg)?;
+    plugins.counters.keep_quotas_in(Arc::clone(&quotas), secret);
     let open = replica
         .start_ledger(process, quotas, vec![spending.clone()])?
         .clone();

@@ -1,7 +1,7 @@
 //! Quotas are the counts of rate limits for an hour or longer. They are on disk, and in memory while they are in use.
 
 use crate::{
-    accounts::{Account, AccountKey, Accounts, Column, KeyedShare},
+    accounts::{Account, AccountKey, Accounts, Column, KeyedShare, Table as _},
     calendar::Day,
     codec::{decode, encode},
     key::Kind,
@@ -13,7 +13,7 @@ use std::sync::{
     Arc, Mutex, Weak,
     atomic::{AtomicBool, Ordering::Relaxed},
 };
-use troop_api_types::usage::QuotaCount;
+pub use troop_api_types::usage::QuotaCount;
 
 /// The writer of the share that holds what nodes without a ledger have counted.
 const EARLIER_RELEASES: Writer = Writer {
@@ -113,6 +113,11 @@ impl Quotas {
         self.accounts.mark_needed();
     }
 
+    /// Whether a quota has been configured since this node started.
+    pub fn is_used(&self) -> bool {
+        self.accounts.is_needed()
+    }
+
     /// Returns the configured limits, the newest first.
     pub(crate) fn rules(&self) -> Vec<Arc<Rule>> {
         locked(&self.rules)
@@ -148,8 +153,10 @@ impl Quotas {
             version: count,
             columns: [(Column::Used as u8, count)].into_iter().collect(),
         };
-        self.accounts
-            .merge(counts.map(|(key, count)| (Arc::new(key), share(count))).collect());
+        let shares: Vec<_> = counts.map(|(key, count)| (Arc::new(key), share(count))).collect();
+        // No other ledger may have these shares, so they get accounts even without room. A table of counters is small.
+        shares.iter().for_each(|(key, _)| _ = self.accounts.open(key));
+        self.accounts.merge(shares);
     }
 
     /// Returns what the nodes with a ledger have counted in an account.

@@ -25,11 +25,14 @@ use period::Period;
 use serde::Deserialize;
 use serde_json::Value;
 use siphasher::sip::SipHasher13;
-use std::{borrow::Borrow, fmt, hash::Hasher, io::Write as _, ops::Deref};
+use std::{borrow::Borrow, fmt, hash::Hasher, io::Write as _, ops::Deref, sync::Arc};
+use troop_ledger::quotas::{QuotaCount, Rule};
 use troop_plugin_api::{Edits, Exchange, Misconfigured, Scope};
 use troop_schema::{Field, Hazard, typedef};
 use troop_stdx::Network;
 use uuid::Uuid;
+
+pub use troop_ledger::quotas::Callers;
 
 /// The property of a request that is used as the key of its rate limit counter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,6 +86,23 @@ impl LimitBy {
             Some("path") => LimitBy::Path(path.unwrap_or_default().to_owned()),
             _ => LimitBy::Consumer,
         })
+    }
+
+    /// Returns whether a client could have chosen the key under which this request is counted.
+    pub fn callers(&self, exchange: &Exchange<'_>) -> Callers {
+        let is_known = match self {
+            LimitBy::Address | LimitBy::Header(_) => false,
+            LimitBy::Consumer => exchange.caller().consumer_key().is_some(),
+            LimitBy::Credential => exchange.caller().credential_key().is_some(),
+            LimitBy::Service => exchange.info.service.is_some(),
+            LimitBy::Group(_) => true,
+            LimitBy::Path(path) => is_path(exchange.request.raw_path(), path),
+        };
+        if is_known {
+            Callers::Known
+        } else {
+            Callers::Anybody
+        }
     }
 
     /// Returns the key under which the request is counted. Kong: if the request lacks the configured property, the
@@ -161,9 +181,14 @@ pub struct PeriodLimits {
 }
 
 /// The limits of one plugin instance, with one entry for each configured period.
-pub struct Quota(Vec<Allowance>);
+pub struct Quota {
+    allowances: Vec<Allowance>,
+    /// The ledger's view of the last entries of `allowances`, which are those that it keeps.
+    rules: Vec<Arc<Rule>>,
+}
 
 /// The limit for one period.
+#[derive(Clone)]
 pub struct Allowance {
     pub period: Period,
     pub limit: f64,
@@ -190,24 +215,57 @@ impl Quota {
                 tag: Tag::new(owner.plugin, owner.instance).with_limit(limit, unit),
             })
         };
-        Quota(
-            Period::ALL
-                .into_iter()
-                .zip(limits)
-                .filter_map(allowance)
-                .collect(),
-        )
+        let allowances: Vec<_> = Period::ALL
+            .into_iter()
+            .zip(limits)
+            .filter_map(allowance)
+            .collect();
+        let rules = allowances.iter().cloned().filter_map(|allowance| {
+            let about = QuotaCount {
+                plugin: owner.plugin.to_owned(),
+                plugin_id: owner.instance,
+                counts: if owner.limit.is_empty() {
+                    "requests"
+                } else {
+                    owner.limit
+                }
+                .to_owned(),
+                window: allowance.period.name().to_owned(),
+                limit: allowance.limit,
+                ..QuotaCount::default()
+            };
+            counters.publish(about, move |identifier, now_ms| {
+                let key = Count::of(&allowance, identifier, now_ms / 1_000).key;
+                (key.ends_s, vec![(key, 1.0)])
+            })
+        });
+        Quota {
+            rules: rules.collect(),
+            allowances,
+        }
     }
 
     /// Returns the identifier's counter for the current window of each period.
     pub fn counts<'a>(&'a self, identifier: &[u8], now_s: u64) -> impl Iterator<Item = Count<'a>> {
         let count = move |allowance| Count::of(allowance, identifier, now_s);
-        self.0.iter().map(count)
+        self.allowances.iter().map(count)
+    }
+
+    /// Whether the ledger keeps any of the counts.
+    #[inline]
+    pub fn lasts(&self) -> bool {
+        !self.rules.is_empty()
+    }
+
+    /// Returns the identifier's counters that the ledger keeps.
+    pub fn lasting_keys(&self, identifier: &[u8], now_s: u64) -> impl Iterator<Item = Key> {
+        let lasting = self.allowances.iter().rev().take(self.rules.len());
+        lasting.map(move |allowance| Count::of(allowance, identifier, now_s).key)
     }
 
     /// Returns the limits, ordered from the shortest period to the longest.
     pub fn allowances(&self) -> &[Allowance] {
-        &self.0
+        &self.allowances
     }
 }
 

@@ -15,7 +15,7 @@ use troop_plugin_api::{
 use troop_plugins_shared::{
     config::read_part,
     limits::{
-        admission::CounterSets, identifiers::Identifiers, set_number, window::WindowCount,
+        Callers, admission::CounterSets, identifiers::Identifiers, set_number, window::WindowCount,
         window_counters::WindowCounters, window_fields::RefusalOptions,
     },
     stop::Stop,
@@ -47,6 +47,7 @@ type Selection = Vec<(usize, Vec<u8>)>;
 struct RequestLimits {
     limits: Arc<Limits>,
     selection: Selection,
+    callers: Callers,
 }
 
 /// An admitted model call, with the rules against which its usage will be counted.
@@ -95,6 +96,7 @@ impl TokenLimiter {
         let limits = RequestLimits {
             limits: Arc::clone(&self.limits),
             selection: selection.collect(),
+            callers: self.identifiers.callers(exchange),
         };
         call_limits::add(&mut exchange.shared, Arc::new(limits))?;
         Ok(Action::Continue)
@@ -130,7 +132,7 @@ impl RequestLimits {
         }
         let reading = selection
             .iter()
-            .map(|(at, identifier)| limits.read(&limits.rules[*at], identifier));
+            .map(|(at, identifier)| limits.read(&limits.rules[*at], identifier, self.callers));
         let decided = limits.decide(&join_all(reading).await);
         headers.append(decided.map_err(|reply| Stop::refusal(reply, Reason::RateLimited))?);
         Ok(Box::new(CallPermit {
@@ -156,12 +158,17 @@ impl CallLimit for RequestLimits {
 }
 
 impl Limits {
-    async fn read<'a>(&self, rule: &'a Rule, identifier: &[u8]) -> (&'a Rule, Vec<WindowCount<'a>>) {
+    async fn read<'a>(
+        &self,
+        rule: &'a Rule,
+        identifier: &[u8],
+        callers: Callers,
+    ) -> (&'a Rule, Vec<WindowCount<'a>>) {
         let (now_ms, windows) = (now_ms(), rule.windows.iter());
         let mut counts: Vec<_> = windows
             .map(|(_, window)| window.count(identifier, now_ms))
             .collect();
-        self.counters.read(&mut counts, identifier).await;
+        self.counters.read(&mut counts, identifier, callers).await;
         (rule, counts)
     }
 

@@ -7,6 +7,7 @@
 mod change_log;
 pub mod counter_sender;
 mod counter_update;
+pub mod earlier_releases;
 mod remote_counters;
 
 use super::counters::{Counted, Counters, ROW, SLOTS};
@@ -22,11 +23,16 @@ use std::{
     time::Duration,
 };
 use tokio::sync::Notify;
+use troop_ledger::quotas::Quotas;
 use troop_telemetry::{Exposition, metric};
+use troop_topics::Topic;
 
 /// How often a node sends its counter changes. A shorter interval lets fewer requests exceed a limit, but costs more
 /// messages. At 100 ms, three busy nodes exchange sixty messages per second.
 pub const ROUND: Duration = Duration::from_millis(100);
+
+/// The topic for counter updates from an edge node. The reply carries the counts of the other nodes.
+pub(super) const EDGE_COUNTS: Topic<bytes::Bytes> = Topic::new("edge_counts");
 
 /// This node's view of the rate limit counters of the whole cluster.
 ///
@@ -40,6 +46,10 @@ pub struct ClusterCounters {
     /// zero.
     incarnation: u64,
     secret: u128,
+    /// The accounts for long windows, with the secret under which they are stored. It replaces `secret`.
+    ledger: OnceLock<(Arc<Quotas>, u128)>,
+    /// Whether the first requests have to wait for the counts of nodes without a ledger.
+    awaits_earlier_releases: AtomicBool,
     slots: usize,
     has_cluster: bool,
     counters: OnceLock<Arc<Counters>>,
@@ -78,6 +88,8 @@ impl ClusterCounters {
             node,
             incarnation: rand::random(),
             secret,
+            ledger: OnceLock::new(),
+            awaits_earlier_releases: AtomicBool::new(false),
             slots: SLOTS,
             has_cluster: true,
             counters: OnceLock::new(),
@@ -90,22 +102,34 @@ impl ClusterCounters {
         }
     }
 
+    /// Has the ledger keep the counts for an hour or longer. Call it before any plugin is configured.
+    pub fn keep_quotas_in(&self, quotas: Arc<Quotas>, secret: u128) {
+        assert!(
+            self.counters.get().is_none(),
+            "invariant: the ledger starts before the proxy"
+        );
+        self.ledger.get_or_init(|| (quotas, secret));
+        self.awaits_earlier_releases.store(true, Relaxed);
+    }
+
     /// Returns the counter table. The first call allocates it, which also starts the exchange of updates.
     pub fn counters(&self) -> Arc<Counters> {
         let make = || {
-            let counters = Counters::shared(self.slots, self.secret);
+            let (quotas, secret) = self.ledger.get().cloned().unzip();
+            let counters = Counters::shared(self.slots, secret.unwrap_or(self.secret)).with_quotas(quotas);
             counters.first_sync.set_pending(self.has_cluster);
             Arc::new(counters)
         };
         let counters = Arc::clone(self.counters.get_or_init(make));
-        self.needed.notify_one();
+        self.needed.notify_waiters();
         counters
     }
 
     /// Resolves when the counters are first used.
     pub async fn needed(&self) {
-        while self.counters.get().is_none() {
-            self.needed.notified().await;
+        let notified = self.needed.notified();
+        if self.counters.get().is_none() {
+            notified.await;
         }
     }
 

@@ -1,6 +1,6 @@
 //! Exchanges rate limit counters with the cluster members every 100 ms, starting when a counter is first used.
 
-use super::cluster_counters::{ClusterCounters, counter_sender::CounterSender};
+use super::cluster_counters::{ClusterCounters, EDGE_COUNTS, counter_sender::CounterSender};
 use bytes::Bytes;
 use std::{
     sync::Arc,
@@ -11,8 +11,6 @@ use troop_topics::{Exchange, Failure, Handlers, Topic};
 
 /// The topic for counter updates from a cluster member.
 const COUNTS: Topic<Bytes> = Topic::new("counts");
-/// The topic for counter updates from an edge node. The reply carries the counts of the other nodes.
-const EDGE_COUNTS: Topic<Bytes> = Topic::new("edge_counts");
 
 pub struct Counters {
     counters: Arc<ClusterCounters>,

@@ -2,6 +2,9 @@
 //! The hash of a counter's name selects a row of slots, and overflow rows in case that row is full. A new counter takes
 //! a slot that is free or whose window has ended, so expired counters need no cleanup. Beyond [`CAPACITY`] there may be
 //! no such slot. Then [`eviction`] chooses a counter to replace, whose count restarts from zero.
+//! The table of the policy `cluster` passes windows of an hour or more on to the ledger, see [`lasting`].
+
+mod lasting;
 
 use super::{
     dirty_rows::{DirtyRows, Rows},
@@ -13,11 +16,15 @@ use std::{
     hash::Hasher,
     iter,
     ops::Range,
-    sync::atomic::{
-        AtomicU64,
-        Ordering::{Acquire, Relaxed, Release},
+    sync::{
+        Arc,
+        atomic::{
+            AtomicU64,
+            Ordering::{Acquire, Relaxed, Release},
+        },
     },
 };
+use troop_ledger::quotas::Quotas;
 use troop_stdx::clock::now_s;
 use troop_telemetry::{Exposition, metric};
 
@@ -104,6 +111,7 @@ pub struct Counters {
     /// The rows that have changed on this node. They are tracked only if the table is shared with other nodes.
     changed: Option<DirtyRows>,
     hasher: SipHasher13,
+    quotas: Option<Arc<Quotas>>,
 }
 
 /// One counter in the table. `count` and `others` each pack the end of the window into the upper 32 bits and a count
@@ -207,6 +215,7 @@ impl Counters {
             overflow_ends_s: (0..slots / ROW).map(|_| AtomicU64::new(0)).collect(),
             evicted: AtomicU64::new(0),
             changed: None,
+            quotas: None,
             hasher: SipHasher13::new_with_keys(secret as u64, (secret >> 64) as u64),
         }
     }
@@ -333,6 +342,9 @@ impl Counters {
     }
 
     pub fn read(&self, key: Key) -> u64 {
+        if let Some(account) = self.account(key) {
+            return account.total().used << key.unit;
+        }
         self.find(key)
             .map_or(0, |(_, slot)| key.requests(slot.total(key.ends_s)))
     }
@@ -347,6 +359,9 @@ impl Counters {
 
     /// Adds to a counter and returns the new total.
     pub fn add(&self, key: Key, by: u64) -> u64 {
+        if let Some(account) = self.account(key) {
+            return account.add(key.units(by).into()) << key.unit;
+        }
         let Some((row, slot)) = self.slot(key, None) else {
             return by;
         };
@@ -371,7 +386,9 @@ impl Counters {
     /// Undoes an earlier `add` in the same window.
     pub fn take_back(&self, key: Key, by: u64) {
         let by = key.units(by);
-        if let Some((row, slot)) = self.find(key) {
+        if let Some(account) = self.account(key) {
+            account.take_back(by.into());
+        } else if let Some((row, slot)) = self.find(key) {
             // If the slot belongs to another window by now, there is nothing to subtract.
             let _ = slot.count.fetch_update(Relaxed, Relaxed, |held| {
                 let (ends_s, count) = unpacked(held);

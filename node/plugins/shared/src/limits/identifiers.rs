@@ -2,7 +2,7 @@
 //! `counter_key`.
 //! The client's address replaces any part of the key that a request lacks.
 
-use super::{Clients, Identifier, LimitBy};
+use super::{Callers, Clients, Identifier, LimitBy};
 use crate::config::{read_part, wrong};
 use serde::Deserialize;
 use troop_plugin_api::{Exchange, Misconfigured, PluginError};
@@ -59,6 +59,20 @@ impl Identifiers {
     /// Whether the key needs the consumer's groups, in which case [`Self::find`] must be used instead of [`Self::of`].
     pub fn need_groups(&self) -> bool {
         self.0.iter().any(|part| matches!(part, Part::Group(None)))
+    }
+
+    /// Returns whether a client could have chosen any part of a request's counter key.
+    pub fn callers(&self, exchange: &Exchange<'_>) -> Callers {
+        let of_part = |part: &Part| match part {
+            Part::Basic(by) => by.callers(exchange),
+            Part::Route | Part::Group(Some(_)) => Callers::Known,
+            Part::Username | Part::CustomId | Part::Group(None) => LimitBy::Consumer.callers(exchange),
+        };
+        self.0
+            .iter()
+            .map(of_part)
+            .find(|callers| *callers == Callers::Anybody)
+            .unwrap_or(Callers::Known)
     }
 
     /// Returns the counter key of a request, after looking up the consumer's groups if they are needed.

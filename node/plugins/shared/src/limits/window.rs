@@ -8,7 +8,8 @@ use super::{
     eviction::Tag,
 };
 use siphasher::sip::SipHasher13;
-use std::hash::Hasher;
+use std::{hash::Hasher, sync::Arc};
+use troop_ledger::quotas::Rule;
 
 /// The bit of a counter's name that marks odd-numbered windows. The odd and the even counter are in the same row unless
 /// it is full, so nodes exchange them together.
@@ -47,6 +48,7 @@ pub fn distinct(mut rates: Vec<Rate>) -> Vec<Rate> {
 }
 
 /// A rate, together with the data from which its counters' names are built.
+#[derive(Clone)]
 pub struct Window {
     pub rate: Rate,
     unit: u8,
@@ -55,6 +57,8 @@ pub struct Window {
     name: SipHasher13,
     /// The part of the Redis key that identifies this window. It follows the plugin instance's prefix.
     pub label: String,
+    /// The ledger's view of this window, if it keeps the counts.
+    pub(super) rule: Option<Arc<Rule>>,
 }
 
 impl Window {
@@ -72,6 +76,7 @@ impl Window {
             tag: tag.with_limit(rate.limit, unit),
             name,
             label,
+            rule: None,
         }
     }
 
@@ -120,9 +125,12 @@ pub struct WindowCount<'a> {
 impl WindowCount<'_> {
     /// Returns the remaining quota, which is negative if the limit is exceeded.
     pub fn left(&self) -> f64 {
-        let Rate { limit, size_s, .. } = self.window.rate;
-        let share = 1.0 - self.passed_s / size_s as f64;
-        limit - self.counted as f64 - self.counted_before as f64 * share
+        self.window.rate.limit - self.counted as f64 - self.counted_before as f64 * self.overlap()
+    }
+
+    /// Returns the share of the previous window that still counts.
+    pub(super) fn overlap(&self) -> f64 {
+        1.0 - self.passed_s / self.window.rate.size_s as f64
     }
 
     /// Returns the seconds until the current window ends.

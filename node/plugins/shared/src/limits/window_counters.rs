@@ -16,6 +16,7 @@ use futures_util::future::{join_all, try_join, try_join_all};
 use serde::Deserialize;
 use siphasher::sip::SipHasher13;
 use std::{hash::Hasher, sync::Arc};
+use troop_ledger::quotas::{Callers, QuotaCount};
 use troop_plugin_api::{Misconfigured, Setup};
 use troop_stdx::clock::now_ms;
 use uuid::Uuid;
@@ -27,6 +28,8 @@ pub struct WindowCounters {
     /// The partial hash of the namespace, with which all counter names begin.
     name: SipHasher13,
     tag: Tag,
+    plugin: &'static str,
+    instance: Uuid,
 }
 
 #[derive(Deserialize)]
@@ -42,7 +45,7 @@ impl WindowCounters {
     pub fn configure(
         setup: &Setup<'_>,
         counter_sets: &CounterSets,
-        plugin: &str,
+        plugin: &'static str,
         group: Option<Uuid>,
     ) -> Result<Self, Misconfigured> {
         let options: Options = read_part(setup.config)?;
@@ -73,20 +76,43 @@ impl WindowCounters {
             counters,
             name,
             tag: Tag::new(plugin, setup.id),
+            plugin,
+            instance: setup.id,
         })
     }
 
     /// Returns the window for a rate. `subject` distinguishes the different things that one plugin instance counts.
     pub fn window(&self, subject: &str, rate: Rate) -> Window {
-        Window::new(rate, self.name, subject, self.tag)
+        let mut window = Window::new(rate, self.name, subject, self.tag);
+        let about = QuotaCount {
+            plugin: self.plugin.to_owned(),
+            plugin_id: self.instance,
+            counts: subject.to_owned(),
+            window: rate.window_name(),
+            limit: rate.limit,
+            ..QuotaCount::default()
+        };
+        let copy = window.clone();
+        window.rule = self.counters.publish(about, move |identifier, now_ms| {
+            let count = copy.count(identifier, now_ms);
+            let previous = count.previous.map(|key| (key, count.overlap()));
+            (
+                count.current.window + rate.size_s,
+                previous.into_iter().chain([(count.current, 1.0)]).collect(),
+            )
+        });
+        window
     }
 
-    /// Whether a request has to wait before it can be decided, either for a round trip to Redis or for the first
-    /// synchronization with the cluster.
+    /// Whether a request has to wait before it can be decided, for a round trip to Redis, for the first
+    /// synchronization with the cluster, or for a stored count.
     #[inline]
     pub fn must_wait(&self, counts: &[WindowCount<'_>], now_ms: u64) -> bool {
         let lacks = |redis: &RedisCounts| keys(counts).any(|(_, key)| !redis.has_current_total(key, now_ms));
-        self.redis.as_ref().is_some_and(lacks) || self.counters.first_sync.is_pending()
+        self.redis.as_ref().is_some_and(lacks)
+            || self.counters.first_sync.is_pending()
+            || (counts.iter().any(|count| count.window.rule.is_some())
+                && !keys(counts).all(|(_, key)| self.counters.is_ready(key)))
     }
 
     /// Counts a request and returns whether it is admitted. A refused request is counted only if `counts_refused` is
@@ -108,15 +134,15 @@ impl WindowCounters {
         is_admitted
     }
 
-    /// Like [`Self::admit`], but first waits for Redis or for the first synchronization with the cluster, if that is
-    /// needed.
+    /// Like [`Self::admit`], but first waits for what [`Self::must_wait`] names.
     pub async fn admit_after_sync(
         &self,
         counts: &mut [WindowCount<'_>],
         identifier: &[u8],
+        callers: Callers,
         counts_refused: bool,
     ) -> bool {
-        let is_exact = self.ask(counts, identifier, 1).await;
+        let is_exact = self.ask(counts, identifier, callers, 1).await;
         let Some(redis) = self.redis.as_ref().filter(|_| is_exact) else {
             return self.admit(counts, identifier, counts_refused);
         };
@@ -138,8 +164,8 @@ impl WindowCounters {
 
     /// Reads the counts without adding to them. This is for costs that are known only after the response, and are then
     /// counted with [`Self::add`].
-    pub async fn read(&self, counts: &mut [WindowCount<'_>], identifier: &[u8]) {
-        if self.ask(counts, identifier, 0).await {
+    pub async fn read(&self, counts: &mut [WindowCount<'_>], identifier: &[u8], callers: Callers) {
+        if self.ask(counts, identifier, callers, 0).await {
             self.remember(counts);
         }
         for count in counts {
@@ -179,11 +205,19 @@ impl WindowCounters {
         }
     }
 
-    /// Calls Redis, or waits for the cluster's first synchronization. Returns `true` if Redis has added `amount` and
+    /// Calls Redis, or waits for the cluster's counts. Returns `true` if Redis has added `amount` and
     /// `counts` hold its sums. With `sync_rate`, it only refreshes the cached totals and returns `false`.
-    async fn ask(&self, counts: &mut [WindowCount<'_>], identifier: &[u8], amount: u64) -> bool {
+    async fn ask(
+        &self,
+        counts: &mut [WindowCount<'_>],
+        identifier: &[u8],
+        callers: Callers,
+        amount: u64,
+    ) -> bool {
         let Some(redis) = &self.redis else {
-            self.counters.first_sync.wait().await;
+            self.counters
+                .prepare(keys(counts).map(|(_, key)| key), callers)
+                .await;
             return false;
         };
         let asked = if redis.is_synced() {

@@ -117,6 +117,25 @@ impl Limiter {
         !redis.is_current(self.quota.counts(&identifier, now_ms / 1_000), now_ms)
     }
 
+    /// Whether the counts that the ledger keeps are in memory.
+    #[inline(never)]
+    fn is_ready(&self, exchange: &Exchange<'_>) -> bool {
+        let identifier = self.by.identifier(exchange, self.clients);
+        self.quota
+            .lasting_keys(&identifier, now_s())
+            .all(|key| self.admission.counters.is_ready(key))
+    }
+
+    async fn count_when_ready(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
+        let identifier = self.by.identifier(exchange, self.clients).to_vec();
+        let keys = self.quota.lasting_keys(&identifier, now_s());
+        self.admission
+            .counters
+            .prepare(keys, self.by.callers(exchange))
+            .await;
+        self.count(exchange)
+    }
+
     /// Like [`Self::count`], but with a round trip to Redis.
     async fn count_in(
         &self,
@@ -238,10 +257,11 @@ impl Handler for Limiter {
             Some(redis) if self.must_wait(redis, exchange) => {
                 AccessResult::later(self.count_in(redis, exchange))
             }
-            _ if self.admission.counters.first_sync.is_pending() => AccessResult::later(async move {
-                self.admission.counters.first_sync.wait().await;
-                self.count(exchange)
-            }),
+            _ if self.admission.counters.first_sync.is_pending()
+                || (self.quota.lasts() && !self.is_ready(exchange)) =>
+            {
+                AccessResult::later(self.count_when_ready(exchange))
+            }
             _ => AccessResult::Done(self.count(exchange)),
         }
     }

@@ -123,13 +123,14 @@ impl Limiter {
     /// admitted or finally refused.
     async fn count_waiting(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
         let identifier = self.identifiers.find(exchange).await?;
+        let callers = self.identifiers.callers(exchange);
         if let Some(throttling) = &self.throttling {
             let mut place = None;
             for _ in 0..throttling.retries {
                 let mut counts = self.counts(&identifier, now_ms());
                 if self
                     .counters
-                    .admit_after_sync(&mut counts, &identifier, false)
+                    .admit_after_sync(&mut counts, &identifier, callers, false)
                     .await
                 {
                     return Ok(self.decide(exchange, true, &counts));
@@ -142,9 +143,9 @@ impl Limiter {
             }
         }
         let mut counts = self.counts(&identifier, now_ms());
-        let admitting = self
-            .counters
-            .admit_after_sync(&mut counts, &identifier, self.counts_refused);
+        let admitting =
+            self.counters
+                .admit_after_sync(&mut counts, &identifier, callers, self.counts_refused);
         let is_admitted = admitting.await;
         Ok(self.decide(exchange, is_admitted, &counts))
     }

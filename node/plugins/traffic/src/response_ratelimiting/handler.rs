@@ -130,6 +130,19 @@ impl Limiter {
         Ok(self.decide(exchange, usage))
     }
 
+    async fn check_limits_when_ready(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
+        let identifier = self.by.identifier(exchange, self.clients).to_vec();
+        let keys = self
+            .limits
+            .iter()
+            .flat_map(|limit| limit.quota.lasting_keys(&identifier, now_s()));
+        self.admission
+            .counters
+            .prepare(keys, self.by.callers(exchange))
+            .await;
+        self.check_limits(exchange)
+    }
+
     /// Like [`Self::check_limits`], but reads the counters from Redis.
     async fn check_limits_in(
         &self,
@@ -248,10 +261,11 @@ impl Handler for Limiter {
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
         match &self.admission.redis {
             Some(redis) => AccessResult::later(self.check_limits_in(redis, exchange)),
-            None if self.admission.counters.first_sync.is_pending() => AccessResult::later(async move {
-                self.admission.counters.first_sync.wait().await;
-                self.check_limits(exchange)
-            }),
+            None if self.admission.counters.first_sync.is_pending()
+                || self.limits.iter().any(|limit| limit.quota.lasts()) =>
+            {
+                AccessResult::later(self.check_limits_when_ready(exchange))
+            }
             None => AccessResult::Done(self.check_limits(exchange)),
         }
     }
