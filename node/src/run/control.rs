@@ -24,7 +24,7 @@ use troop_cluster::freshness::FreshnessWatch;
 use troop_gateway::sharing::{cluster_tail, cluster_traffic, request_samples};
 use troop_kubernetes::supervision::Kubernetes;
 use troop_ledger::accounts;
-use troop_plugins::{EarlierReleases, counter_sync};
+use troop_plugins::{EarlierReleases, counter_sync, recall};
 use troop_replica::{Process, Replica};
 use troop_store::Store;
 use troop_telemetry::trace::Spans;
@@ -117,6 +117,11 @@ impl Control<'_> {
     fn share(&self, mut handlers: Handlers) {
         let (cluster, plugins, gateway) = (&self.replica.cluster, self.plugins, &self.proxy.gateway);
         let counters = counter_sync::connect(&mut handlers, plugins.counters.clone(), cluster.is_edge());
+        self.exchange(recall::connect(
+            &mut handlers,
+            plugins.counters.clone(),
+            cluster.is_edge(),
+        ));
         self.exchange(counters);
         self.exchange(accounts::connect(&mut handlers, plugins.spending.clone()));
         if let Some(open) = self.replica.ledger() {

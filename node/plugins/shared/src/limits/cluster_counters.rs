@@ -8,6 +8,7 @@ mod change_log;
 pub mod counter_sender;
 mod counter_update;
 pub mod earlier_releases;
+pub mod recall;
 mod remote_counters;
 
 use super::counters::{Counted, Counters, ROW, SLOTS};
@@ -37,9 +38,8 @@ pub(super) const EDGE_COUNTS: Topic<bytes::Bytes> = Topic::new("edge_counts");
 /// This node's view of the rate limit counters of the whole cluster.
 ///
 /// Updates carry totals, not deltas, so a lost update is repaired by the next update and a duplicate does no harm. A
-/// restarted member receives all totals of the other nodes. It loses its own earlier counts, but the other nodes still
-/// count them against the limit. The caller transports the updates; see
-/// [`CounterSender`](counter_sender::CounterSender).
+/// restarted member receives all totals of the other nodes. It gets its own earlier counts back through [`recall`].
+/// The caller transports the updates; see [`CounterSender`](counter_sender::CounterSender).
 pub struct ClusterCounters {
     node: u64,
     /// A random id for this run of the process. It tells other nodes about a restart, after which the node counts from
@@ -50,6 +50,8 @@ pub struct ClusterCounters {
     ledger: OnceLock<(Arc<Quotas>, u128)>,
     /// Whether the first requests have to wait for the counts of nodes without a ledger.
     awaits_earlier_releases: AtomicBool,
+    /// Whether the first requests have to wait for the counts of processes that have ended.
+    awaits_recall: AtomicBool,
     slots: usize,
     has_cluster: bool,
     counters: OnceLock<Arc<Counters>>,
@@ -90,6 +92,7 @@ impl ClusterCounters {
             secret,
             ledger: OnceLock::new(),
             awaits_earlier_releases: AtomicBool::new(false),
+            awaits_recall: AtomicBool::new(false),
             slots: SLOTS,
             has_cluster: true,
             counters: OnceLock::new(),
@@ -144,11 +147,27 @@ impl ClusterCounters {
     }
 
     fn apply_update(&self, update: &CounterUpdate, now_s: u64) -> Vec<u8> {
+        self.change_remote(update, now_s, |remote, changed| {
+            remote.apply(update, now_s, changed)
+        });
+        Ack {
+            incarnation: self.incarnation,
+        }
+        .to_bytes()
+    }
+
+    /// Lets `change` store the counts of an update. It gets a function that puts a new sum into the table.
+    fn change_remote(
+        &self,
+        update: &CounterUpdate,
+        now_s: u64,
+        change: impl FnOnce(&mut RemoteCounters, &mut dyn FnMut(Counted) -> bool),
+    ) {
         let counters = self.counters();
         let (mut remote_counters, mut change_log) = (lock(&self.remote_counters), lock(&self.change_log));
         let process = (update.from, update.incarnation);
         remote_counters.make_room(process, now_s, |counted| counters.contains(counted.key()));
-        remote_counters.apply(update, now_s, |total| {
+        change(&mut remote_counters, &mut |total| {
             let before = counters.remote_state(total.key());
             let fits = counters.set_remote(total);
             if let Some((row, _)) = counters
@@ -159,10 +178,6 @@ impl ClusterCounters {
             }
             fits
         });
-        Ack {
-            incarnation: self.incarnation,
-        }
-        .to_bytes()
     }
 
     /// Like [`ClusterCounters::receive`], but for an update from an edge node. Edge nodes get no updates pushed to

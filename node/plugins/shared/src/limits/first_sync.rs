@@ -1,7 +1,7 @@
 //! Delays requests after startup until a majority of the members have replied to a counter update. This happens once,
 //! for at most one second.
 //! The replies to an edge node carry the other nodes' counts, without which each new edge node would admit a whole
-//! limit again. A member gets the counts only with each node's next heartbeat, at most about a second later.
+//! limit again. A member also waits for what the other members know of processes that have ended.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering::SeqCst},

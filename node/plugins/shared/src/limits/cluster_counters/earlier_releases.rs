@@ -20,7 +20,7 @@ use troop_stdx::clock::{now_ms, now_s};
 use troop_topics::{Exchange, Failure, Topic};
 
 /// The node id and the incarnation of the edge that stands for all ledgers. No real node has that id.
-pub(super) const LEDGERS: (u64, u64) = (u64::MAX, 1);
+const LEDGERS: (u64, u64) = (u64::MAX, 1);
 
 /// A count does not say how long its window is. One that lasts for longer than this, or until a full hour, may be a quota.
 const SHORT_REST_MAX_S: u64 = 120;

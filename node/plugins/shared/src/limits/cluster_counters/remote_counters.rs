@@ -3,7 +3,7 @@
 //! Counts are kept per process rather than per node, because requests from before a restart still count, and because
 //! cloned nodes share a node id.
 
-use super::counter_update::CounterUpdate;
+use super::counter_update::{self, CounterUpdate};
 use crate::limits::counters::{Counted, SLOTS};
 use std::collections::HashMap;
 
@@ -23,6 +23,9 @@ const ENDED: u64 = 0;
 
 /// Identifies a process by its node id and its incarnation.
 type Process = (u64, u64);
+
+/// A process, and how many of its counts have been read.
+pub(super) type Place = (Process, u64);
 
 #[derive(Default)]
 pub(super) struct RemoteCounters {
@@ -91,6 +94,60 @@ impl RemoteCounters {
             let count = self.sum(counted.name, counted.ends_s);
             if !changed(Counted { count, ..*counted }) {
                 self.ignored += 1;
+            }
+        }
+    }
+
+    /// Returns the next counts of one process for a member that has started. The merged counts of ended processes are left
+    /// out, because another member may still know those processes one by one.
+    pub fn known_from(&self, (first, read): Place) -> Option<CounterUpdate> {
+        let skipped = |process: &Process| if *process == first { read as usize } else { 0 };
+        let unread = self.nodes.iter().filter(|(process, node)| {
+            **process >= first && process.1 != ENDED && node.counts.len() > skipped(process)
+        });
+        let (process, node) = unread.min_by_key(|(process, _)| **process)?;
+        let entries = node
+            .counts
+            .iter()
+            .skip(skipped(process))
+            .take(counter_update::COUNTS_MAX);
+        let counts: Vec<_> = entries
+            .map(|(&name, &Entry { ends_s, count })| Counted { name, ends_s, count })
+            .collect();
+        Some(CounterUpdate {
+            from: process.0,
+            incarnation: process.1,
+            number: (skipped(process) + counts.len()) as u64,
+            counts,
+            position: None,
+        })
+    }
+
+    /// Like [`RemoteCounters::apply`], for what another member knows of a process. This never lowers a count.
+    pub fn recall(&mut self, update: &CounterUpdate, now_s: u64, mut changed: impl FnMut(Counted) -> bool) {
+        let process = (update.from, update.incarnation);
+        let new = || NodeCounters {
+            updated_s: now_s,
+            cleaned_s: now_s,
+            ..NodeCounters::default()
+        };
+        for counted in update
+            .counts
+            .iter()
+            .filter(|count| u64::from(count.ends_s) > now_s)
+        {
+            let known = self
+                .nodes
+                .entry(process)
+                .or_insert_with(new)
+                .counts
+                .get(&counted.name);
+            if known.is_none_or(|known| (known.ends_s, known.count) < (counted.ends_s, counted.count)) {
+                self.write(process, *counted);
+                changed(Counted {
+                    count: self.sum(counted.name, counted.ends_s),
+                    ..*counted
+                });
             }
         }
     }
