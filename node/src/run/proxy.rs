@@ -43,6 +43,7 @@ impl Proxy {
         let spans = exporter.clone().map(|exporter| exporter as Arc<dyn Spans>);
         let mut options =
             part_options::gateway_options(settings, request_logs.line, spans, plugins.node.clone());
+        options.usage = replica.ledger().and_then(|open| open.ledger.intake());
         options.error_pages = error_pages;
         options.endpoints = Arc::clone(replica.cluster.endpoints());
         options.upstream_verification = upstream_verification::read(settings)?;

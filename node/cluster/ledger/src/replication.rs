@@ -37,7 +37,7 @@ const EDGE_HEARTBEAT: Duration = Duration::from_secs(3);
 const HANDOVER_MAX: Duration = Duration::from_secs(3);
 
 /// A worker hands its usage to the ledger within this time.
-const WORKER_DELAY: Duration = Duration::from_millis(700);
+const WORKER_DELAY: Duration = Duration::from_millis(300);
 
 /// A member that lacks more changes than this is still copying the ledger, and not merely a second behind.
 const BEHIND_MAX: u64 = 100_000;

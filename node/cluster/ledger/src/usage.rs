@@ -70,6 +70,11 @@ pub struct Usage([u64; Column::Cost as usize + 1]);
 
 impl Usage {
     #[inline]
+    pub fn get(&self, column: Column) -> u64 {
+        self.0[column as usize]
+    }
+
+    #[inline]
     pub fn add(&mut self, column: Column, count: u64) {
         self.0[column as usize] = self.0[column as usize].saturating_add(count);
     }

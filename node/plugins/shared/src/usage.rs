@@ -1,9 +1,9 @@
-//! Records the token counts, costs and latencies of calls to AI models, for logs and metrics.
+//! Records the token counts, costs and latencies of calls to AI models, for logs, metrics and usage reports.
 
 use crate::log_fields;
 use serde_json::json;
 use std::sync::{Mutex, PoisonError};
-use troop_plugin_api::Shared;
+use troop_plugin_api::{ModelUsage, Shared, keys};
 use uuid::Uuid;
 
 /// The key of the shared value that holds a request's model calls.
@@ -30,6 +30,7 @@ pub fn expect_calls(shared: &mut Shared) {
     log_fields::expect_more(shared);
     if shared.get::<ModelCalls>(NAME).is_none() {
         shared.put(NAME, ModelCalls::default());
+        shared.set(keys::MODEL_USAGE, ModelUsage::default());
     }
 }
 
@@ -61,6 +62,9 @@ pub fn record(shared: &Shared, call: ModelCall, instance: Option<(&str, Uuid)>) 
         });
         log_fields::set_late(shared, &format!("ai.{part}.meta"), meta);
         log_fields::set_late(shared, &format!("ai.{part}.usage"), usage);
+    }
+    if let Some(usage) = shared.value(keys::MODEL_USAGE) {
+        usage.add(call.prompt_tokens, call.completion_tokens, call.cost);
     }
     if let Some(ModelCalls(calls)) = shared.get(NAME) {
         calls.lock().unwrap_or_else(PoisonError::into_inner).push(call);

@@ -50,6 +50,8 @@ pub struct GatewayOptions {
     pub samples_requests: bool,
     /// Whether traffic reports and `tail` have the addresses of clients.
     pub counts_clients: bool,
+    /// Where workers put the usage of consumers and services. Without it, they count none.
+    pub usage: Option<Arc<troop_ledger::usage::Intake>>,
     /// The charset that is added to the `Content-Type` of text responses that specify none.
     pub charset: Charset,
     /// The settings for response compression, or `None` if compression is off.
@@ -362,6 +364,7 @@ impl Default for GatewayOptions {
             allows_debug_header: false,
             samples_requests: true,
             counts_clients: true,
+            usage: None,
             charset: Charset::Utf8,
             compression: None,
             error_pages: ErrorPages::default(),

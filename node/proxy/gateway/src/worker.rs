@@ -42,7 +42,7 @@ pub(crate) fn run(
         .build()?;
     troop_stdx::descriptors::limit_thread(parts.options.limits.descriptor_ceiling);
     let local = tokio::task::LocalSet::new();
-    let cut = local.block_on(&runtime, async move {
+    let (cut, worker) = local.block_on(&runtime, async move {
         let watched = watchdog.watch();
         let latest_plugins = plugins.clone();
         let started = start_new(&mut plugins, &Arc::default());
@@ -100,9 +100,11 @@ pub(crate) fn run(
         worker.end_connections().await;
         let plugins = Arc::clone(&latest_plugins.borrow());
         join_all(plugins.iter().map(|plugin| plugin.stop_worker())).await;
-        Ok::<_, std::io::Error>(cut)
+        Ok::<_, std::io::Error>((cut, worker))
     })?;
     drop(local);
+    worker.traffic.finish();
+    drop(worker);
     runtime.shutdown_background();
     Ok(cut)
 }

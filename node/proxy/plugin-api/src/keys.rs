@@ -5,6 +5,7 @@ use crate::{
     consumer_groups::ConsumerGroups,
     edit::Edits,
     identity::{Groups, Identity},
+    model_usage::ModelUsage,
     refused::Refused,
     script_value::ScriptValue,
     upstream_failure::BodyCheck,
@@ -99,6 +100,8 @@ pub const BODY_CHECK: Key<BodyCheck> = Key::new("body check");
 /// an expired token with a valid signature. Traffic reports and `troop tail` then attribute the request to that
 /// consumer.
 pub const REFUSED_CONSUMER: Key<Uuid> = Key::new("refused consumer");
+/// The tokens and the cost that the gateway adds to the usage of the request's consumer and service.
+pub const MODEL_USAGE: Key<ModelUsage> = Key::new("model usage");
 /// The identities that later handlers have replaced or cleared.
 pub(crate) const EARLIER_IDENTITIES: Key<Vec<Identity>> = Key::new("earlier identities");
 pub(crate) const CONSUMER_GROUPS: Key<Arc<ConsumerGroups>> = Key::new("consumer groups");

@@ -29,6 +29,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use troop_api_types::signals::Signal;
 use troop_balancer::ActiveRequest;
 use troop_http::{ConnectionState, ConnectionTimer, MemorySource};
+use troop_ledger::usage::Column;
 use troop_runtime::{PlainTcp, splice};
 use troop_traffic::{Cause, ErrorKind};
 
@@ -105,6 +106,9 @@ impl Drop for TunneledExchange<'_> {
             .take()
             .unwrap_or_else(|| Outcome::of_timer(&self.client.timer));
         let outcome = self.client.end_exchange(outcome);
+        let (worker, exchange) = (&self.client.worker, &self.client.exchange);
+        exchange.add_usage(worker, Column::BytesReceived, self.record.from_client.get());
+        exchange.add_usage(worker, Column::BytesSent, self.record.from_upstream.get());
         if let Some(mut exchange_log) = self.exchange_log.take() {
             exchange_log.request_body_bytes += self.record.from_client.get();
             exchange_log.finish(&self.client.worker, self.record.from_upstream.get(), &outcome);

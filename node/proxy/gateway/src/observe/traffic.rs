@@ -4,3 +4,4 @@
 pub(crate) mod collector;
 pub(crate) mod probes;
 pub(crate) mod table;
+pub(crate) mod usage;

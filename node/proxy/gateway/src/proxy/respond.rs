@@ -693,6 +693,7 @@ impl RequestState<'_> {
             request_edits: std::mem::take(&mut self.edits.headers),
             hidden: self.shared.hidden().to_vec(),
             log_phase: logs.then(|| LogPhase {
+                subject: self.client.exchange.subject.get(),
                 shared: std::mem::take(&mut self.shared),
                 response: if self.chain.logs_details {
                     parts.headers.clone()

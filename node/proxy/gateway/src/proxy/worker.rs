@@ -7,7 +7,10 @@ use crate::{
         access_log::loggers::AccessLoggers,
         metrics::WorkerMetrics,
         tail::Tail,
-        traffic::table::{TallySender, TrafficTable},
+        traffic::{
+            table::{TallySender, TrafficTable},
+            usage::UsageTable,
+        },
     },
     options::{CurrentOptions, GatewayOptions},
     protections::{
@@ -104,6 +107,7 @@ pub(crate) struct Worker {
     pub request_ids: RequestIdGenerator,
     pub metrics: Arc<WorkerMetrics>,
     pub traffic: TrafficTable,
+    pub usage: Option<Rc<UsageTable>>,
     /// The default upstream TLS settings. They apply when a plugin switches a service without TLS settings to TLS.
     pub default_tls: Arc<DefaultTls>,
     pub admission: Admission,
@@ -164,6 +168,9 @@ impl Deref for ConfigHandle {
 
 impl Worker {
     pub fn new(parts: WorkerParts) -> Rc<Self> {
+        // The worker for test requests sends no tallies, and its requests are nobody's usage.
+        let intake = parts.options.usage.clone().filter(|_| parts.tallies.is_some());
+        let usage = intake.map(|intake| Rc::new(UsageTable::new(intake)));
         let token = &parts.options.token;
         let mut latest = Cache::new(parts.config);
         let current = Rc::new(ConfigHandle(Arc::clone(latest.load())));
@@ -186,7 +193,8 @@ impl Worker {
             deletions: parts.deletions,
             request_ids: RequestIdGenerator::new(parts.seed),
             metrics: parts.metrics,
-            traffic: TrafficTable::new(parts.tallies),
+            traffic: TrafficTable::new(parts.tallies).with_usage(usage.clone()),
+            usage,
             default_tls: parts.default_tls,
             timers: Timers::default(),
             sampler: Sampler::new(parts.recent_requests, Instant::now()),

@@ -2,10 +2,12 @@
 //! the last flush, so its size does not depend on the configuration. Each tally also counts clients and consumers. A
 //! full table is flushed to the collector early.
 
+use super::usage::UsageTable;
 use foldhash::HashMap;
 use std::{
     cell::RefCell,
     net::{IpAddr, SocketAddr},
+    rc::Rc,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -51,6 +53,7 @@ struct Table {
     consumers: HashMap<(u16, u128), CallerCounts>,
     ticks: u8,
     sender: Option<TallySender>,
+    usage: Option<Rc<UsageTable>>,
 }
 
 impl TrafficTable {
@@ -64,7 +67,14 @@ impl TrafficTable {
             consumers: HashMap::default(),
             ticks: 0,
             sender,
+            usage: None,
         }))
+    }
+
+    /// Makes the table also count the traffic of each service for the ledger, and drive the ticks of `usage`.
+    pub fn with_usage(mut self, usage: Option<Rc<UsageTable>>) -> Self {
+        self.0.get_mut().usage = usage;
+        self
     }
 
     #[inline]
@@ -123,6 +133,14 @@ impl TrafficTable {
         if table.ticks == 0 && !table.tallies.is_empty() {
             table.flush();
         }
+        table.usage.iter().for_each(|usage| usage.offer());
+    }
+
+    /// Hands over the last counts, after all connections of the worker have ended.
+    pub fn finish(&self) {
+        let mut table = self.0.borrow_mut();
+        table.flush();
+        table.usage.iter().for_each(|usage| usage.finish());
     }
 }
 
@@ -170,6 +188,7 @@ impl Table {
         let next = Vec::with_capacity(self.tallies.len());
         let batch = std::mem::replace(&mut self.tallies, next);
         self.slots.fill(FREE);
+        self.usage.iter().for_each(|usage| usage.count_traffic(&batch));
         if let Some(sender) = &self.sender
             && sender.batches.try_send(batch).is_err()
         {

@@ -5,6 +5,7 @@ use crate::proxy::worker::Worker;
 use std::{cell::Cell, net::SocketAddr};
 use troop_api_types::signals::Signal;
 use troop_http::{ConnectionState, ConnectionTimer, RequestId};
+use troop_ledger::usage::{Column, Subject};
 use troop_traffic::{Cause, ErrorKind, Routing};
 
 pub(crate) enum Outcome {
@@ -35,6 +36,10 @@ pub(crate) struct OpenExchange {
     pub begun: Cell<Option<Begun>>,
     /// Whether this is a gRPC call with a deadline.
     pub has_deadline: Cell<bool>,
+    /// Whose usage the exchange is, if it is counted.
+    pub subject: Cell<Option<Subject>>,
+    /// Whether the usage has counted the exchange as a success so far.
+    pub is_success: Cell<bool>,
     error: Cell<Option<Box<LateError>>>,
 }
 
@@ -81,6 +86,13 @@ impl OpenExchange {
             .set(first.or_else(|| Some(Box::new(LateError { kind, signal }))));
     }
 
+    #[inline]
+    pub fn add_usage(&self, worker: &Worker, column: Column, count: u64) {
+        if let Some((usage, subject)) = worker.usage.as_ref().zip(self.subject.get()) {
+            usage.add(subject, column, count);
+        }
+    }
+
     /// Ends the exchange, and counts it if it has failed. Its outcome is `otherwise` unless [`fail`](Self::fail) was called.
     #[inline]
     pub fn end(&self, worker: &Worker, timer: &ConnectionTimer, otherwise: Outcome) -> Outcome {
@@ -89,6 +101,8 @@ impl OpenExchange {
             && let Some(Begun { id, backend }) = self.begun.take()
         {
             error.count(worker, &timer.request.routing(), backend, Some(id));
+            let has_failed = error.kind.is_server_error() && self.is_success.take();
+            self.add_usage(worker, Column::Failed, has_failed.into());
         }
         outcome
     }

@@ -12,6 +12,7 @@ use std::{
 };
 use troop_api_types::signals::Signal;
 use troop_http::{ClientRequest, KnownHeader};
+use troop_ledger::usage::{Column, Subject};
 use troop_plugin_api::keys;
 use troop_traffic::{CallerCounts, Cause, ErrorKind, Tally, latency};
 use uuid::Uuid;
@@ -40,6 +41,28 @@ impl RequestState<'_> {
             |tally| tally.count_response(class),
             CallerCounts::count_success,
         );
+        self.count_usage(self.consumer(), None);
+    }
+
+    /// Counts a request that has a route for the ledger. `error` is the column of its outcome, unless it has succeeded.
+    #[inline]
+    fn count_usage(&self, consumer: Option<Uuid>, error: Option<Column>) {
+        let (worker, exchange) = (&self.client.worker, &self.client.exchange);
+        let Some(usage) = worker.usage.as_ref().filter(|_| !self.routing.route.is_nil()) else {
+            return exchange.subject.set(None);
+        };
+        let subject = Subject {
+            consumer: consumer.unwrap_or_default(),
+            service: self.routing.service,
+        };
+        exchange.subject.set(Some(subject));
+        exchange.is_success.set(error.is_none());
+        let service_name = || worker.config().service(subject.service)?.name.clone();
+        usage.count_request(subject, self.identity.as_ref(), self.received, service_name);
+        usage.count_model_calls(subject, &self.shared);
+        if let Some(column) = error {
+            usage.add(subject, column, 1);
+        }
     }
 
     #[inline]
@@ -152,6 +175,13 @@ impl RequestState<'_> {
             .as_deref()
             .filter(|error| error.is_refusal())
             .unwrap_or(kind);
+        let error = match of_caller.status {
+            _ if of_caller.is_refusal() => Some(Column::Refused),
+            ..400 => None,
+            400..500 => Some(Column::ClientErrors),
+            _ => Some(Column::Failed),
+        };
+        self.count_usage(self.consumer_or_refused(), error);
         let callers = self.callers(self.consumer_or_refused());
         worker
             .traffic

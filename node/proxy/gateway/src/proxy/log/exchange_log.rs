@@ -15,6 +15,7 @@ use std::{rc::Rc, sync::Arc, time::Instant};
 use troop_api_types::tail::{OfferedRequest, TailedRequest};
 use troop_compiled::Route;
 use troop_http::{ClientRequest, HeaderTable, KnownHeader, RequestId};
+use troop_ledger::usage::Subject;
 use troop_plugin_api::{
     Attempt, Edits, Head, Identity, LogRecord, Matched, Phases, Scheme, Shared, Source, Timing,
 };
@@ -67,6 +68,8 @@ pub(crate) struct Tailed {
 
 /// The data that only plugins in the `log` phase read.
 pub(crate) struct LogPhase {
+    /// Whose usage the exchange is, if it is counted.
+    pub subject: Option<Subject>,
     pub shared: Shared,
     pub response: HeaderTable,
     pub upstream_target: Option<String>,
@@ -130,6 +133,9 @@ impl ExchangeLog {
         }
         if let Some(log_phase) = &self.log_phase {
             self.run_log_plugins(log_phase, sent);
+            if let Some((usage, subject)) = worker.usage.as_ref().zip(log_phase.subject) {
+                usage.count_model_calls(subject, &log_phase.shared);
+            }
         }
         if let (Some(exchange_trace), Some(tracing)) = (&self.exchange_trace, &worker.options.tracing) {
             exchange_trace.export_spans(tracing, self, worker);

@@ -27,6 +27,7 @@ use std::{
 use tokio::{net::TcpStream, time::Sleep};
 use troop_api_types::signals::Signal;
 use troop_http::{Compressor, ConnectionState, MemorySource as _, Spool, Trailers};
+use troop_ledger::usage::Column;
 
 pub(crate) enum ResponseSource {
     Memory(Bytes),
@@ -523,6 +524,9 @@ impl Drop for ResponseBody {
         } else {
             self.unfinished()
         });
+        self.client
+            .exchange
+            .add_usage(&self.client.worker, Column::BytesSent, self.sent);
         self.client.response_ended();
         if let Some(exchange_log) = self.exchange_log.take() {
             exchange_log.finish(&self.client.worker, self.sent, &outcome);
