@@ -236,7 +236,8 @@ fn a_change_separates_the_counts_and_a_retried_attempt_counts_for_its_target_onl
     );
 
     for (query, status, message) in [
-        ("services?window=3601", 400, "window: expected 1 to 3600"),
+        ("routes?window=3601", 400, "window: expected 1 to 3600"),
+        ("services?window=2592001", 400, "window: expected 1 to 2592000"),
         (
             "services?window=3600&step=10",
             400,

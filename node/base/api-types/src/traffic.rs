@@ -183,7 +183,7 @@ impl TrafficRow {
 #[serde(default)]
 pub struct TrafficEntity {
     pub id: Uuid,
-    /// The entity's name, or `None` if it has no name or was deleted.
+    /// The entity's name, or `None` if it has none. Only the ledger remembers the name of a deleted entity.
     pub name: Option<String>,
 }
 

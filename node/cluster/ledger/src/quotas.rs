@@ -88,8 +88,42 @@ pub struct CallerWindow {
     pub accounts: Vec<(QuotaKey, f64)>,
 }
 
+/// A caller as an operator names it.
+#[derive(Clone)]
+pub enum Identifier {
+    Text(String),
+    Consumer {
+        id: String,
+        username: Option<String>,
+        custom_id: Option<String>,
+    },
+}
+
+impl Identifier {
+    /// Returns the text by which a limit with this `counter_key` counts the caller.
+    pub fn text(&self, counter_key: Option<&str>) -> &[u8] {
+        let text = match (self, counter_key) {
+            (
+                Identifier::Consumer {
+                    username: Some(text), ..
+                },
+                Some("consumer.username"),
+            )
+            | (
+                Identifier::Consumer {
+                    custom_id: Some(text),
+                    ..
+                },
+                Some("consumer.custom_id"),
+            )
+            | (Identifier::Consumer { id: text, .. } | Identifier::Text(text), _) => text,
+        };
+        text.as_bytes()
+    }
+}
+
 /// A configured limit. It returns the window of the caller with a given identifier, at a time in milliseconds.
-pub type Rule = dyn Fn(&[u8], u64) -> CallerWindow + Send + Sync;
+pub type Rule = dyn Fn(&Identifier, u64) -> CallerWindow + Send + Sync;
 
 #[derive(Default)]
 pub struct Quotas {

@@ -31,6 +31,7 @@ mod lua_plugins;
 mod members;
 pub(crate) mod metrics;
 mod plugins;
+mod quotas;
 mod rollback;
 mod root;
 mod route_access;
@@ -44,6 +45,7 @@ mod targets;
 mod traffic;
 mod traffic_reports;
 mod troop;
+mod usage;
 
 use crate::endpoint::Operation;
 use row::EndpointDef;
@@ -81,6 +83,7 @@ pub(crate) fn table() -> impl Iterator<Item = &'static EndpointDef> {
         members::ENDPOINTS,
         metrics::ENDPOINTS,
         plugins::ENDPOINTS,
+        quotas::ENDPOINTS,
         rollback::ENDPOINTS,
         root::ENDPOINTS,
         route_access::ENDPOINTS,
@@ -94,6 +97,7 @@ pub(crate) fn table() -> impl Iterator<Item = &'static EndpointDef> {
         traffic::ENDPOINTS,
         traffic_reports::ENDPOINTS,
         troop::ENDPOINTS,
+        usage::ENDPOINTS,
     ];
     lists.into_iter().flatten()
 }

@@ -246,6 +246,10 @@ impl ClusterControl for AdminCluster {
         self.backups.clone()
     }
 
+    fn ledger(&self) -> Option<Arc<Ledger>> {
+        self.ledger.clone()
+    }
+
     fn stop(&self) {
         self.shutdown.drain("stop requested");
     }

@@ -235,7 +235,7 @@ impl Quota {
                 ..QuotaCount::default()
             };
             counters.publish(about, move |identifier, now_ms| {
-                let key = Count::of(&allowance, identifier, now_ms / 1_000).key;
+                let key = Count::of(&allowance, identifier.text(None), now_ms / 1_000).key;
                 (key.ends_s, vec![(key, 1.0)])
             })
         });

@@ -1,7 +1,7 @@
 //! `GET /troop/traffic/services`, `/routes`, `/targets`, `/consumers` and `/clients`: cluster-wide request statistics
-//! for up to the last hour. A role that is limited to some entities sees only the traffic of its services. These
-//! endpoints need no quorum unless the query names an entity, because traffic data matters most when something is
-//! broken.
+//! for up to the last hour, and by service for up to 30 days. A role that is limited to some entities sees only the traffic
+//! of its services. These endpoints need no quorum unless the query names an entity, because traffic data matters most
+//! when something is broken.
 
 use crate::{
     access::Needs,
@@ -17,12 +17,14 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
     ops::RangeInclusive,
+    sync::Arc,
 };
 use troop_api_types::traffic::{
-    TrafficEntity, TrafficGroup, TrafficQuery, TrafficReport, TrafficStats, WINDOW_MAX_S,
+    LONG_WINDOW_MAX_S, TrafficEntity, TrafficGroup, TrafficQuery, TrafficReport, TrafficStats, WINDOW_MAX_S,
     message_without_details, resolution_s,
 };
 use troop_catalog::{Found, Selector};
+use troop_ledger::Ledger;
 use troop_stdx::Network;
 use troop_stdx::clock::now_ms;
 use troop_store::{ReadView, read};
@@ -33,7 +35,7 @@ macro_rules! parameters {
         &[
             Parameter::non_empty_text("service", "Only requests for the service with this name or id"),
             $($own,)*
-            Parameter::integer("window", "Seconds back from now, at most 3600; the default is 300"),
+            Parameter::integer("window", "Seconds back from now, at most 3600, or 30 days for services; the default is 300"),
             Parameter::integer("step", "Adds a series with a point for each interval of so many seconds"),
             Parameter::integer("size", "Rows at most, up to 1000; the default is 100"),
         ]
@@ -128,13 +130,13 @@ async fn traffic(api: &ApiContext, request: &ApiRequest, group: TrafficGroup) ->
             step_s: None,
             ..query.clone()
         };
-        let all = api.cluster.count_traffic(all).await;
+        let all = count(api, all).await?;
         let mut visible = read(&*api.store, |view| visible_services(api, view, &all))?;
         // The requested route may have no service, which the nil id represents.
         visible.extend(query.routes.is_some().then(Uuid::nil));
         (query.services, is_trimmed) = (Some(visible), all.is_trimmed);
     }
-    let mut report = api.cluster.count_traffic(query).await;
+    let mut report = count(api, query).await?;
     report.is_trimmed |= is_trimmed;
     report.more = report.rows.len().saturating_sub(size) as u64;
     report.rows.truncate(size);
@@ -145,13 +147,49 @@ async fn traffic(api: &ApiContext, request: &ApiRequest, group: TrafficGroup) ->
     Ok(response::ok(&json!(report)))
 }
 
+async fn count(api: &ApiContext, query: TrafficQuery) -> Result<TrafficReport, ApiError> {
+    if query.window_s <= WINDOW_MAX_S {
+        return Ok(api.cluster.count_traffic(query).await);
+    }
+    usage_ledger(api)?.traffic(query).await.map_err(unavailable)
+}
+
+pub(super) fn ledger(api: &ApiContext) -> Result<Arc<Ledger>, ApiError> {
+    api.cluster
+        .ledger()
+        .ok_or_else(|| ApiError::other(StatusCode::NOT_FOUND, "this node has no ledger yet"))
+}
+
+/// Returns the ledger, unless this node's settings have turned usage off. An empty report would look like no traffic.
+pub(super) fn usage_ledger(api: &ApiContext) -> Result<Arc<Ledger>, ApiError> {
+    let ledger = Some(ledger(api)?).filter(|ledger| ledger.intake().is_some());
+    ledger.ok_or_else(|| {
+        ApiError::other(
+            StatusCode::NOT_FOUND,
+            "this node keeps no usage, because usage_retention is 0",
+        )
+    })
+}
+
+pub(super) fn unavailable(reason: String) -> ApiError {
+    ApiError::other(StatusCode::SERVICE_UNAVAILABLE, reason)
+}
+
 async fn query(
     api: &ApiContext,
     request: &ApiRequest,
     group: TrafficGroup,
 ) -> Result<TrafficQuery, ApiError> {
-    let window_s = number(request, "window", 1..=WINDOW_MAX_S)?.unwrap_or(WINDOW_DEFAULT_S);
-    let (step_s, resolution) = (number(request, "step", 1..=WINDOW_MAX_S)?, resolution_s(window_s));
+    let longest_s = if group == TrafficGroup::Services {
+        LONG_WINDOW_MAX_S
+    } else {
+        WINDOW_MAX_S
+    };
+    let window_s = number(request, "window", 1..=longest_s)?.unwrap_or(WINDOW_DEFAULT_S);
+    let (step_s, resolution) = (
+        number(request, "step", 1..=WINDOW_MAX_S.max(window_s))?,
+        resolution_s(window_s),
+    );
     if step_s.is_some_and(|step| step % resolution != 0) {
         return Err(ApiError::bad(format!(
             "invalid option (step: expected a multiple of {resolution} for a window of {window_s} seconds)"
@@ -170,6 +208,15 @@ async fn query(
                 "invalid option ({name}: this endpoint does not take it)"
             )));
         }
+    }
+    if window_s > WINDOW_MAX_S
+        && ["before_revision", "since_revision"]
+            .iter()
+            .any(|name| request.query.get(name).is_some())
+    {
+        return Err(ApiError::bad(format!(
+            "invalid option (window: expected at most {WINDOW_MAX_S} with a revision)"
+        )));
     }
     let upstream = named(api, request, "upstream", "upstreams").await?;
     Ok(TrafficQuery {
@@ -288,7 +335,7 @@ fn add_names(api: &ApiContext, view: &dyn ReadView, report: &mut TrafficReport) 
     let add_name = |entity: &str, named: &mut Option<TrafficEntity>| -> Result<Option<Found>, ApiError> {
         let Some(named) = named else { return Ok(None) };
         let found = find(api, view, entity, named.id)?;
-        named.name = found.as_ref().and_then(name_of);
+        named.name = found.as_ref().map_or(named.name.take(), name_of);
         Ok(found)
     };
     let mut targets_of_host = BTreeMap::new();

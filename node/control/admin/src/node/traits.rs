@@ -164,6 +164,11 @@ pub trait ClusterControl: Send + Sync + 'static {
         None
     }
 
+    /// Returns the ledger, or `None` while the node is starting.
+    fn ledger(&self) -> Option<Arc<troop_ledger::Ledger>> {
+        None
+    }
+
     /// Starts a graceful shutdown that drains connections and then exits the process. Returns immediately.
     fn stop(&self);
 }

@@ -30,6 +30,7 @@ pub struct WindowCounters {
     tag: Tag,
     plugin: &'static str,
     instance: Uuid,
+    counter_key: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -37,6 +38,7 @@ struct Options {
     strategy: Option<Policy>,
     sync_rate: Option<f64>,
     namespace: Option<String>,
+    counter_key: Option<String>,
 }
 
 impl WindowCounters {
@@ -78,6 +80,7 @@ impl WindowCounters {
             tag: Tag::new(plugin, setup.id),
             plugin,
             instance: setup.id,
+            counter_key: options.counter_key,
         })
     }
 
@@ -92,9 +95,9 @@ impl WindowCounters {
             limit: rate.limit,
             ..QuotaCount::default()
         };
-        let copy = window.clone();
+        let (copy, counter_key) = (window.clone(), self.counter_key.clone());
         window.rule = self.counters.publish(about, move |identifier, now_ms| {
-            let count = copy.count(identifier, now_ms);
+            let count = copy.count(identifier.text(counter_key.as_deref()), now_ms);
             let previous = count.previous.map(|key| (key, count.overlap()));
             (
                 count.current.window + rate.size_s,

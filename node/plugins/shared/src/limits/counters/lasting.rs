@@ -5,7 +5,7 @@ use super::{Counters, Key};
 use std::sync::Arc;
 use troop_ledger::{
     accounts::Account,
-    quotas::{CallerWindow, Callers, QuotaCount, QuotaKey, Quotas, Rule},
+    quotas::{CallerWindow, Callers, Identifier, QuotaCount, QuotaKey, Quotas, Rule},
 };
 
 const LASTING_MIN_S: u64 = 3_600;
@@ -34,12 +34,14 @@ impl Counters {
     pub(crate) fn publish(
         &self,
         about: QuotaCount,
-        window: impl Fn(&[u8], u64) -> (u64, Vec<(Key, f64)>) + Send + Sync + 'static,
+        window: impl Fn(&Identifier, u64) -> (u64, Vec<(Key, f64)>) + Send + Sync + 'static,
     ) -> Option<Arc<Rule>> {
-        let quotas = self
-            .quotas
-            .as_ref()
-            .filter(|_| window(&[], 0).1.iter().any(|(key, _)| key.lasts()))?;
+        let quotas = self.quotas.as_ref().filter(|_| {
+            window(&Identifier::Text(String::new()), 0)
+                .1
+                .iter()
+                .any(|(key, _)| key.lasts())
+        })?;
         let rule: Arc<Rule> = Arc::new(move |identifier, now_ms| {
             let (resets_at, keys) = window(identifier, now_ms);
             let accounts = keys
