@@ -25,6 +25,7 @@ mod snapshot;
 mod tail;
 mod target;
 mod token;
+mod usage;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -57,6 +58,7 @@ pub(crate) use self::snapshot::{KeyArgs, SnapshotCommand};
 pub(crate) use self::tail::TailArgs;
 pub(crate) use self::target::{TargetArgs, TargetCommand};
 pub(crate) use self::token::TokenCommand;
+pub(crate) use self::usage::{QuotaCommand, UsageArgs};
 use crate::start::StartArgs;
 pub(crate) use crate::target_args::{Output, Target};
 
@@ -129,7 +131,7 @@ pub(crate) enum Command {
         /// Count only the requests of the route with this name or id. It needs `--by routes`, `consumers` or `clients`.
         #[arg(long)]
         route: Option<String>,
-        /// The period that the traffic statistics cover, at most 1h.
+        /// The period that the traffic statistics cover: at most 1h, or 30d for services.
         #[arg(long, value_name = "TIME", default_value = "10s", value_parser = window)]
         window: Duration,
         #[command(flatten)]
@@ -138,6 +140,8 @@ pub(crate) enum Command {
     /// Print a live log of the requests that all nodes handle, including the cause of each error. JSON output has
     /// one line per request.
     Tail(TailArgs),
+    /// Report requests, bytes, tokens and cost by consumer or service, for days or months in UTC.
+    Usage(UsageArgs),
     /// List who can reach each route and what decides that, in the cluster or in declarative files.
     Access(AccessArgs),
     /// Create a new single-node cluster from the data of a stopped node. Use this command only if the cluster has
@@ -230,6 +234,9 @@ pub(crate) enum Command {
     /// Block abusive addresses, networks and consumers on all routes, and list and lift the blocks.
     #[command(subcommand)]
     Block(BlockCommand),
+    /// Show and reset what a caller has used of rate limits for an hour or longer.
+    #[command(subcommand)]
+    Quota(QuotaCommand),
     /// Copy the configuration of a Kong installation into the cluster, with ids, credentials and certificates.
     Import(ImportArgs),
     /// Validate, diff, apply and export configuration files, view the configuration history, and roll back changes.
@@ -305,10 +312,10 @@ pub(crate) enum TopRows {
 
 fn window(text: &str) -> Result<Duration, String> {
     let window = troop_stdx::parse_duration(text).map_err(|error| error.to_string())?;
-    if (1..=troop_api_types::traffic::WINDOW_MAX_S).contains(&window.as_secs()) {
+    if (1..=troop_api_types::traffic::LONG_WINDOW_MAX_S).contains(&window.as_secs()) {
         Ok(window)
     } else {
-        Err("expected 1s to 1h".to_owned())
+        Err("expected 1s to 30d".to_owned())
     }
 }
 

@@ -38,6 +38,14 @@ pub(crate) fn terminal_width() -> usize {
     if width == 0 { DEFAULT_WIDTH } else { width }
 }
 
+/// Formats a time in UTC, as in `2027-01-31 10:00`.
+pub(crate) fn minute(time_s: u64) -> String {
+    let mut iso = Vec::new();
+    troop_telemetry::write_iso(time_s.saturating_mul(1_000), &mut iso);
+    iso.truncate("2027-01-31 10:00".len());
+    String::from_utf8_lossy(&iso).replace('T', " ")
+}
+
 /// Prints the result of a command in the given format. For text output, the `text` callback receives the document with
 /// all strings escaped, so that a newline in a value cannot start a new output line.
 pub(crate) fn print(
@@ -49,7 +57,7 @@ pub(crate) fn print(
     match format {
         Output::Json => writeln!(output, "{document}")?,
         Output::Yaml => output.write_all(to_yaml(document).as_bytes())?,
-        Output::Text => output.write_all(text(&with_escaped_strings(document)).as_bytes())?,
+        Output::Text | Output::Csv => output.write_all(text(&with_escaped_strings(document)).as_bytes())?,
     }
     Ok(output.flush()?)
 }

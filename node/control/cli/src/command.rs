@@ -19,10 +19,12 @@ mod history;
 mod impact;
 mod import;
 mod key;
+mod last_use;
 mod manual_pages;
 mod node;
 mod pending;
 mod plugin;
+mod quota;
 mod references;
 mod referred_names;
 mod rollback;
@@ -38,6 +40,7 @@ mod target;
 mod target_health;
 mod token;
 mod top;
+mod usage;
 mod version;
 mod wait;
 
@@ -86,6 +89,8 @@ pub(crate) fn run(
             output,
         ),
         Command::Tail(args) => tail::run(&args, output, errors),
+        Command::Usage(args) => usage::run(&args, output, errors),
+        Command::Quota(command) => quota::run(&command, output),
         Command::Access(args) => route_access::run(&args, tables, output, errors),
         Command::Health { check, wait, target } => health::run(check, wait, &target, output),
         Command::Version { output: format } => version::run(format, output),

@@ -16,10 +16,10 @@ const GROUPS: [(&str, &str); 7] = [
     ("Node", "start stop settings"),
     (
         "Gateway",
-        "route service upstream target plugin consumer credential key block",
+        "route service upstream target plugin consumer credential key block quota",
     ),
     ("Configuration", "config guard import"),
-    ("Monitoring", "status health top tail"),
+    ("Monitoring", "status health top tail usage"),
     ("Cluster", "node token snapshot recover downgrade"),
     ("Security", "admin-token admin-role audit cert encryption"),
     ("Other", ""),

@@ -122,6 +122,15 @@ pub(crate) fn member(collection: &str, name: &str) -> String {
     format!("{collection}/{}", encoded(name))
 }
 
+/// Returns a path with those of the query arguments that have a value.
+pub(crate) fn with_query(path: &str, arguments: &[(&str, Option<&str>)]) -> String {
+    let encoded = |value| percent_encoding::utf8_percent_encode(value, percent_encoding::NON_ALPHANUMERIC);
+    let pairs = arguments
+        .iter()
+        .filter_map(|&(name, value)| Some(format!("{name}={}", encoded(value?))));
+    format!("{path}?{}", Vec::from_iter(pairs).join("&"))
+}
+
 pub(crate) fn targets_path(upstream: &str) -> String {
     member("/upstreams", upstream) + "/targets"
 }

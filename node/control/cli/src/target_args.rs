@@ -101,6 +101,9 @@ pub(crate) enum Output {
     Json,
     /// One YAML document.
     Yaml,
+    /// Only `troop usage` accepts this.
+    #[value(skip)]
+    Csv,
 }
 
 #[cfg(test)]

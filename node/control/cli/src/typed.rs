@@ -25,7 +25,7 @@ impl Target {
     ) -> Result<(), CommandError> {
         let text = match self.output {
             Output::Text => text(&self.parse(&with_escaped_strings(document))?),
-            Output::Json | Output::Yaml => String::new(),
+            Output::Json | Output::Yaml | Output::Csv => String::new(),
         };
         print(self.output, document, |_| text, output)
     }

@@ -138,7 +138,7 @@ pub(super) fn run(
             };
             let format = format.unwrap_or(match target.output {
                 Output::Json => TextFormat::Json,
-                Output::Text | Output::Yaml => TextFormat::Yaml,
+                Output::Text | Output::Yaml | Output::Csv => TextFormat::Yaml,
             });
             let destination = export::Destination {
                 file: file.as_deref(),

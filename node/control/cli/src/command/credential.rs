@@ -12,6 +12,7 @@ use troop_stdx::escaped;
 
 use super::change::{Changer, Committed};
 use super::fields::Fields;
+use super::last_use::{self, LAST_USED};
 use super::schemas;
 use crate::args::{CredentialArgs, CredentialCommand, CredentialValues, Output, Tables, Target};
 use crate::batch::Batch;
@@ -20,7 +21,7 @@ use crate::edit::Edit;
 use crate::error::CommandError;
 use crate::records::{Stored, id_of};
 
-const COLUMNS: [Column; 3] = [("KIND", "kind"), ("NAME", "name"), ("ID", "id")];
+const COLUMNS: [Column; 4] = [("KIND", "kind"), ("NAME", "name"), ("ID", "id"), LAST_USED];
 
 /// The length of a generated secret. It matches the length of the secrets that a node generates.
 const SECRET_LENGTH: usize = 32;
@@ -59,7 +60,7 @@ pub(super) fn run(
                 Some(kind) => vec![Kind::named(&registry, &kind)?],
                 None => Kind::all(&registry),
             };
-            list(&kinds, &consumer, &target, output)
+            list(&kinds, &consumer, &target, output, errors)
         }
     }
 }
@@ -69,6 +70,7 @@ fn list(
     consumer: &str,
     target: &Target,
     output: &mut dyn Write,
+    errors: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let consumer = target.existing("consumer", consumer)?;
     let (mut documents, mut rows) = (Vec::new(), Vec::new());
@@ -82,6 +84,7 @@ fn list(
             documents.push(kind.without_secret(credential));
         }
     }
+    last_use::add(target, &mut documents, &mut rows, errors)?;
     print(
         target.output,
         &json!({"data": documents}),

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use troop_stdx::escaped;
 
 use super::change::Changer;
+use super::last_use::{self, LAST_USED};
 use super::pending;
 use crate::args::{KeyCommand, NewKeyArgs, Tables, Target};
 use crate::batch::Batch;
@@ -17,7 +18,7 @@ use crate::records::{id_of, member};
 
 const ENTITY: &str = "keyauth_credentials";
 
-const COLUMNS: [Column; 2] = [("ID", "id"), ("SECONDS LEFT", "ttl")];
+const COLUMNS: [Column; 3] = [("ID", "id"), ("SECONDS LEFT", "ttl"), LAST_USED];
 
 pub(super) fn run(
     command: KeyCommand,
@@ -36,10 +37,12 @@ pub(super) fn run(
             for key in keys.iter_mut().filter_map(Value::as_object_mut) {
                 key.remove("key");
             }
+            let mut rows = keys.clone();
+            last_use::add(&target, &mut keys, &mut rows, errors)?;
             print(
                 target.output,
                 &json!({"data": keys}),
-                |_| render(&COLUMNS, &keys),
+                |_| render(&COLUMNS, &rows),
                 output,
             )
         }

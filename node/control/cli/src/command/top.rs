@@ -7,6 +7,7 @@ mod entities;
 mod figures;
 mod nodes;
 mod screen;
+mod timeline;
 
 use std::io::{IsTerminal, Write};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
@@ -27,6 +28,9 @@ use crate::error::CommandError;
 /// The request timeout in the live view, after which an error is displayed. It exceeds the 5 s that a node may wait for
 /// a quorum.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
+/// A window of more than an hour is read from the disk, and changes slowly.
+const LONG_INTERVAL: Duration = Duration::from_secs(10);
+
 /// How often key presses and signals are polled.
 const KEY_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -40,6 +44,11 @@ pub(super) fn run(
     let is_live = !once && target.output == Output::Text && std::io::stdout().is_terminal();
     let first = sample(is_live.then_some(selection), target)?;
     if is_live {
+        let interval = if selection.is_long() {
+            interval.max(LONG_INTERVAL)
+        } else {
+            interval
+        };
         return live(first, interval, selection, target);
     }
     thread::sleep(interval);

@@ -1,7 +1,7 @@
 //! The usage examples that appear at the top of a command's help. Every command that changes the configuration has one.
 
 /// Each example is a command line without `troop`. Its first words name the command.
-pub(crate) const EXAMPLES: [&str; 34] = [
+pub(crate) const EXAMPLES: [&str; 37] = [
     "route add shop --host shop.example --url http://localhost:3000",
     "route set shop paths+=/cart strip_path=false",
     "route split orders orders-next=10",
@@ -32,6 +32,9 @@ pub(crate) const EXAMPLES: [&str; 34] = [
     "key remove anna 3f2a9c1e-6b1d-4c58-9a0e-7d41c2b8e5f3",
     "block add 203.0.113.0/24 --for 1h",
     "block lift --consumer anna",
+    "quota show anna",
+    "quota reset --identifier 203.0.113.7",
+    "usage --month 2027-01 --by both --output csv",
     "config apply troop.yaml --rollout 1m",
     "config rollback --only 42",
     "snapshot apply backup.snapshot --dry-run",

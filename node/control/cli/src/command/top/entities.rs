@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
-use troop_api_types::traffic::{TrafficEntity, TrafficReport, TrafficRow, TrafficStats};
+use troop_api_types::traffic::{TrafficEntity, TrafficReport, TrafficRow, TrafficStats, WINDOW_MAX_S};
 
 use super::figures::{fitting, rounded};
+use super::timeline;
 use crate::args::{Target, TopRows};
 use crate::columns::{Column, render_within};
 use crate::error::CommandError;
@@ -45,7 +46,17 @@ impl Selection {
                 "--route needs --by routes, consumers or clients".to_owned(),
             ));
         }
-        Ok(Selection { by, route, window })
+        let selection = Selection { by, route, window };
+        if selection.is_long() && by != TopRows::Services {
+            return Err(CommandError::Usage(
+                "a --window of more than 1h needs --by services; `troop usage` reports consumers".to_owned(),
+            ));
+        }
+        Ok(selection)
+    }
+
+    pub(super) fn is_long(&self) -> bool {
+        self.window.as_secs() > WINDOW_MAX_S
     }
 }
 
@@ -53,6 +64,8 @@ impl Selection {
 pub(super) struct Entities {
     by: TopRows,
     pub(super) report: TrafficReport,
+    /// The lines that show the course of a long window.
+    timeline: String,
 }
 
 impl Entities {
@@ -71,13 +84,23 @@ impl Entities {
                 utf8_percent_encode(route, NON_ALPHANUMERIC)
             );
         }
+        if selection.is_long() {
+            let report =
+                target.parse(&target.get(&format!("{path}&step={}", timeline::step_s(window.as_secs())))?)?;
+            let timeline = timeline::text(&report, timeline::changes(window.as_secs(), target).as_deref());
+            return Ok(Some(Entities { by, report, timeline }));
+        }
         let report = match target.get(&path) {
             Err(CommandError::Refused { status: 404, .. }) if route.is_none() && !is_of_callers(by) => {
                 return Ok(None);
             }
             document => target.parse(&document?)?,
         };
-        Ok(Some(Entities { by, report }))
+        Ok(Some(Entities {
+            by,
+            report,
+            timeline: String::new(),
+        }))
     }
 
     /// Renders the traffic table in at most `room` lines.
@@ -89,13 +112,16 @@ impl Entities {
             unrouted[names[0].1] = json!("(no route)");
             rows.push(unrouted);
         }
-        let seconds = self.seconds();
+        let span = match self.seconds() {
+            seconds if self.timeline.is_empty() => format!("{seconds} s"),
+            seconds @ ..7_200 => format!("{} minutes", seconds / 60),
+            seconds @ ..172_800 => format!("{} hours", seconds / 3_600),
+            seconds => format!("{} days", seconds / 86_400),
+        };
+        let room = room.saturating_sub(self.timeline.lines().count());
         let heading = match rows.len() {
-            0 => format!(
-                "\nno requests for {word} in the last {seconds} s{}\n",
-                self.gaps()
-            ),
-            _ => format!("\n{word} in the last {seconds} s{}\n", self.gaps()),
+            0 => format!("\nno requests for {word} in the last {span}{}\n", self.gaps()),
+            _ => format!("\n{word} in the last {span}{}\n", self.gaps()),
         };
         // The table needs at least four lines: an empty line, the heading, the column names and one row.
         if room < 4 || rows.is_empty() {
@@ -108,7 +134,8 @@ impl Entities {
         } else {
             &FIGURES
         };
-        let text = heading + &render_within(width, &[names, figures].concat(), &rows[..shown]);
+        let text =
+            heading + &self.timeline + &render_within(width, &[names, figures].concat(), &rows[..shown]);
         match all - shown {
             0 => text,
             more => format!("{text}… and {more} more {word}\n"),
@@ -204,6 +231,7 @@ mod tests {
             "missing": [{"name": "node-3", "reason": "does not respond"}],
         });
         let entities = Entities {
+            timeline: String::new(),
             by: TopRows::Services,
             report: serde_json::from_value(report).unwrap(),
         };
@@ -232,6 +260,7 @@ mod tests {
             }],
         });
         let entities = Entities {
+            timeline: String::new(),
             by: TopRows::Consumers,
             report: serde_json::from_value(report).unwrap(),
         };
