@@ -3,6 +3,7 @@
 //! graph fills any width while its text keeps its size.
 
 use maud::{Markup, html};
+use troop_ledger::calendar::{DAY_S, Day};
 
 const HEIGHT: f64 = 48.0;
 const POINTS_PER_MEAN: usize = 6;
@@ -11,7 +12,7 @@ const POINTS_PER_MEAN: usize = 6;
 const POINTS_MIN: usize = 18;
 /// The candidate intervals, in seconds, between labels on the time axis. The first one that yields at most
 /// [`TICKS_MAX`] labels is used.
-const TICKS: [u64; 4] = [60, 300, 900, 3_600];
+const TICKS: [u64; 7] = [60, 300, 900, 3_600, 21_600, 2 * DAY_S, 7 * DAY_S];
 const TICKS_MAX: u64 = 5;
 /// The width that a revision's label needs, as a percentage of the graph's width.
 const LABEL_WIDTH: f64 = 12.0;
@@ -130,8 +131,8 @@ impl Times {
             .unwrap_or(u64::from(u32::MAX));
         let ticks = (self.first.next_multiple_of(tick)..=self.first + self.span()).step_by(tick as usize);
         html! { @for at in ticks {
-            text.time x=(format!("{:.1}%", self.percent(at as f64))) y="100%" dy="17" data-clock=(at) {
-                (format!("{:02}:{:02}", at / 3_600 % 24, at / 60 % 60))
+            text.time x=(format!("{:.1}%", self.percent(at as f64))) y="100%" dy="17" data-clock=[(tick < DAY_S).then_some(at)] data-day=[(tick >= DAY_S).then_some(at)] {
+                @if tick < DAY_S { (format!("{:02}:{:02}", at / 3_600 % 24, at / 60 % 60)) } @else { (Day::of(at).to_string()[5..]) }
             }
         } }
     }

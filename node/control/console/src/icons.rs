@@ -6,6 +6,7 @@ use maud::{Markup, Render, html};
 pub(crate) enum Icon {
     Overview,
     Traffic,
+    Usage,
     Service,
     Route,
     Plugin,
@@ -51,6 +52,7 @@ impl Icon {
         match self {
             Icon::Overview => "M4 4h7v9H4zM15 4h5v5h-5zM15 13h5v7h-5zM4 17h7v3H4z",
             Icon::Traffic => "M3 13h4l3-8 4 14 3-6h4",
+            Icon::Usage => "M4 20h16M7 16v-4M12 16V5M17 16V9",
             Icon::Service => "M4 4h16v6.5H4zM4 13.5h16V20H4zM8 7.25h.1M8 16.75h.1",
             Icon::Route => "M3 12h5c4 0 3-6 7-6h5M8 12c4 0 3 6 7 6h5M17 3l3 3-3 3M17 15l3 3-3 3",
             Icon::Plugin => "M9 3v4M15 3v4M6 7h12v4a6 6 0 0 1-12 0zM12 17v4",

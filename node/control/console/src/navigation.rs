@@ -32,7 +32,7 @@ const fn entry(address: &'static str, name: &'static str, icon: Icon, shown: Sho
 const OVERVIEW: Entry = entry("/", "Overview", Icon::Overview, Shown::Always);
 #[rustfmt::skip]
 const GROUPS: [(&str, &[Entry]); 3] = [
-    ("", &[OVERVIEW, entry("/traffic", "Traffic", Icon::Traffic, Shown::Always)]),
+    ("", &[OVERVIEW, entry("/traffic", "Traffic", Icon::Traffic, Shown::Always), entry("/usage", "Usage", Icon::Usage, Shown::Always)]),
     ("Configuration", &[
         entry("/entities/services", "Services", Icon::Service, Shown::Counted("services")),
         entry("/entities/routes", "Routes", Icon::Route, Shown::Counted("routes")),

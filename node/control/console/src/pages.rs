@@ -19,6 +19,7 @@ mod search;
 mod start;
 mod targets;
 mod traffic;
+mod usage;
 mod verdict;
 
 use crate::{
@@ -50,6 +51,7 @@ pub(crate) async fn reply(request: &PageRequest) -> PageResult {
         ["routing"] => routing::page(request).await,
         ["targets", rest @ ..] => targets::reply(request, rest).await,
         ["cluster", rest @ ..] => cluster::reply(request, rest).await,
+        ["usage"] if !is_post => usage::page(request).await,
         ["traffic"] if !is_post => traffic::page(request, None).await,
         ["traffic", "live"] if !is_post => traffic::live_page(request).await,
         ["traffic", group] if !is_post => traffic::page(request, Some(group)).await,

@@ -27,6 +27,7 @@
   const units = [["year", 31536000], ["month", 2592000], ["day", 86400], ["hour", 3600], ["minute", 60]];
   const relative = new Intl.RelativeTimeFormat("en", { numeric: "always" });
   const clock = (seconds) => new Date(seconds * 1000).toLocaleTimeString("en-GB");
+  const day = (seconds) => new Date(seconds * 1000).toLocaleDateString("en-GB", { day: "numeric", month: "short" });
   function tellTimes() {
     for (const part of document.querySelectorAll("[data-time]")) {
       const at = Number(part.dataset.time);
@@ -36,6 +37,7 @@
       part.textContent = unit ? relative.format(Math.trunc(seconds / length), unit) : "just now";
     }
     for (const part of document.querySelectorAll("[data-clock]")) part.textContent = clock(part.dataset.clock).slice(0, 5);
+    for (const part of document.querySelectorAll("[data-day]")) part.textContent = day(part.dataset.day);
   }
   tellTimes();
   setInterval(tellTimes, 30000);
@@ -84,7 +86,8 @@
       const value = line.dataset.values.split(",")[at];
       return element(line.className, `${line.dataset.name} ${value ? `${value} ${unit}` : "–"}`);
     });
-    const tip = element("tip", clock(Number(first) + at * step), ...values);
+    const time = Number(first) + at * step;
+    const tip = element("tip", step > 60 ? `${day(time)}, ${clock(time).slice(0, 5)}` : clock(time), ...values);
     tip.role = "status";
     const share = at / Math.max(lastOf(plot), 1);
     const cursor = element(share > 0.5 ? "cursor late" : "cursor", tip);

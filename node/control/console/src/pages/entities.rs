@@ -54,6 +54,7 @@ pub(crate) async fn reply(request: &PageRequest, segments: &[&str]) -> PageResul
         [path, id, "edit"] => edit::change(request, &kinds, kind(path)?, id).await,
         [path, id, "enabled"] if is_post => edit::enable(request, kind(path)?, id).await,
         [path, id, "memberships"] if is_post => memberships::change(request, kind(path)?, id).await,
+        ["consumers", id, "reset-quotas"] if is_post => super::usage::reset_quotas(request, id).await,
         [path @ "consumers", id, "rotate"] if is_post => consumer::rotate(request, kind(path)?, id).await,
         [path, id, "delete"] => remove::page(request, &kinds, kind(path)?, id).await,
         [path, id, nested] if !is_post => {

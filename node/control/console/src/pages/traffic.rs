@@ -27,7 +27,12 @@ pub(super) async fn page(request: &PageRequest, group: Option<&str>) -> PageResu
     if !GROUPS.contains(&group) {
         return Err(PageError::NotFound);
     }
-    let (window, is_of_callers) = (Window::of(request), OF_CALLERS.contains(&group));
+    let (is_of_services, is_of_callers) = (group == GROUPS[0], OF_CALLERS.contains(&group));
+    let window = if is_of_services {
+        Window::of_services(request)
+    } else {
+        Window::of(request)
+    };
     let route = request.query.get("route").filter(|_| is_of_callers);
     let selection = route
         .map(|route| format!("&route={}", escape(route)))
@@ -38,14 +43,15 @@ pub(super) async fn page(request: &PageRequest, group: Option<&str>) -> PageResu
     let about = html! {
         @match route {
             Some(route) => { "Callers of the route " span.name { (route) } " on all nodes." },
+            None if window.is_long() => "Requests of all nodes. The causes of errors are kept for an hour.",
             None => "Requests of all nodes, with the causes of their errors.",
         }
         (manual_link("operate/status"))
     };
     let content = html! {
-        (heading("Traffic", &about, &window.switch(request)))
+        (heading("Traffic", &about, &window.switch_with(request, is_of_services)))
         (tabs(group, window))
-        section #traffic data-live data-every="5" {
+        section #traffic data-live data-every=(window.refresh_s()) {
             (graphs::shown(&request.api, &report).await)
             (tables::causes(&report))
             h2 { (capitalized(group)) " with requests" }

@@ -1,8 +1,8 @@
-//! The extra sections on a consumer's page: its block status, its traffic, and its API keys with their expiry and a
-//! button to rotate them.
+//! The extra sections on a consumer's page: its block status, its traffic and usage, and its API keys with their expiry,
+//! their last use and a button to rotate them.
 
 use crate::{
-    admin_api::{AdminApi, Refused},
+    admin_api::{AdminApi, Refused, typed},
     badges::{time, time_at},
     headings::above,
     json::{name_of, rows, text},
@@ -13,13 +13,14 @@ use crate::{
             callers, graphs,
             report::{Report, Window},
         },
+        usage,
     },
     schema::Kind,
 };
 use http::Method;
 use maud::{Markup, html};
 use serde_json::{Value, json};
-use troop_api_types::changes::BatchResponse;
+use troop_api_types::{changes::BatchResponse, usage::LastUseReport};
 use troop_stdx::clock::now_s;
 
 /// The maximum number of API keys that a consumer's page loads. With more keys there is no Rotate button, and the user
@@ -64,9 +65,10 @@ pub(super) async fn section(request: &PageRequest, kind: &Kind, record: &Value) 
                 }
             }
         }
+        (usage::of_consumer(api, &id).await)
         section #keys data-live { @if !keys.is_empty() {
             h2 { "API keys" }
-            (key_table(&keys))
+            (key_table(api, &keys).await)
             @if has_more { p.hint { "There are more. " code { "troop key" } " lists and rotates all of them." } }
             @else if api.may_write() { form.row method="post" action=(format!("{}/rotate", kind.address(&id))) {
                 button.quiet.small data-confirm="Issue a new key, and let the old ones expire?" { "Rotate" }
@@ -87,15 +89,32 @@ async fn keys(api: &AdminApi, kind: &Kind, id: &str) -> Result<(Vec<Value>, bool
     Ok((keys, page["offset"].is_string()))
 }
 
-fn key_table(keys: &[Value]) -> Markup {
+async fn key_table(api: &AdminApi, keys: &[Value]) -> Markup {
+    let ids = Vec::from_iter(keys.iter().map(|key| text(&key["id"]))).join(",");
+    let uses = api.local(&format!("/troop/usage/credentials?ids={ids}")).await;
+    let uses = uses
+        .and_then(|report| typed::<LastUseReport>(report).ok())
+        .unwrap_or_default();
+    let last_used = |key: &Value| {
+        uses.data
+            .iter()
+            .find(|found| key["id"] == found.id.to_string())?
+            .last_used_at
+    };
     html! { div.scroll { table.cards {
-        thead { tr { @for name in ["Id", "Created", "Expires"] { th scope="col" { (name) } } } }
+        thead { tr { @for name in ["Id", "Created", "Expires", "Last used"] { th scope="col" { (name) } } } }
         tbody { @for key in keys { tr {
             th scope="row" { a.name href=(format!("/entities/key-auths/{}", text(&key["id"]))) { (text(&key["id"])) } }
             td data-label="Created" { (time(&key["created_at"])) }
             td data-label="Expires" { @match key["ttl"].as_u64() { Some(left) => (time_at(now_s() + left)), None => "never" } }
+            td data-label="Last used" { @match (last_used(key), &uses.kept_since) {
+                (Some(at), _) => (time_at(at)),
+                (None, Some(day)) => { "not since " (day) },
+                (None, None) => "unknown",
+            } }
         } } }
-    } } }
+    } }
+    @for node in &uses.missing { p.warn { "A key may have been used later at " (node.name) ", which " (node.reason) "." } } }
 }
 
 /// Issues a new API key and expires the old ones in one atomic change, as `troop key rotate` does. The resulting page

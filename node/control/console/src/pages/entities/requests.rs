@@ -49,10 +49,22 @@ pub(super) async fn section(
         let backend = Backend::of_service(api, record.clone()).await?;
         flow::of_service(api, &api.get_as(&path).await?, &backend, traffic).await
     };
+    let is_service = kind.schema == "services";
+    let window = if is_service {
+        Window::of_services(request)
+    } else {
+        window
+    };
+    let shown = match window.is_long() {
+        true => Report::with_series(api, "services", window, &selection)
+            .await?
+            .or(routes),
+        false => routes,
+    };
     Ok(html! {
-        section #flow data-live data-every="5" aria-label="The way of its requests" { (flow) }
-        @if let Some(report) = &routes {
-            div.title { h2 { "Traffic" } (window.switch(request)) }
+        section #flow data-live data-every=(window.refresh_s()) aria-label="The way of its requests" { (flow) }
+        @if let Some(report) = &shown {
+            div.title { h2 { "Traffic" } (report.window.switch_with(request, is_service)) }
             section #traffic data-live { (graphs::shown(api, report).await) (tables::causes(report)) }
             @if kind.schema == "routes" { @let route = escape(record["name"].as_str().unwrap_or(&id)); p.row {
                 "Who calls it:" @for group in ["consumers", "clients"] { a href=(format!("/traffic/{group}?route={route}")) { (group) } }

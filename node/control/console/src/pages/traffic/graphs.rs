@@ -94,7 +94,7 @@ fn seconds(report: &Report, point: &TrafficPoint) -> Option<f64> {
 fn totals(report: &Report) -> Markup {
     let total = &report.counted.total;
     html! { dl.totals {
-        div { dt { "Requests" } dd { (number(report.per_second(total.requests))) " /s" } }
+        div { dt { "Requests" } dd { @if report.window.is_long() { (total.requests) } @else { (number(report.per_second(total.requests))) " /s" } } }
         div.bad[is_failing(total)] { dt { "Failed" } dd { (share(total.failed(), total)) } }
         div { dt { "Refused (4xx)" } dd { (share(total.status_4xx, total)) } }
         @if report.has_times() {

@@ -35,7 +35,30 @@ const WINDOWS: [Window; 3] = [
     window("1h", "1 hour", 3_600, 60),
 ];
 
+/// The further windows for the traffic of services, which the ledger keeps.
+const LONG_WINDOWS: [Window; 3] = [
+    window("1d", "24 hours", 86_400, 600),
+    window("7d", "7 days", 604_800, 3_600),
+    window("30d", "30 days", 2_592_000, 14_400),
+];
+
 impl Window {
+    /// Like [`Window::of`], for a report by service.
+    pub(crate) fn of_services(request: &PageRequest) -> Window {
+        let mut long = LONG_WINDOWS.into_iter();
+        long.find(|window| Some(window.name) == request.query.get("window"))
+            .unwrap_or_else(|| Window::of(request))
+    }
+
+    pub(crate) fn is_long(self) -> bool {
+        LONG_WINDOWS.contains(&self)
+    }
+
+    /// Returns after how many seconds a page reads the report again.
+    pub(crate) fn refresh_s(self) -> u64 {
+        if self.is_long() { 60 } else { 5 }
+    }
+
     pub(crate) fn of(request: &PageRequest) -> Window {
         let mut all = WINDOWS.into_iter();
         all.find(|window| Some(window.name) == request.query.get("window"))
@@ -43,12 +66,19 @@ impl Window {
     }
 
     pub(crate) fn switch(self, request: &PageRequest) -> Markup {
+        self.switch_with(request, false)
+    }
+
+    pub(crate) fn switch_with(self, request: &PageRequest, has_long_windows: bool) -> Markup {
+        let windows = WINDOWS
+            .into_iter()
+            .chain(LONG_WINDOWS.into_iter().filter(|_| has_long_windows));
         let route = request
             .query
             .get("route")
             .map(|route| format!("&route={}", escape(route)))
             .unwrap_or_default();
-        html! { nav.switch aria-label="Time of the traffic" { @for window in WINDOWS {
+        html! { nav.switch aria-label="Time of the traffic" { @for window in windows {
             a href=(format!("{}?window={}{route}", request.path(), window.name)) aria-current=[(window == self).then_some("true")] { (window.title) }
         } } }
     }
