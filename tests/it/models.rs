@@ -1,7 +1,7 @@
 //! Several models behind one route, and limits and budgets for their calls.
 
 mod budget_faults;
-mod budgets;
+pub mod budgets;
 mod failover;
 pub mod provider;
 mod relayed_limits;
@@ -13,7 +13,7 @@ use troop_tests::{admin::merged, node::Node, wire::Request};
 
 /// A route `/{name}` with these plugins. Its service is never called.
 #[track_caller]
-fn route(node: &Node, name: &str, plugins: &[(&str, Value)]) {
+pub fn route(node: &Node, name: &str, plugins: &[(&str, Value)]) {
     let admin = node.admin();
     admin.publish(name, ([127, 0, 0, 1], 1).into(), &format!("/{name}"));
     for (plugin, config) in plugins {
@@ -26,7 +26,7 @@ fn route(node: &Node, name: &str, plugins: &[(&str, Value)]) {
 
 /// A consumer whose key is its name, in these groups.
 #[track_caller]
-fn consumer(node: &Node, name: &str, groups: &[&str]) {
+pub fn consumer(node: &Node, name: &str, groups: &[&str]) {
     let admin = node.admin();
     admin
         .post("/consumers", &json!({ "username": name }))
@@ -42,14 +42,14 @@ fn consumer(node: &Node, name: &str, groups: &[&str]) {
     admin.post(&keys, &json!({ "key": name })).expecting(201);
 }
 
-fn chat(route: &str, changes: Value) -> Request {
+pub fn chat(route: &str, changes: Value) -> Request {
     let body = json!({"messages": [{"role": "user", "content": "Hi"}]});
     Request::new("POST", &format!("/{route}")).json(&merged(body, changes))
 }
 
 /// How many of so many requests are served; the others must be refused by a limit.
 #[track_caller]
-fn served(node: &Node, request: &Request, count: usize) -> usize {
+pub fn served(node: &Node, request: &Request, count: usize) -> usize {
     let responses = (0..count).map(|_| node.proxy(request));
     let responses =
         responses.inspect(|response| assert!([200, 429].contains(&response.status), "{response:?}"));

@@ -27,6 +27,7 @@ pub struct Metrics {
     pub store: StoreHandle,
     pub tasks: TaskSet,
     pub exporter: Option<Arc<Exporter>>,
+    pub ledger: Option<Arc<troop_ledger::Ledger>>,
     pub backups: Arc<Backups>,
     pub certificates: Arc<CertificateExpiry>,
     pub kubernetes: Option<Arc<Kubernetes>>,
@@ -46,6 +47,9 @@ impl Metrics {
         self.write_disk(&mut text);
         self.write_history(&mut text);
         self.backups.report(&mut text);
+        if let Some(ledger) = &self.ledger {
+            ledger.report(&mut text);
+        }
         self.certificates.report(&mut text);
         self.write_config_metrics(&mut text);
         write_endpoints(&self.cluster, &mut text);

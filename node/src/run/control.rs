@@ -157,6 +157,7 @@ impl Control<'_> {
             store: self.replica.store.clone(),
             tasks: self.process.tasks.clone(),
             exporter: self.proxy.exporter.clone(),
+            ledger: self.replica.ledger().map(|open| Arc::clone(&open.ledger)),
             backups: Arc::clone(&self.backups),
             certificates: Arc::clone(&self.proxy.certificates),
             kubernetes: self.kubernetes.clone(),

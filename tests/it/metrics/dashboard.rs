@@ -1,5 +1,11 @@
 //! Every metric, label and label value that the Grafana dashboard names is exported by a real node.
 
+use crate::models::{
+    budgets::budget,
+    chat,
+    provider::{Behaviour, Provider},
+    route,
+};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use troop_tests::{
@@ -55,6 +61,13 @@ fn every_query_names_metrics_and_labels_that_a_node_exports() {
         admin.create("/upstreams", &json!({"name": "u"}));
         admin.create("/upstreams/u/targets", &json!({"target": origin.address()}));
         admin.publish("p", origin.address(), "/p");
+        let provider = Provider::start(Behaviour::Answers);
+        route(
+            node,
+            "chat",
+            &[provider.proxy(), budget("tokens", 1_000, json!({}))],
+        );
+        node.proxy(&chat("chat", json!({}))).expecting(200);
         for status in [404, 503] {
             node.proxy(&Request::get("/p").header("X-Response-Status", &status.to_string()))
                 .expecting(status);

@@ -208,6 +208,16 @@ metrics! {
     /// Background tasks that panicked.
     TASK_PANICS_TOTAL: Counter = "troop_task_panics_total";
 
+    /// Tokens that calls to language models have used. They are not counted if `usage_retention` is 0.
+    MODEL_TOKENS_TOTAL: Counter = "troop_model_tokens_total" ["kind": "`prompt`, `completion`"];
+    /// The cost of calls to language models, in the currency of their prices.
+    MODEL_COST_TOTAL: Counter = "troop_model_cost_total";
+    /// The share of its limit that the fullest account of an AI budget has spent in the current period, in the whole cluster.
+    BUDGET_SPENT_RATIO: Gauge = "troop_budget_spent_ratio" ["budget": "name of the budget"];
+    /// The number of an AI budget's accounts that have reached their limit in the current period.
+    BUDGET_ACCOUNTS_EXHAUSTED: Gauge = "troop_budget_accounts_exhausted" ["budget": "name of the budget"];
+    /// The size of the files with quotas, budgets and usage, which `ledger_max_size` limits.
+    LEDGER_BYTES: Gauge = "troop_ledger_bytes";
     /// Number of rate limit counters whose time windows have not ended. Counters of the policy `cluster` are
     /// reported together, under the plugin label `all`.
     RATE_LIMIT_COUNTERS: Gauge = "troop_rate_limit_counters"

@@ -110,6 +110,11 @@ impl Book {
         self.position.load(SeqCst)
     }
 
+    /// Returns about how much space the book takes on the disk.
+    pub fn bytes(&self) -> u64 {
+        self.storage.disk.bytes(vec![0]..vec![u8::MAX])
+    }
+
     pub fn row(&self, key: &[u8]) -> io::Result<Option<Row>> {
         self.storage.get(key)?.map(|bytes| row_in(&bytes)).transpose()
     }

@@ -16,13 +16,17 @@ use std::{
     io,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, Ordering::SeqCst},
+        atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
     },
     time::Duration,
 };
 use tokio::sync::Notify;
 use troop_stdx::clock::now_ms;
-use troop_telemetry::incident::{self, IncidentKind};
+use troop_telemetry::{
+    Exposition,
+    incident::{self, IncidentKind},
+    metric,
+};
 use troop_topics::Channel;
 
 /// An operator's question takes longer than this only if the disk hangs.
@@ -62,6 +66,8 @@ pub struct Ledger {
     pub(crate) has_company: AtomicBool,
     pub(crate) has_heard_all: AtomicBool,
     pub(crate) is_closed: AtomicBool,
+    /// The size on disk at the last upkeep.
+    pub(crate) bytes: AtomicU64,
 }
 
 impl Ledger {
@@ -89,6 +95,7 @@ impl Ledger {
             written: Notify::new(),
             has_heard_all: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
+            bytes: AtomicU64::new(0),
         }))
     }
 
@@ -99,6 +106,12 @@ impl Ledger {
 
     pub fn quotas(&self) -> &Quotas {
         &self.quotas
+    }
+
+    /// Writes the ledger's metrics.
+    pub fn report(&self, out: &mut Exposition) {
+        self.intake.report(out);
+        out.number(metric::LEDGER_BYTES, self.bytes.load(SeqCst));
     }
 
     pub fn standing(&self, node: u64) -> Standing {

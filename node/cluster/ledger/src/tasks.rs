@@ -195,6 +195,7 @@ impl Ledger {
                 ledger.quotas.is_flooded.store(is_flooded, SeqCst);
                 done.overflowed = upkeep.fit(bytes_max)?.then_some(today).or(done.overflowed);
             }
+            ledger.bytes.store(book.bytes(), SeqCst);
             Ok(done)
         })
         .await

@@ -72,7 +72,7 @@ impl Upkeep<'_> {
     /// Deletes the oldest days of usage and traffic, but never today, until the book fits into `bytes_max`. Returns
     /// whether it was too large.
     pub fn fit(&self, bytes_max: u64) -> io::Result<bool> {
-        let is_too_large = || self.book.storage.disk.bytes(vec![0]..vec![u8::MAX]) > bytes_max;
+        let is_too_large = || self.book.bytes() > bytes_max;
         let was_too_large = is_too_large();
         while is_too_large()
             && !(self.is_stopping)()

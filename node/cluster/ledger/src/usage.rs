@@ -14,10 +14,11 @@ use std::{
     fmt, io,
     sync::{
         Mutex,
-        atomic::{AtomicBool, Ordering::SeqCst},
+        atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
     },
 };
 use troop_api_types::traffic::LONG_RESOLUTIONS_S;
+use troop_telemetry::{Exposition, metric};
 use uuid::Uuid;
 
 /// The columns of usage. Their numbers are stored.
@@ -34,6 +35,8 @@ pub enum Column {
     /// The cost of calls to models, multiplied by [`COST_SCALE`].
     Cost,
 }
+
+const MODEL_COLUMNS: [Column; 3] = [Column::PromptTokens, Column::CompletionTokens, Column::Cost];
 
 /// A cheap token costs some hundred-millionths of a dollar, so costs are counted in billionths.
 pub const COST_SCALE: f64 = 1e9;
@@ -103,6 +106,8 @@ pub struct Intake {
     pending: Mutex<Pending>,
     rows_max: usize,
     has_dropped: AtomicBool,
+    /// The sums of [`MODEL_COLUMNS`] since this node started.
+    model_totals: [AtomicU64; 3],
 }
 
 #[derive(Default)]
@@ -135,6 +140,7 @@ impl Intake {
             pending: Mutex::default(),
             rows_max,
             has_dropped: AtomicBool::new(false),
+            model_totals: Default::default(),
         }
     }
 
@@ -153,6 +159,14 @@ impl Intake {
     fn take_over(&self, pending: &mut Pending, counted: &mut Counted, now_ms: u64) {
         let start_s = |length_s: u64| now_ms / 1_000 / length_s * length_s;
         for (subject, usage) in counted.usage.drain() {
+            for (total, column) in self
+                .model_totals
+                .iter()
+                .zip(MODEL_COLUMNS)
+                .filter(|(_, column)| usage.get(*column) > 0)
+            {
+                total.fetch_add(usage.get(column), SeqCst);
+            }
             if let Some(Usage(sums)) = self.room(&mut pending.usage, (start_s(DAY_S), subject)) {
                 sums.iter_mut()
                     .zip(usage.0)
@@ -192,6 +206,15 @@ impl Intake {
     pub(crate) fn is_empty(&self) -> bool {
         let pending = locked(&self.pending);
         pending.usage.is_empty() && pending.traffic.is_empty()
+    }
+
+    pub(crate) fn report(&self, out: &mut Exposition) {
+        let [prompt, completion, cost] = self.model_totals.each_ref().map(|total| total.load(SeqCst));
+        out.metric(metric::MODEL_TOKENS_TOTAL);
+        out.sample(&[("kind", "prompt")], prompt);
+        out.sample(&[("kind", "completion")], completion);
+        out.metric(metric::MODEL_COST_TOTAL);
+        out.sample(&[], cost as f64 / COST_SCALE);
     }
 
     /// Returns whether usage has been dropped since the last call.

@@ -3,6 +3,7 @@
 
 mod endpoints;
 mod handler;
+mod metrics;
 
 use crate::{
     budgets::{account::Per, spending::Spending},
@@ -67,6 +68,10 @@ impl Plugin for AiBudget {
 
     fn priority(&self) -> i32 {
         904
+    }
+
+    fn report(&self, _: &troop_plugin_api::Node, out: &mut troop_telemetry::Exposition) {
+        metrics::report(&self.spending, out);
     }
 
     fn schema(&self) -> PluginSchema {

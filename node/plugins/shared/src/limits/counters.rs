@@ -234,7 +234,13 @@ impl Counters {
         let is_used = |slot: &&Slot| slot.name.load(Relaxed) != FREE && slot.ends_s() > now_s;
         let used = self.slots.iter().filter(is_used).count();
         out.metric(metric::RATE_LIMIT_COUNTERS);
-        out.sample(&labels, used);
+        out.sample(
+            &labels,
+            used + self
+                .quotas
+                .as_ref()
+                .map_or(0, |quotas| quotas.accounts.occupancy().0),
+        );
         out.metric(metric::RATE_LIMIT_COUNTERS_EVICTED_TOTAL);
         out.sample(&labels, self.evicted.load(Relaxed));
         (used * size_of::<Slot>()) as u64
