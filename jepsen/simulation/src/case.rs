@@ -8,6 +8,7 @@ use crate::{
     },
     operator::Operator,
     scenario::{
+        counting,
         crash_points::{self, CrashPoint, Operation},
         fan_out, random_faults,
         transfers::{self, Transfer},
@@ -34,6 +35,7 @@ pub enum Scenario {
     RandomFaults,
     Transfer(Transfer),
     FanOut,
+    Counting,
     /// Without a crash point, the case only counts the durable steps of the operation.
     Operation(Operation, Option<CrashPoint>),
 }
@@ -66,6 +68,9 @@ impl Case {
             Scenario::RandomFaults => random_faults::run(&mut operator),
             Scenario::Transfer(transfer) => transfers::run(&mut operator, transfer, self.seed)
                 .map(|figures| report.figures = Some(figures)),
+            Scenario::Counting => {
+                counting::run(&mut operator, self.seed).map(|figures| report.figures = Some(figures))
+            }
             Scenario::FanOut => {
                 fan_out::run(&mut operator, 1_000).map(|figures| report.figures = Some(figures))
             }
@@ -116,6 +121,7 @@ impl FromStr for Case {
         let (&seed, point) = numbers.split_first().context("the name has no seed")?;
         let scenario = match (scenario, point) {
             ("random", []) => Scenario::RandomFaults,
+            ("counting", []) => Scenario::Counting,
             ("fan-out", []) => Scenario::FanOut,
             (name, []) if let Ok(transfer) = Transfer::from_str(name, false) => Scenario::Transfer(transfer),
             (operation, _) => {
@@ -149,6 +155,7 @@ impl fmt::Display for Case {
                 "{}/{seed}",
                 transfer.to_possible_value().ok_or(fmt::Error)?.get_name()
             ),
+            Scenario::Counting => write!(formatter, "counting/{seed}"),
             Scenario::FanOut => write!(formatter, "fan-out/{seed}"),
             Scenario::Operation(operation, point) => {
                 let name = operation.to_possible_value().ok_or(fmt::Error)?;

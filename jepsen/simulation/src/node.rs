@@ -62,6 +62,7 @@ pub struct Settings {
     /// The numbers of `encryption_key` and of `encryption_key_previous`.
     pub encryption_keys: Vec<u8>,
     pub history_max_age: Duration,
+    pub has_ledger: bool,
 }
 
 /// A node that runs.
@@ -72,7 +73,7 @@ pub struct Node {
     /// The same store with values in plain text.
     pub records: Arc<dyn WritableStore>,
     pub admin: Arc<Authenticated>,
-    _replica: Rc<Replica>,
+    pub replica: Rc<Replica>,
 }
 
 impl Settings {
@@ -121,8 +122,9 @@ fn process(machine: Machine, loaded: &Loaded) -> Process<'_> {
     }
 }
 
-/// The cell receives the store when it is opened, because the simulation also reads and writes below the plans.
-struct Simulated<'a>(&'a Process<'a>, &'a OnceLock<Arc<RaftStore>>);
+/// The cell receives the store when it is opened, because the simulation also reads and writes below the plans. The flag
+/// says whether the node runs a ledger.
+struct Simulated<'a>(&'a Process<'a>, &'a OnceLock<Arc<RaftStore>>, bool);
 
 impl Program for Simulated<'_> {
     type Plugins = ();
@@ -141,7 +143,10 @@ impl Program for Simulated<'_> {
         Ok(advertise)
     }
 
-    async fn configure(&mut self, _: &Replica, (): &()) -> Result<()> {
+    async fn configure(&mut self, replica: &Replica, (): &()) -> Result<()> {
+        if self.2 {
+            replica.start_ledger(self.0, Arc::default(), Vec::new())?;
+        }
         Ok(())
     }
 
@@ -163,10 +168,12 @@ pub async fn start(machine: Machine, settings: Settings) -> Result<Result<Node, 
         cluster_secret: Some(ClusterSecret::new(SECRET)),
     };
     let opened = OnceLock::new();
-    let (replica, proxy) = match troop_replica::start(process, joining, Simulated(process, &opened)).await? {
-        Started::Serving(replica, (), proxy) => (replica, proxy),
-        Started::Ended(exit_reason) => return Ok(Err(exit_reason)),
-    };
+    let (replica, proxy) =
+        match troop_replica::start(process, joining, Simulated(process, &opened, settings.has_ledger)).await?
+        {
+            Started::Serving(replica, (), proxy) => (replica, proxy),
+            Started::Ended(exit_reason) => return Ok(Err(exit_reason)),
+        };
     let store = opened
         .into_inner()
         .expect("invariant: a serving node has opened its store");
@@ -183,7 +190,7 @@ pub async fn start(machine: Machine, settings: Settings) -> Result<Result<Node, 
         store: Arc::clone(&store),
         records: EncryptedStore::new(store, Keys::of(process.settings)),
         admin: Authenticated::new(admin, &access, false),
-        _replica: Rc::new(replica),
+        replica: Rc::new(replica),
     }))
 }
 

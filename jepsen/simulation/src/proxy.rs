@@ -56,6 +56,12 @@ impl MadeUpProxy {
             cluster_traffic::connect(&mut handlers, traffic.clone(), node),
         );
         replica.exchange(process, rollout_reports.connect(&mut handlers));
+        if let Some(open) = replica.ledger() {
+            let accounts = Arc::clone(&open.ledger.quotas().accounts);
+            accounts.mark_needed();
+            replica.exchange(process, troop_ledger::accounts::connect(&mut handlers, accounts));
+            open.ledger.connect(&mut handlers);
+        }
         replica.cluster.channel().serve(handlers);
         process.spawn("made-up traffic", async move {
             loop {

@@ -1,6 +1,7 @@
 //! The scenarios of the simulation. A scenario and a seed make a case.
 
 pub mod configuration;
+pub mod counting;
 pub mod crash_points;
 pub mod fan_out;
 pub mod random_faults;

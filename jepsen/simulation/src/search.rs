@@ -49,6 +49,9 @@ enum Kind {
     CrashPoints,
 }
 
+/// One of so many random cases tests the ledger. The number is odd, because only odd seeds of that scenario have crashes.
+const COUNTING_SHARE: u64 = 7;
+
 #[derive(Default)]
 struct Progress {
     next_seed: u64,
@@ -136,6 +139,7 @@ impl Search {
                 // The four lowest bits choose the rest of the case.
                 Scenario::Transfer(all[(progress.next_seed >> 4) as usize % all.len()])
             }
+            Kind::Random if progress.next_seed % COUNTING_SHARE == 1 => Scenario::Counting,
             Kind::Random => Scenario::RandomFaults,
         };
         let seed = progress.next_seed;

@@ -13,7 +13,7 @@ const fn bug(name: &'static str, about: &'static str, edits: &'static [Edit]) ->
     }
 }
 
-pub const BUGS: [Bug; 9] = [
+pub const BUGS: [Bug; 10] = [
     bug(
         "removal-before-promotion",
         "a replacement begins with the old voter's tombstone, and the next leader only removes that voter",
@@ -116,6 +116,15 @@ pub const BUGS: [Bug; 9] = [
             file: "raft-store/src/network/transfer/outgoing_snapshot.rs",
             good: "progress.content == header.content",
             bad: "progress.content.is_empty() && header.content.is_empty()",
+        }],
+    ),
+    bug(
+        "folded-share-counted-twice",
+        "a row of the ledger takes a share again that it has already folded",
+        &[Edit {
+            file: "node/cluster/ledger/src/row.rs",
+            good: "Err(at) if share.writer.day >= self.folded_before =>",
+            bad: "Err(at) =>",
         }],
     ),
 ];

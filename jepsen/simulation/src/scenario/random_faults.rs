@@ -96,14 +96,14 @@ fn calm(operator: &mut Operator) -> Result<()> {
     operator.settle()
 }
 
-fn pick<T: Copy>(choices: &[T]) -> T {
+pub(super) fn pick<T: Copy>(choices: &[T]) -> T {
     *choices
         .choose(&mut rand::rng())
         .expect("invariant: there is a choice")
 }
 
 /// The machines whose nodes have not left the cluster.
-fn present(operator: &Operator) -> Vec<Machine> {
+pub(super) fn present(operator: &Operator) -> Vec<Machine> {
     let mut machines = operator.world.machines();
     machines.retain(|machine| {
         !operator.world.host(*machine).is_left_out
@@ -132,7 +132,7 @@ fn crash(operator: &mut Operator) -> Result<()> {
     }
 }
 
-fn break_links(operator: &mut Operator) {
+pub(super) fn break_links(operator: &mut Operator) {
     let mut side = vec![victim(operator)];
     side.extend(random_ratio(1, 3).then(|| victim(operator)));
     let mut others = operator.world.machines();

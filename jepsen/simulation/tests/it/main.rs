@@ -143,3 +143,10 @@ fn snapshots_and_large_entries_go_on_after_gaps_pauses_and_closed_connections() 
 fn a_thousand_edges_cost_the_leader_nothing_and_get_changes_within_250_ms() {
     assert!(passes("fan-out/1")["figures"].is_string());
 }
+
+#[test]
+fn all_nodes_count_what_was_served_through_stops_crashes_partitions_and_replacements() {
+    for case in ["counting/1", "counting/2"] {
+        assert!(passes(case)["figures"].is_string());
+    }
+}

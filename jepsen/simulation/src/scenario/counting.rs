@@ -1,0 +1,304 @@
+//! Nodes count requests in their ledgers while they stop, crash, are cut off and are replaced, and while days pass. Whenever
+//! the faults are healed, all members must report the same usage and the same quota. These must equal what was served, less
+//! at most the last seconds before each crash. Cases with an even seed have no crashes, so they must be exact.
+
+use super::random_faults::{break_links, pick, present};
+use crate::{
+    host::{
+        clock,
+        disk::Crash,
+        machine::{MACHINES_MAX, Machine},
+        network, trace,
+    },
+    operator::{Operator, PATIENCE},
+    world::Process,
+};
+use anyhow::{Context as _, Error, Result, ensure};
+use rand::{random_range, random_ratio};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use troop_cluster::token::Role;
+use troop_ledger::{
+    Ledger,
+    accounts::Account,
+    calendar::{DAY_S, Day},
+    quotas::{Callers, QuotaKey},
+    reports::{By, UsageQuery},
+    usage::{Column, Counted, Subject},
+};
+use troop_stdx::clock::now_ms;
+use uuid::Uuid;
+
+const ROUNDS: u64 = 3;
+const EVENTS_PER_ROUND: usize = 6;
+const CONSUMERS: u64 = 3;
+
+/// So many days pass after a round, which is enough for its shares to be folded.
+const DAYS_PER_ROUND: u64 = 5;
+
+/// A crash may lose the requests of this time. The manual states more, because workers and disks take time too.
+const LOSS_MAX: Duration = Duration::from_millis(1_500);
+
+/// The name of the quota's period among those of the days.
+const QUOTA: &str = "quota";
+
+/// Requests by period and consumer.
+type Totals = BTreeMap<(String, u64), u64>;
+
+struct Request {
+    machine: Machine,
+    at: Duration,
+    day: Day,
+    consumer: u64,
+    may_be_lost: bool,
+}
+
+struct Story<'a> {
+    operator: &'a mut Operator,
+    served: Vec<Request>,
+}
+
+pub fn run(operator: &mut Operator, seed: u64) -> Result<String> {
+    operator.settings.has_ledger = true;
+    operator
+        .settings
+        .encryption_keys
+        .extend(random_ratio(1, 2).then_some(1));
+    operator.found(3)?;
+    operator.add(Role::Edge)?;
+    let (mut story, mut counted) = (
+        Story {
+            operator,
+            served: Vec::new(),
+        },
+        0,
+    );
+    for round in 1..=ROUNDS {
+        for _ in 0..EVENTS_PER_ROUND {
+            story.serve()?;
+            let all = present(story.operator);
+            let victims = if random_ratio(1, 4) {
+                all.clone()
+            } else {
+                vec![pick(&all)]
+            };
+            match random_range(0..6) {
+                0 | 1 => break_links(story.operator),
+                2 | 3 if seed % 2 == 1 => victims.into_iter().try_for_each(|machine| story.crash(machine))?,
+                _ => victims.into_iter().try_for_each(|machine| story.stop(machine))?,
+            }
+            all.into_iter()
+                .filter(|_| random_ratio(2, 3))
+                .for_each(|machine| story.operator.world.start(machine));
+            story
+                .operator
+                .wait(Duration::from_millis(random_range(0..1_500)))?;
+        }
+        story.heal()?;
+        story.replace(pick(&present(story.operator)))?;
+        counted = story.check()?;
+        if round < ROUNDS {
+            trace::note("days pass");
+            let ahead_ms = (round * DAYS_PER_ROUND * DAY_S * 1_000) as i64;
+            (0..MACHINES_MAX).for_each(|machine| clock::set_ahead(Machine(machine), ahead_ms));
+            // Each node looks for old shares every ten seconds, so only some have folded theirs after this time.
+            story.operator.wait(Duration::from_secs(7))?;
+        }
+    }
+    Ok(format!(
+        "{counted} of {} requests were counted",
+        story.served.len()
+    ))
+}
+
+impl Story<'_> {
+    /// Runs work with a machine's ledger. There is no result if no node runs there.
+    fn with_ledger<T: 'static>(
+        &mut self,
+        machine: Machine,
+        work: impl AsyncFnOnce(Arc<Ledger>) -> T + 'static,
+    ) -> Result<Option<T>> {
+        let node = self.operator.world.node(machine);
+        let Some(ledger) = node.and_then(|node| Some(Arc::clone(&node.replica.ledger()?.ledger))) else {
+            return Ok(None);
+        };
+        let answered = self
+            .operator
+            .world
+            .spawn(machine, async move { work(ledger).await });
+        self.operator.answer(answered)
+    }
+
+    fn serve(&mut self) -> Result<()> {
+        for machine in present(self.operator).repeat(2) {
+            let consumer = random_range(1..=CONSUMERS);
+            let counted = self.with_ledger(machine, async move |ledger| {
+                quota(&ledger, consumer).await?.add(1);
+                let (mut counted, now_ms) = (Counted::default(), now_ms());
+                let subject = Subject {
+                    consumer: Uuid::from_u128(consumer.into()),
+                    service: Uuid::max(),
+                };
+                counted.usage.entry(subject).or_default().add(Column::Requests, 1);
+                ledger.intake()?.add(&mut counted, now_ms);
+                Some((Day::of(now_ms / 1_000), clock::elapsed()))
+            })?;
+            if let Some(counted) = counted {
+                let (day, at) = counted.context("a node cannot count")?;
+                self.served.push(Request {
+                    machine,
+                    at,
+                    day,
+                    consumer,
+                    may_be_lost: false,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    fn crash(&mut self, machine: Machine) -> Result<()> {
+        for request in self
+            .served
+            .iter_mut()
+            .filter(|request| request.machine == machine)
+        {
+            request.may_be_lost |= clock::elapsed() - request.at <= LOSS_MAX;
+        }
+        self.operator
+            .world
+            .crash(machine, pick(&[Crash::Kill, Crash::PowerFailure]))
+    }
+
+    /// A graceful stop must be exact even if the machine is switched off right after it.
+    fn stop(&mut self, machine: Machine) -> Result<()> {
+        match self.with_ledger(machine, async |ledger| ledger.close().await)? {
+            Some(()) => self.operator.world.crash(machine, Crash::PowerFailure),
+            None => Ok(()),
+        }
+    }
+
+    /// Unlike [`Operator::heal`], this leaves the clocks as they are.
+    fn heal(&mut self) -> Result<()> {
+        let machines = self.operator.world.machines();
+        for (&one, &other) in machines
+            .iter()
+            .flat_map(|one| machines.iter().map(move |other| (one, other)))
+        {
+            network::set_condition(one, other, network::Condition::Open);
+            network::set_latency(one, other, clock::STEP);
+        }
+        self.operator.settle()?;
+        self.check().map(drop)
+    }
+
+    /// Replaces a node right after it has served requests. Its disk is never seen again.
+    fn replace(&mut self, old: Machine) -> Result<()> {
+        let voters = Vec::from_iter(self.operator.voters_now());
+        let is_edge = !voters.contains(&old);
+        let new = self
+            .operator
+            .add_joining(if is_edge { Role::Edge } else { Role::Learner }, voters)?;
+        self.operator.settle()?;
+        self.serve()?;
+        if is_edge {
+            self.stop(old)?;
+            return self.operator.world.retire(old);
+        }
+        let leaving = [self.operator.id_of(old)];
+        let handed = self.with_ledger(new, async move |ledger| ledger.wait_for_handover(&leaving).await)?;
+        handed.context("the new node does not run")?.map_err(Error::msg)?;
+        self.operator.insist(
+            "the voter is replaced",
+            |operator| operator.command(new, operator.replacement(old, new)),
+            |operator, _| matches!(operator.world.process(old), Process::Removed),
+        )
+    }
+
+    fn totals(&self, with_doubtful: bool) -> Totals {
+        let mut totals = Totals::new();
+        for request in self
+            .served
+            .iter()
+            .filter(|request| with_doubtful || !request.may_be_lost)
+        {
+            for period in [request.day.to_string(), QUOTA.to_owned()] {
+                *totals.entry((period, request.consumer)).or_default() += 1;
+            }
+        }
+        totals
+    }
+
+    /// Waits until all nodes report the same, and returns the number of requests in their usage.
+    fn check(&mut self) -> Result<u64> {
+        let (least, most, end) = (self.totals(false), self.totals(true), clock::elapsed() + PATIENCE);
+        let is_within = |lower: &Totals, upper: &Totals| {
+            lower
+                .iter()
+                .all(|(key, count)| count <= upper.get(key).unwrap_or(&0))
+        };
+        loop {
+            let mut reports = Vec::new();
+            for machine in present(self.operator) {
+                let report = self
+                    .with_ledger(machine, async |ledger| reported(&ledger).await)?
+                    .flatten()
+                    .unwrap_or_default();
+                ensure!(
+                    is_within(&report, &most),
+                    "{machine} counts requests twice: {report:?}, served: {most:?}"
+                );
+                reports.push(report);
+            }
+            if reports
+                .iter()
+                .all(|report| *report == reports[0] && is_within(&least, report))
+            {
+                return Ok(reports[0]
+                    .iter()
+                    .filter(|((period, _), _)| period != QUOTA)
+                    .map(|(_, count)| count)
+                    .sum());
+            }
+            ensure!(
+                clock::elapsed() < end,
+                "the nodes differ or have lost requests: {reports:?}, certain: {least:?}"
+            );
+            self.operator.wait(Duration::from_millis(500))?;
+        }
+    }
+}
+
+async fn quota(ledger: &Ledger, consumer: u64) -> Option<Arc<Account<QuotaKey>>> {
+    let account = ledger.quotas().account(
+        QuotaKey {
+            name: consumer,
+            ends_s: u32::MAX.into(),
+        },
+        Callers::Known,
+    )?;
+    ledger.quotas().accounts.load(&account).await;
+    Some(account)
+}
+
+async fn reported(ledger: &Arc<Ledger>) -> Option<Totals> {
+    let query = UsageQuery {
+        days: Day(0)..Day(100_000),
+        is_by_month: false,
+        by: By::Consumer,
+        consumer: None,
+        services: None,
+        offset: None,
+        size: 1_000,
+    };
+    let mut totals = Totals::new();
+    for row in ledger.usage(query).await.ok()?.data {
+        totals.insert((row.period, row.consumer?.id.as_u64_pair().1), row.requests);
+    }
+    for consumer in 1..=CONSUMERS {
+        totals.insert(
+            (QUOTA.to_owned(), consumer),
+            quota(ledger, consumer).await?.total().used,
+        );
+    }
+    Some(totals)
+}
