@@ -7,6 +7,7 @@ mod forms;
 mod incidents;
 mod pages;
 mod shop;
+mod usage;
 
 use serde_json::json;
 use std::{

@@ -79,6 +79,7 @@ mod kong_protections;
 mod kong_settings;
 mod kubernetes;
 mod large_transfers;
+mod ledger;
 mod listeners;
 mod load_balancing;
 mod loading_snapshots;
