@@ -96,6 +96,7 @@ pages! {
     guides_lua_plugins_works: "docs/src/guides/lua-plugins.md",
     guides_openid_connect_works: "docs/src/guides/openid-connect.md",
     guides_openapi_works: "docs/src/guides/openapi.md",
+    guides_usage_works: "docs/src/guides/usage.md",
     guides_rate_limiting_works: "docs/src/guides/rate-limiting.md",
     guides_request_errors_works: "docs/src/guides/request-errors.md",
     guides_routing_works: "docs/src/guides/routing.md",
