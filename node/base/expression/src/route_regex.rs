@@ -7,9 +7,10 @@
 mod alphabet;
 mod ascii_classes;
 mod counts;
+mod engine;
 pub(crate) mod size;
 
-use self::{alphabet::Alphabet, counts::Counts};
+use self::{alphabet::Alphabet, counts::Counts, engine::Engine};
 use crate::flavor::Flavor;
 use regex_automata::meta;
 use regex_syntax::{
@@ -27,7 +28,7 @@ pub struct RouteRegex(Arc<Compiled>);
 
 struct Compiled {
     pattern: Box<str>,
-    engine: meta::Regex,
+    engine: Engine,
     alphabet: Arc<Alphabet>,
     counts: Counts,
 }
@@ -59,7 +60,7 @@ impl RouteRegex {
             .map_err(|_| RouteRegexError::TooLarge)?;
         Ok(RouteRegex(Arc::new(Compiled {
             pattern: pattern.into(),
-            engine,
+            engine: Engine::new(engine),
             alphabet,
             counts,
         })))
@@ -93,8 +94,7 @@ impl RouteRegex {
     /// Number, name and text of the groups that took part in the first match. Group 0 is the whole match.
     pub fn captures<'a>(&'a self, text: &'a str) -> Vec<(usize, Option<&'a str>, &'a str)> {
         let Compiled { engine, counts, .. } = &*self.0;
-        let mut groups = engine.create_captures();
-        engine.captures(counts.input(engine, &self.spelled(text)), &mut groups);
+        let groups = engine.captures(counts.input(engine, &self.spelled(text)));
         let names = engine.group_info().all_names();
         names
             .filter_map(|(_, index, name)| {

@@ -4,7 +4,8 @@
 //! The regex is compiled with `([^/]+)` instead. If it is anchored and one-pass, all its matches split a given text in
 //! the same way. The matches that respect the bounds are then exactly those that end before the first excess character.
 
-use regex_automata::{Input, dfa::onepass, meta, nfa::thompson};
+use super::engine::Engine;
+use regex_automata::{Input, dfa::onepass, nfa::thompson};
 use regex_syntax::hir::{Capture, Class, Hir, HirKind, Look, Repetition};
 
 /// A repetition is checked outside the automaton only if its maximum exceeds its minimum by at least this much. Smaller
@@ -41,7 +42,7 @@ impl Counts {
     /// Returns the search input, restricted to the prefix of `text` in which no upper bound is exceeded. `$` and `\b`
     /// still see the rest of the text.
     #[inline]
-    pub(super) fn input<'t>(&self, engine: &meta::Regex, text: &'t str) -> Input<'t> {
+    pub(super) fn input<'t>(&self, engine: &Engine, text: &'t str) -> Input<'t> {
         if self.0.iter().any(|count| count.may_be_exceeded(text)) {
             return Input::new(text).range(..self.first_excess(engine, text));
         }
@@ -56,9 +57,8 @@ impl Counts {
     }
 
     #[cold]
-    fn first_excess(&self, engine: &meta::Regex, text: &str) -> usize {
-        let mut groups = engine.create_captures();
-        engine.captures(text, &mut groups);
+    fn first_excess(&self, engine: &Engine, text: &str) -> usize {
+        let groups = engine.captures(Input::new(text));
         let excess = |count: &Count| {
             let span = groups.get_group(count.group)?;
             let (at, _) = text[span.range()].char_indices().nth(count.max)?;
