@@ -18,9 +18,9 @@ pub fn divide(limits: &mut Limits, workers: NonZeroUsize) {
     descriptors::limit_process(files - reserve / 4);
     limits.descriptor_ceiling = files - reserve / 2;
     // Limit concurrent health checks, because each check of a hanging target holds a socket.
-    let checks = usize::try_from(reserve / 4).unwrap_or(usize::MAX);
+    let checks = usize::try_from(reserve / 4 + further_checks(files)).unwrap_or(usize::MAX);
     limits.health_checks_max = limits.health_checks_max.min(checks.max(1));
-    let allowed = connections_allowed(files, workers.get() as u64);
+    let allowed = connections_allowed(files - further_checks(files), workers.get() as u64);
     limits.upstream_connections_per_worker_max = allowed;
     if allowed < limits.connections_per_worker_max {
         tracing::warn!(
@@ -34,6 +34,12 @@ pub fn divide(limits: &mut Limits, workers: NonZeroUsize) {
 
 fn reserve(files: u64) -> u64 {
     RESERVE.min(files / 4)
+}
+
+/// Returns how many health checks may run beyond those that the reserve has room for. If one in five of 50,000 targets hangs
+/// until a timeout of one second, checks at an interval of ten seconds need a thousand sockets.
+fn further_checks(files: u64) -> u64 {
+    (files.saturating_sub(8 * RESERVE) / 16).min(4 * RESERVE)
 }
 
 /// Raises the soft limit to the hard limit and returns it.
@@ -59,6 +65,14 @@ fn connections_allowed(files: u64, workers: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_high_limit_gives_sockets_to_further_health_checks() {
+        assert_eq!(
+            [1_024, 8_192, 65_536, 1_048_576].map(further_checks),
+            [0, 0, 3_584, 4_096]
+        );
+    }
 
     #[test]
     fn connections_take_two_files_each_and_leave_the_reserve() {

@@ -1,14 +1,15 @@
 //! Active health checks. They run on the control runtime, never on a worker.
 //!
 //! The checks of one generation of an upstream end with it. The number of concurrent checks is limited, and
-//! each upstream starts at a random offset. Every node checks every backend itself, because a backend may be
+//! the upstreams are spread over the interval. Every node checks every backend itself, because a backend may be
 //! reachable from one node and not from another.
 
 mod request;
+mod starts;
 
 use crate::{health_checks::ActiveCheck, shortage, upstream::Upstream, verification::DefaultTls};
 use futures_util::{StreamExt, stream};
-use rand::Rng;
+use starts::Starts;
 use std::{
     net::SocketAddr,
     sync::{Arc, OnceLock, Weak},
@@ -21,14 +22,11 @@ use tokio::{
 use troop_api_types::signals::{Signal, Signals};
 use troop_balancer::{BackendEntry, Fault};
 
-/// A generation's first checks start within this time, so that a change of targets does not delay them by a whole
-/// interval.
-const FIRST_CHECK_WITHIN: Duration = Duration::from_secs(1);
-
 pub struct HealthChecker {
     tls: Arc<DefaultTls>,
     /// Limits concurrent checks over all upstreams.
     permits: Semaphore,
+    starts: Starts,
     count_failure: OnceLock<CountFailure>,
 }
 
@@ -48,6 +46,7 @@ impl HealthChecker {
         Arc::new(HealthChecker {
             tls,
             permits: Semaphore::new(checks_max),
+            starts: Starts::default(),
             count_failure: OnceLock::new(),
         })
     }
@@ -69,8 +68,13 @@ impl HealthChecker {
         else {
             return;
         };
-        let first_within = interval.min(FIRST_CHECK_WITHIN);
-        let first = tokio::time::Instant::now() + first_within.mul_f64(rand::rng().random());
+        // A target whose name is not resolved yet will have a backend soon.
+        let backends = upstream
+            .upgrade()
+            .map_or(0, |upstream| upstream.backends_in(state).len())
+            .max(1);
+        let now = tokio::time::Instant::now();
+        let first = now + self.starts.delay(backends, interval, now);
         let mut ticks = interval_at(first, interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

@@ -153,7 +153,7 @@ impl Default for Limits {
             lookup_cache_entries_max: 100_000,
             store_reads_max: 64,
             chains_max: 4_096,
-            health_checks_max: 256,
+            health_checks_max: 4_096,
             access_log_queue_max_bytes: 8 * 1024 * 1024,
         }
     }
