@@ -148,7 +148,7 @@ impl NodeInfo for AdminNode {
         }
     }
 
-    fn metrics(&self) -> String {
+    fn metrics(&self) -> troop_telemetry::Exposition {
         self.metrics.read()
     }
 

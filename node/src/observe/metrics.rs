@@ -34,8 +34,7 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// The metrics in Prometheus text format.
-    pub fn read(&self) -> String {
+    pub fn read(&self) -> Exposition {
         let mut text = Exposition::default();
         let counters = self.gateway.counters();
         let (verdict, members) = ClusterHealth(&self.cluster).overview();
@@ -75,7 +74,7 @@ impl Metrics {
             plugin.report(&self.node, &mut text);
         }
         troop_lua::report_metrics(&mut text);
-        text.finish()
+        text
     }
 
     fn write_services(&self, verdict: &Verdict, text: &mut Exposition) {

@@ -405,6 +405,8 @@ reason_codes! {
     CountersFull = "counters_full": Warning,
     /// The node has deleted old [usage](../guides/usage.md#space) early, or has dropped new usage, for lack of room.
     LedgerFull = "ledger_full": Warning,
+    /// The [metrics](metrics.md) leave out some requests, because they have reached their limit of services or labels.
+    MetricsFull = "metrics_full": Warning,
     /// A route's cache ignores `Cache-Control`, and stores or sends [responses marked `private` or
     /// `no-store`](../guides/caching.md#who-gets-a-stored-response).
     PrivateCached = "private_cached": Warning,

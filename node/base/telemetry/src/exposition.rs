@@ -4,7 +4,11 @@
 //! are escaped: some of them come from clients.
 
 use crate::metric::{DEPRECATED, Kind, Metric};
-use std::fmt::{Display, Write as _};
+use std::{
+    borrow::Cow,
+    fmt::{self, Display, Write as _},
+    iter,
+};
 
 #[derive(Debug, Default)]
 pub struct Exposition {
@@ -19,6 +23,16 @@ struct Family {
     help: &'static str,
     /// The samples, one per line, without the family's name at the start of each line.
     samples: String,
+    pages: Vec<Pages>,
+}
+
+/// Adds the next samples of a family, and returns whether more follow.
+struct Pages(Box<dyn FnMut(&mut Exposition) -> bool + Send + Sync>);
+
+impl fmt::Debug for Pages {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Pages")
+    }
 }
 
 /// The labels of a sample, as pairs of name and value.
@@ -45,6 +59,7 @@ impl Exposition {
                 kind,
                 help,
                 samples: String::new(),
+                pages: Vec::new(),
             });
             self.families.len() - 1
         });
@@ -74,34 +89,74 @@ impl Exposition {
         _ = writeln!(text, " {value}");
     }
 
+    /// Adds very many samples to the current family, without holding them in memory. `page` is called while the text is
+    /// sent, until it returns false. Each call adds some samples, and must not begin a family.
+    pub fn samples_in_pages(&mut self, page: impl FnMut(&mut Exposition) -> bool + Send + Sync + 'static) {
+        if let Some(family) = self.families.get_mut(self.current) {
+            family.pages.push(Pages(Box::new(page)));
+        }
+    }
+
     /// Returns the text of all families. A family with a deprecated name is also written under that name.
     pub fn finish(self) -> String {
-        let mut text = String::new();
-        for family in &self.families {
-            family.write(family.name, family.help, &mut text);
-            for (name, _) in DEPRECATED.iter().filter(|(_, metric)| metric.name == family.name) {
-                family.write(name, &format!("Deprecated: use {}.", family.name), &mut text);
-            }
-        }
-        text
+        self.into_pieces().collect()
+    }
+
+    /// Returns the text of [`Exposition::finish`] in pieces, each of which is made when it is asked for.
+    pub fn into_pieces(self) -> impl Iterator<Item = String> + Send {
+        self.families.into_iter().flat_map(Family::into_pieces)
     }
 }
 
 impl Family {
-    fn write(&self, name: &str, help: &str, text: &mut String) {
-        _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {}", self.kind.as_str());
-        for sample in self.samples.split_inclusive('\n') {
-            text.push_str(name);
-            text.push_str(sample);
-        }
+    fn into_pieces(self) -> impl Iterator<Item = String> {
+        let Family {
+            name,
+            kind,
+            help,
+            samples,
+            pages,
+        } = self;
+        let whole = |name: &str, help: &str| {
+            format!(
+                "# HELP {name} {help}\n# TYPE {name} {}\n{}",
+                kind.as_str(),
+                named(name, &samples)
+            )
+        };
+        let old_names = DEPRECATED.iter().filter(|(_, metric)| metric.name == name);
+        let copies: Vec<String> = old_names
+            .map(|(old, _)| whole(old, &format!("Deprecated: use {name}.")))
+            .collect();
+        let pages = pages.into_iter().flat_map(move |Pages(mut page)| {
+            let mut has_more = true;
+            iter::from_fn(move || {
+                let mut part = has_more.then(Exposition::default)?;
+                part.family(name, kind, help);
+                has_more = page(&mut part);
+                Some(named(name, &part.families[0].samples))
+            })
+        });
+        iter::once(whole(name, help)).chain(pages).chain(copies)
     }
 }
 
-fn escaped(value: &str) -> String {
+fn named(name: &str, samples: &str) -> String {
+    samples
+        .split_inclusive('\n')
+        .flat_map(|sample| [name, sample])
+        .collect()
+}
+
+fn escaped(value: &str) -> Cow<'_, str> {
+    if !value.contains(['\\', '"', '\n']) {
+        return value.into();
+    }
     value
         .replace('\\', "\\\\")
         .replace('"', "\\\"")
         .replace('\n', "\\n")
+        .into()
 }
 
 #[cfg(test)]

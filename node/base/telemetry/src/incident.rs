@@ -36,6 +36,7 @@ pub enum IncidentKind {
     ServiceStuck,
     CountersFull,
     LedgerFull,
+    MetricsFull,
     PrivateCached,
     UndoFailed,
     InternalRedirect,

@@ -266,8 +266,9 @@ const HEAD: &str = "# Metrics
 [Metrics and alerts](../operate/metrics.md).
 
 The number of time series is bounded. The only label value that a client can choose is the name of an AI model. After 1,000 different
-models, further models are counted together under an empty name. The plugin `prometheus` keeps at most 50,000 time series per metric;
-dropped series are counted in `kong_nginx_metric_errors_total`.
+models, further models are counted together under an empty name. The plugin `prometheus` keeps at most 50,000 combinations of labels per
+metric, each of which is up to 20 time series in a histogram. It counts what it drops in `kong_nginx_metric_errors_total`. At this limit, and at
+that of 1,000 services in troop's own metrics, `troop status` warns with `metrics_full`.
 
 ## Metrics of troop
 

@@ -69,6 +69,11 @@ const TEXTS: &[(Code, &str, &str)] = &[
         "Raise ledger_max_size or lower usage_retention, and check the disk",
     ),
     (
+        Code::MetricsFull,
+        "the metrics leave out some requests",
+        "Enable the plugin prometheus for just the services that you monitor; `troop top` and `troop usage` count all",
+    ),
+    (
         Code::PrivateCached,
         "the cache stores responses that their service marks as private, and other clients may get them",
         "Set cache_control=true for the route's cache, or disable the cache there",

@@ -21,7 +21,9 @@ pub struct ResponseCounts {
 }
 
 impl ServiceTotals {
-    pub fn add(&mut self, tallies: &[Tally]) {
+    /// Returns whether there was room for all of the services.
+    pub fn add(&mut self, tallies: &[Tally]) -> bool {
+        let mut had_room = true;
         for tally in tallies
             .iter()
             .filter(|tally| !tally.routing.service.is_nil() && !tally.routing.route.is_nil())
@@ -35,8 +37,11 @@ impl ServiceTotals {
                 for (kind, count) in tally.late.kinds() {
                     *counts.late.entry(kind.cause).or_default() += count;
                 }
+            } else {
+                had_room = false;
             }
         }
+        had_room
     }
 
     /// Returns the counts with the names of their services. Services for which `name_of` returns `None` are forgotten.

@@ -31,8 +31,8 @@ impl NodeInfo for WithoutProxy {
         Connections::default()
     }
 
-    fn metrics(&self) -> String {
-        String::new()
+    fn metrics(&self) -> troop_telemetry::Exposition {
+        Default::default()
     }
 
     fn upstream_health(&self, _: Uuid) -> Option<UpstreamHealth> {

@@ -391,7 +391,7 @@ pub trait NodeInfo: Send + Sync + 'static {
     }
 
     /// Metrics of the proxy and the plugins, in Prometheus's text format.
-    fn metrics(&self) -> String;
+    fn metrics(&self) -> troop_telemetry::Exposition;
 
     /// Returns the health of an upstream on this node, or `None` if this node has no balancer for it.
     fn upstream_health(&self, upstream: Uuid) -> Option<UpstreamHealth>;

@@ -284,8 +284,8 @@ impl NodeInfo for SingleNode {
         Connections::default()
     }
 
-    fn metrics(&self) -> String {
-        "lone_total 1\n".to_owned()
+    fn metrics(&self) -> troop_telemetry::Exposition {
+        Default::default()
     }
 
     fn upstream_health(&self, _: Uuid) -> Option<UpstreamHealth> {

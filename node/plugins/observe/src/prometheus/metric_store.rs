@@ -16,11 +16,17 @@ use std::{
         },
     },
 };
-use troop_telemetry::{Exposition, Kind};
+use troop_telemetry::{
+    Exposition, Kind,
+    incident::{self, IncidentKind},
+};
 use uuid::Uuid;
 
-/// The maximum number of rows (time series) per metric family. With more, a scrape takes seconds.
+/// The maximum number of rows per metric family. A row of a histogram is up to 20 time series.
 const ROWS_MAX: usize = 50_000;
+
+/// The rows that a scrape formats at a time. Those of a histogram make about 250 KiB of text.
+const PAGE_ROWS: usize = 128;
 
 /// Kong's histogram buckets, in milliseconds.
 const GATEWAY_BUCKETS: &[u64] = &[
@@ -258,6 +264,11 @@ impl MetricStore {
             Some(row) if row.entities == entities => return Some(Arc::clone(&row.counted)),
             None if current.len() >= ROWS_MAX => {
                 self.errors.fetch_add(1, Relaxed);
+                incident::report(IncidentKind::MetricsFull, "prometheus", || {
+                    format!(
+                        "a metric of the plugin prometheus has {ROWS_MAX} combinations of labels, and gets no further ones"
+                    )
+                });
                 return None;
             }
             // Either the row is new, or its label now names a different entity, which takes over the row.
@@ -305,12 +316,12 @@ impl MetricStore {
             "Metrics that could not be recorded",
         );
         out.sample(&[], self.errors.load(Relaxed));
-        let names = ["service", "route", "code", "source", "consumer"];
-        write_rows(out, REQUESTS, &names, &self.requests);
+        let names = &["service", "route", "code", "source", "consumer"];
+        write_rows(out, REQUESTS, names, &self.requests);
         // Kong: session metrics have no consumer label, not even an empty one.
         write_rows(out, SESSIONS, &names[..4], &self.sessions);
-        let names = ["service", "route", "direction", "consumer"];
-        write_rows(out, BYTES, &names, &self.bytes);
+        let names = &["service", "route", "direction", "consumer"];
+        write_rows(out, BYTES, names, &self.bytes);
         write_rows(out, BYTES, &names[..3], &self.session_bytes);
         for span in [Span::Gateway, Span::Upstream, Span::Request, Span::Session] {
             write_latencies(out, span, &self.latencies[span as usize]);
@@ -348,37 +359,54 @@ fn labelled<'a>(names: &[&'a str], values: &'a [String]) -> Vec<(&'a str, &'a st
     labels
 }
 
-fn write_rows(out: &mut Exposition, family: Family, names: &[&str], rows: &Rows<AtomicU64>) {
-    let rows = rows.load();
+/// Writes a family with the rows that it has now. They are formatted while the scrape is sent.
+fn write_in_pages<T: Send + Sync + 'static>(
+    out: &mut Exposition,
+    ((name, help), kind): (Family, Kind),
+    rows: &Rows<T>,
+    write: impl Fn(&mut Exposition, &[String], &T) + Send + Sync + 'static,
+) {
+    let (rows, mut first) = (rows.load_full(), Vec::new());
     if rows.is_empty() {
         return;
     }
-    out.family(family.0, Kind::Counter, family.1);
-    for (values, row) in rows.iter() {
-        out.sample(&labelled(names, values), row.counted.load(Relaxed));
-    }
+    out.family(name, kind, help);
+    out.samples_in_pages(move |out| {
+        let mut rest = rows.range(std::mem::take(&mut first)..);
+        rest.by_ref()
+            .take(PAGE_ROWS)
+            .for_each(|(values, row)| write(out, values, &row.counted));
+        rest.next()
+            .inspect(|(values, _)| first.clone_from(values))
+            .is_some()
+    });
+}
+
+fn write_rows(out: &mut Exposition, family: Family, names: &'static [&'static str], rows: &Rows<AtomicU64>) {
+    write_in_pages(out, (family, Kind::Counter), rows, move |out, values, count| {
+        out.sample(&labelled(names, values), count.load(Relaxed));
+    });
 }
 
 fn write_latencies(out: &mut Exposition, span: Span, rows: &Rows<Latency>) {
-    let rows = rows.load();
-    if rows.is_empty() {
-        return;
-    }
-    let (family, help) = span.family();
-    out.family(family, Kind::Histogram, help);
-    for (values, Row { counted: latency, .. }) in rows.iter() {
-        let labels = labelled(&["service", "route"], values);
-        let mut below = 0;
-        for (at, count) in latency.counts.iter().enumerate() {
-            below += count.load(Relaxed);
-            let bucket = span.buckets().get(at).map_or("+Inf".to_owned(), u64::to_string);
-            let mut labels = labels.clone();
-            labels.push(("le", &bucket));
-            out.sample_of("_bucket", &labels, below);
-        }
-        out.sample_of("_count", &labels, below);
-        out.sample_of("_sum", &labels, latency.sum_ms.load(Relaxed));
-    }
+    write_in_pages(
+        out,
+        (span.family(), Kind::Histogram),
+        rows,
+        move |out, values, latency| {
+            let labels = labelled(&["service", "route"], values);
+            let mut below = 0;
+            for (at, count) in latency.counts.iter().enumerate() {
+                below += count.load(Relaxed);
+                let bucket = span.buckets().get(at).map_or("+Inf".to_owned(), u64::to_string);
+                let mut labels = labels.clone();
+                labels.push(("le", &bucket));
+                out.sample_of("_bucket", &labels, below);
+            }
+            out.sample_of("_count", &labels, below);
+            out.sample_of("_sum", &labels, latency.sum_ms.load(Relaxed));
+        },
+    );
 }
 
 #[cfg(test)]
@@ -389,6 +417,32 @@ mod tests {
         let mut out = Exposition::default();
         metric_store.report(&mut out);
         out.finish()
+    }
+
+    #[test]
+    fn a_scrape_has_every_row_once_and_holds_only_a_page_of_them() {
+        let (store, mut out) = (MetricStore::default(), Exposition::default());
+        for route in 0..1_000 {
+            store.count_latency(
+                Span::Gateway,
+                Entities::default(),
+                ["shop", &route.to_string()],
+                3,
+            );
+        }
+        store.report(&mut out);
+        let pieces: Vec<String> = out.into_pieces().collect();
+        assert!(pieces.iter().all(|piece| piece.len() < 300_000));
+        let sums = || {
+            pieces
+                .iter()
+                .flat_map(|piece| piece.lines())
+                .filter(|line| line.starts_with("kong_kong_latency_ms_sum{"))
+        };
+        assert_eq!(
+            (sums().count(), BTreeSet::from_iter(sums()).len()),
+            (1_000, 1_000)
+        );
     }
 
     #[test]

@@ -17,6 +17,7 @@ use troop_backends::{Resolver, UpstreamProblems};
 use troop_compiled::{CompiledConfig, Service, ServiceHost};
 use troop_runtime::TaskSet;
 use troop_stdx::clock::now_s;
+use troop_telemetry::incident::{self, IncidentKind};
 use troop_traffic::{Failures, NodeCounts, ResponseCounts, ServiceFacts, ServiceTotals, Tally};
 use uuid::Uuid;
 
@@ -32,6 +33,7 @@ const AFTER_CHANGE_S: u64 = 5;
 pub struct TrafficCollector {
     counts: Mutex<NodeCounts>,
     totals: Mutex<ServiceTotals>,
+    is_scraped: AtomicBool,
     failing: ArcSwap<Vec<FailingService>>,
     upstream_problems: ArcSwap<UpstreamProblems>,
     deliveries: mpsc::Sender<Vec<u8>>,
@@ -64,6 +66,7 @@ impl TrafficCollector {
                 counts.without_clients()
             }),
             totals: Mutex::default(),
+            is_scraped: AtomicBool::new(false),
             failing: ArcSwap::default(),
             upstream_problems: ArcSwap::default(),
             deliveries,
@@ -93,6 +96,7 @@ impl TrafficCollector {
     /// Returns the response counts of each service since this node started, keyed by
     /// [`service_label`](Self::service_label).
     pub fn responses_by_service(&self) -> Vec<(String, ResponseCounts)> {
+        self.is_scraped.store(true, Relaxed);
         self.totals().named(|id| self.service_label(id))
     }
 
@@ -152,7 +156,12 @@ impl TrafficCollector {
             Work::Tallies(tallies) => {
                 counts.add_tallies(&tallies, now);
                 failures.add(&tallies, now);
-                self.totals().add(&tallies);
+                // Nobody misses the services that are left out of metrics which nobody reads.
+                if !self.totals().add(&tallies) && self.is_scraped.load(Relaxed) {
+                    incident::report(IncidentKind::MetricsFull, "services", || {
+                        "troop_service_responses_total has reached its limit of services, and gets no further ones".to_owned()
+                    });
+                }
             }
             Work::Delivery(json) => match serde_json::from_slice(&json) {
                 Ok(delivery) => counts.add_delivery(&delivery, now),
