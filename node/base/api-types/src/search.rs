@@ -7,7 +7,8 @@ use uuid::Uuid;
 pub struct SearchResults {
     /// The matching entities, best match first.
     pub data: Vec<Hit>,
-    /// Whether there are more matches than `data` contains.
+    /// Whether there are more matches than `data` contains, or may be: a search that has found a name does not read
+    /// all of a very long list.
     pub more: bool,
 }
 

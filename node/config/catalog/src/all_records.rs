@@ -46,6 +46,20 @@ impl Catalog {
         self.each_shown(view, entity, now_ms, expiry::show_exactly, take)
     }
 
+    /// Returns the ids of up to `limit` records whose unique `field` begins with `prefix`, in the order of that field.
+    pub fn ids_by_prefix(
+        view: &dyn ReadView,
+        (entity, field): (&str, &str),
+        prefix: &str,
+        limit: usize,
+    ) -> Result<Vec<Uuid>, CatalogError> {
+        let rows = view.scan(&layout::unique(entity, field, prefix), None, limit)?;
+        Ok(rows
+            .iter()
+            .filter_map(|(_, row)| Uuid::from_slice(&row.value).ok())
+            .collect())
+    }
+
     fn each_shown(
         &self,
         view: &dyn ReadView,

@@ -9,7 +9,6 @@ use crate::{
     },
     options::Options,
     revoked::RevokedSecrets,
-    search::SearchIndex,
 };
 use bytes::Bytes;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
@@ -55,7 +54,6 @@ pub(crate) struct ApiContext {
     pub(crate) event_streams: Arc<Semaphore>,
     pub(crate) change_sets: Arc<ChangeSets>,
     pub(crate) guard_timers: Arc<GuardTimers>,
-    pub(crate) search: Arc<SearchIndex>,
     pub(crate) revoked: Arc<RevokedSecrets>,
     /// The cached result of the last lint pass over the whole configuration. Only one pass runs at a time, because a
     /// pass uses a whole CPU core.
@@ -90,7 +88,6 @@ impl ApiContext {
             write_queues: Arc::default(),
             change_sets: Arc::default(),
             guard_timers: Arc::default(),
-            search: Arc::default(),
             revoked: Arc::default(),
             full_pass: Arc::default(),
             fallback_snapshot: Arc::default(),
@@ -189,6 +186,14 @@ impl ApiContext {
     /// [`ApiContext::model`].
     pub(crate) fn current_model(&self) -> Result<Model, ViewError> {
         self.model(read(&*self.whole_store, |view| view.revision()))
+    }
+
+    /// Calls `read` with the part of `whole` that the caller's role may read.
+    pub(crate) fn as_role_sees<R>(&self, whole: &dyn ReadView, read: impl FnOnce(&dyn ReadView) -> R) -> R {
+        match self.role.limits() {
+            Some(rights) => read(&VisibleView::of(whole, self.registry(), rights)),
+            None => read(whole),
+        }
     }
 
     pub(crate) fn registry(&self) -> &Registry {

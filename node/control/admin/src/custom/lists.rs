@@ -122,25 +122,36 @@ impl ListQuery {
     }
 
     fn page(&self, catalog: &Catalog, view: &dyn ReadView, now_ms: u64) -> Result<SortedPage, CatalogError> {
-        let mut keys = Vec::new();
+        let (mut keys, mut total) = (Vec::new(), 0);
+        let needed = self.skip.saturating_add(self.size);
+        let keep_needed = |keys: &mut Vec<((u64, String), Uuid)>| {
+            keys.sort_by(|one, other| {
+                if self.is_descending {
+                    other.cmp(one)
+                } else {
+                    one.cmp(other)
+                }
+            });
+            keys.truncate(needed);
+        };
         let mut take = |id: Uuid, record: Record| {
             keys.push((self.key(&record), id));
+            total += 1;
+            if keys.len() / 2 > needed {
+                keep_needed(&mut keys);
+            }
             Ok(())
         };
         match self.parent {
             Some(parent) => each_child(catalog, view, (self.entity, parent), now_ms, &mut take)?,
             None => catalog.each(view, self.entity, now_ms, &mut take)?,
         }
-        keys.sort_unstable();
-        if self.is_descending {
-            keys.reverse();
-        }
+        keep_needed(&mut keys);
         let mut data = Vec::new();
         for (_, id) in keys.iter().skip(self.skip).take(self.size) {
             let found = catalog.find(view, self.entity, &Selector::Id(*id), now_ms)?;
             data.extend(found.map(|found| Value::Object(found.record)));
         }
-        let total = keys.len() as u64;
         Ok(SortedPage { data, total })
     }
 

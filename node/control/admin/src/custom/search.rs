@@ -8,12 +8,13 @@ use crate::{
     endpoint::ApiRequest,
     error::{ApiError, ApiResult},
     response,
-    search::SearchQuery,
+    search::{SearchQuery, find},
 };
 use serde_json::json;
 use std::sync::Arc;
 use troop_runtime::blocking;
 use troop_stdx::clock::now_ms;
+use troop_store::read;
 use troop_writer::joined;
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[EndpointDef::get(
@@ -41,17 +42,19 @@ async fn search(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         )));
     }
     api.ready_to_read(request).await?;
-    let (index, catalog) = (Arc::clone(&api.search), Arc::clone(&api.catalog));
-    let (whole, visible) = (Arc::clone(&api.whole_store), Arc::clone(&api.store));
-    // Search on a blocking thread, because the first search reads all entities to build the index.
+    let api = api.clone();
+    let permit = Arc::clone(&api.inventory.scans).acquire_owned().await;
     let found = blocking::spawn(move || {
+        let _permit = permit;
         let query = SearchQuery {
             words: &words,
             entity: entity.as_deref(),
             size,
             now_ms: now_ms(),
         };
-        index.find(&*whole, &*visible, &catalog, &query)
+        read(&*api.whole_store, |whole| {
+            api.as_role_sees(whole, |visible| find((whole, visible), &api.catalog, &query))
+        })
     });
     Ok(response::ok(&json!(joined(found.await)?)))
 }

@@ -35,7 +35,7 @@ pub(crate) async fn page(request: &PageRequest) -> PageResult {
             @if wanted.is_empty() { p { "Type a part of a name, a host, a path, a tag or an id into the field above." } }
             @else if found.data.is_empty() { p { "Nothing has this in its name, hosts, paths, tags or id." } }
             @else { ul.changes.card { @for hit in &found.data { li { div { (one(&kinds, hit)) } } } } }
-            @if found.more { p.hint { "There are more. Type more to see them." } }
+            @if found.more { p.hint { "There may be more. Type more to see them." } }
         }
     };
     let mut page = Page::new("Search", content);

@@ -55,7 +55,7 @@ pub(crate) async fn page(request: &PageRequest, kinds: &Kinds, kind: &Kind) -> P
             @else if issued.is_some() { p.hint { "No uploaded certificates to show." } }
             @else if words.is_some() { p.empty { "Nothing has this in its name, hosts, paths, tags or id." } }
             @else { p.empty { "There are none yet." } }
-            @if has_more_hits { p.hint { "There are more. Type more to see them." } }
+            @if has_more_hits { p.hint { "There may be more. Type more to see them." } }
             (place.more(&records))
             @if let Some(issued) = &issued { (issued) }
         }
