@@ -18,6 +18,9 @@ pub struct RecordsHead {
     /// Whether the cluster has a Kubernetes controller, whose entities are left out of the response.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub omits_kubernetes: bool,
+    /// Whether the consumers and credentials that nothing else refers to are left out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub omits_consumers: bool,
     /// Whether the caller's role may read only some of the entities.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub limited_by_role: bool,

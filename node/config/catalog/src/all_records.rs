@@ -31,7 +31,7 @@ impl Catalog {
         now_ms: u64,
         take: &mut dyn FnMut(Uuid, Record) -> Result<(), CatalogError>,
     ) -> Result<(), CatalogError> {
-        self.each_shown(view, entity, now_ms, expiry::show_plain, take)
+        Self::try_each(view, (self.entity(entity)?, None), now_ms, false, take)
     }
 
     /// Works like [`Catalog::each`], but a record that expires also gets `expires_at_ms`, so that it can be written
@@ -43,7 +43,7 @@ impl Catalog {
         now_ms: u64,
         take: &mut dyn FnMut(Uuid, Record) -> Result<(), CatalogError>,
     ) -> Result<(), CatalogError> {
-        self.each_shown(view, entity, now_ms, expiry::show_exactly, take)
+        Self::try_each(view, (self.entity(entity)?, None), now_ms, true, take)
     }
 
     /// Returns the ids of up to `limit` records whose unique `field` begins with `prefix`, in the order of that field.
@@ -60,17 +60,26 @@ impl Catalog {
             .collect())
     }
 
-    fn each_shown(
-        &self,
+    /// Works like [`Catalog::each`] or [`Catalog::each_with_expiry`], for a caller with errors of its own. With an id,
+    /// it reads only that record.
+    pub fn try_each<E: From<CatalogError>>(
         view: &dyn ReadView,
-        entity: &str,
+        (entity, only): (&Entity, Option<Uuid>),
         now_ms: u64,
-        show: fn(&Entity, &mut Record, u64),
-        take: &mut dyn FnMut(Uuid, Record) -> Result<(), CatalogError>,
-    ) -> Result<(), CatalogError> {
-        let entity = self.entity(entity)?;
-        for row in scan_all(view, &layout::records(entity.name()), ROWS_PER_READ) {
-            let (key, row) = row?;
+        with_expiry: bool,
+        take: &mut dyn FnMut(Uuid, Record) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let show = if with_expiry {
+            expiry::show_exactly
+        } else {
+            expiry::show_plain
+        };
+        let prefix = only.map_or_else(
+            || layout::records(entity.name()),
+            |id| layout::record(entity.name(), id),
+        );
+        for row in scan_all(view, &prefix, ROWS_PER_READ) {
+            let (key, row) = row.map_err(CatalogError::from)?;
             let mut record = decode(&row.value)?;
             if let Some(id) = layout::tail_id(&key).filter(|_| !expiry::is_expired(&record, now_ms)) {
                 show(entity, &mut record, now_ms);

@@ -164,6 +164,21 @@ impl Records {
     }
 }
 
+/// Returns the entity types of consumers and of what belongs to them alone. A comparison that skips consumers never
+/// changes such an entity.
+pub fn types_of_consumers_alone(registry: &Registry) -> HashSet<&'static str> {
+    let schemas = ConsumerRecords::new(registry).schemas;
+    let alone = registry.entities().filter(|entity| {
+        entity
+            .foreigns()
+            .all(|foreign| schemas.contains(foreign.reference))
+    });
+    alone
+        .map(Entity::name)
+        .filter(|name| schemas.contains(name) && *name != "consumer_groups")
+        .collect()
+}
+
 /// Determines which entities are consumers or belong to a consumer.
 struct ConsumerRecords<'r> {
     registry: &'r Registry,

@@ -13,7 +13,7 @@ pub(crate) const WORKSPACE: &str = "_workspace";
 /// The name of the default workspace, whose entities get no tag.
 const DEFAULT: &str = "default";
 
-const TAG_PREFIX: &str = "workspace:";
+pub const TAG_PREFIX: &str = "workspace:";
 
 /// Returns the select tag for a value of `_workspace`, or `None` for the default workspace.
 pub(crate) fn tag(name: Option<Value>) -> Result<Option<String>, &'static str> {

@@ -26,6 +26,9 @@ use troop_writer::{
 };
 use uuid::Uuid;
 
+/// The maximum number of concurrent downloads of all entities. Each holds a thread and about 1 MiB.
+const DOWNLOADS_MAX: usize = 64;
+
 pub struct AdminParts {
     pub store: Arc<ConfigStore>,
     pub catalog: CurrentCatalog,
@@ -52,6 +55,7 @@ pub(crate) struct ApiContext {
     pub(crate) options: Options,
     pub(crate) write_queues: Arc<WriteQueues>,
     pub(crate) event_streams: Arc<Semaphore>,
+    pub(crate) downloads: Arc<Semaphore>,
     pub(crate) change_sets: Arc<ChangeSets>,
     pub(crate) guard_timers: Arc<GuardTimers>,
     pub(crate) revoked: Arc<RevokedSecrets>,
@@ -86,6 +90,7 @@ impl ApiContext {
             event_streams: Arc::new(Semaphore::new(parts.options.event_streams_max)),
             options: parts.options,
             write_queues: Arc::default(),
+            downloads: Arc::new(Semaphore::new(DOWNLOADS_MAX)),
             change_sets: Arc::default(),
             guard_timers: Arc::default(),
             revoked: Arc::default(),

@@ -32,6 +32,7 @@ mod members;
 pub(crate) mod metrics;
 mod plugins;
 mod quotas;
+mod records;
 mod rollback;
 mod root;
 mod route_access;
@@ -62,6 +63,7 @@ pub(crate) fn table() -> impl Iterator<Item = &'static EndpointDef> {
         audit::ENDPOINTS,
         backups::ENDPOINTS,
         batch::ENDPOINTS,
+        records::ENDPOINTS,
         changes::ENDPOINTS,
         config::ENDPOINTS,
         consumer_groups::ENDPOINTS,

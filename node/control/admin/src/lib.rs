@@ -21,6 +21,7 @@ mod history;
 mod history_events;
 mod impact;
 mod inventory;
+mod json_lines;
 mod kong_tools;
 mod log_level;
 mod logged_path;

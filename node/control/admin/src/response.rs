@@ -122,8 +122,8 @@ pub fn events(stream: BoxStream<'static, Bytes>) -> Response {
     response
 }
 
-pub fn lines(stream: BoxStream<'static, Bytes>) -> Response {
-    let mut response = Response::new(Body::Stream(stream));
+pub fn lines(stream: BoxStream<'static, io::Result<Bytes>>) -> Response {
+    let mut response = Response::new(Body::File(stream));
     let lines = HeaderValue::from_static("application/x-ndjson");
     response.headers_mut().insert(header::CONTENT_TYPE, lines);
     response

@@ -1,5 +1,5 @@
-//! `/troop/records` and `/troop/changes`, for tools that diff the configuration themselves (`troop config apply`). A
-//! tool reads all entities at one revision, uploads changed entities to a change set, and commits it. The commit is
+//! `/troop/changes`, for tools that diff the configuration themselves (`troop config apply`). A tool reads the
+//! entities from `/troop/records`, uploads changed entities to a change set, and commits it. The commit is
 //! atomic, and fails if the entities that the tool compared have changed. An open change set lives on one node and is
 //! lost with that node; the leader removes its staged chunks later. Every node knows the outcome for an hour.
 
@@ -8,7 +8,7 @@ use crate::{
     context::ApiContext,
     custom::{
         guards::mark,
-        row::{Content, EndpointDef, Parameter, handler},
+        row::{Content, EndpointDef, handler},
     },
     endpoint::ApiRequest,
     error::{ApiError, ApiResult},
@@ -17,31 +17,19 @@ use crate::{
     response,
     write_warnings::{Warnings, warnings_of},
 };
-use bytes::Bytes;
-use futures_util::stream::{self, StreamExt as _};
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 use troop_api_types::changes::{
-    AddedChanges, ChangeSetState, CommittedChangeSet, OpenedChangeSet, RecordsHead, Selection,
+    AddedChanges, ChangeSetState, CommittedChangeSet, OpenedChangeSet, Selection,
 };
-use troop_catalog::{Catalog, PluginCode};
 use troop_impact::Change;
-use troop_runtime::blocking;
 use troop_schema::Record;
-use troop_stdx::clock::now_ms;
-use troop_store::{ReadView, Revision, read};
-use troop_writer::{
-    CompleteChangeSet, OpenChangeSet, applied_at,
-    guards::{PendingChange, StoredGuard},
-    joined, no_change,
-    roles::VisibleView,
-};
+use troop_store::Revision;
+use troop_writer::{CompleteChangeSet, OpenChangeSet, applied_at, no_change};
 
 // The protocol:
-// * `GET /troop/records` returns JSON lines: first `{"revision": R, "router_flavor": …, "plugins": …}`, then a line
-//   such as `["services", {…}]` for each entity.
 // * `POST /troop/changes` with `{"revision": R, "comment": …, "selection": …}` opens a change set and returns `{"id":
 //   …}`. With `?dry_run=1`, the change set is validated as usual, but its commit writes nothing. With
 //   `&impact=1`, that commit also returns the `impact`.
@@ -51,21 +39,6 @@ use troop_writer::{
 // * `GET /troop/changes/{id}` returns `{"state": "open" | "committing" | "made" | "none", "revision": N}`.
 // * `DELETE /troop/changes/{id}` discards the change set.
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
-    EndpointDef::get("/troop/records", Needs::AnyRole, handler!(records))
-        .summary("All entities as they are stored, at one revision")
-        .parameters(&[
-            Parameter::text(
-                "expiry",
-                "With `1`, an entity with a `ttl` also has its time of expiry, `expires_at_ms`.",
-            ),
-            Parameter::text("blocks", "With `1`, the blocks of callers are included."),
-            Parameter::text(
-                "with_rollout",
-                "A pending roll-out of the first line's `rollouts`: the entities as its commit would leave them.",
-            ),
-        ])
-        .responds(200, Content::Text("application/x-ndjson"))
-        .errors(&[409]),
     EndpointDef::post("/troop/changes", Needs::Write, handler!(open))
         .summary("Open a change set")
         .takes_dry_run()
@@ -86,9 +59,6 @@ pub(super) const ENDPOINTS: &[EndpointDef] = &[
 
 const WITHOUT_DATABASE: &str = "this node runs with database = off: change its declarative_config and reload the node, send the document to \
                                 POST /config, or unset database";
-
-/// The approximate size of one chunk of the response body.
-const CHUNK_BYTES: usize = 256 << 10;
 
 async fn open(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     refuse_without_database(api)?;
@@ -221,86 +191,4 @@ async fn discard(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let open = find(api, request)?;
     api.change_sets.discard(&open).await?;
     Ok(response::empty(StatusCode::NO_CONTENT))
-}
-
-async fn records(api: &ApiContext, request: &ApiRequest) -> ApiResult {
-    let is_limited = api.role.limits().is_some_and(|rights| !rights.all);
-    // The expiry time is opt-in, because the CLI of earlier releases would mistake it for a field of the entity.
-    let with_expiry = request.query.is_on("expiry");
-    // Caller blocks are opt-in. The 0.3.0 CLI rejects unknown entity types, so a single block would break every
-    // pipeline that uses that CLI.
-    let with_blocks = request.query.is_on("blocks");
-    api.ready_to_read(request).await?;
-    let (api, rollout) = (api.clone(), request.query.get("with_rollout").map(str::to_owned));
-    let reading = blocking::spawn(move || {
-        // Include the plugin schemas, which tools need to compare a configuration file with the stored entities.
-        let plugins = api.node_info.installed_plugins();
-        let lines = |view: &dyn ReadView| {
-            let visible = api
-                .role
-                .limits()
-                .map(|rights| VisibleView::of(view, api.registry(), rights));
-            let view = visible.as_ref().map_or(view, |visible| visible as &dyn ReadView);
-            record_lines(&api.catalog, view, plugins, is_limited, with_expiry, with_blocks)
-        };
-        read(&*api.whole_store, |view| {
-            let Some(wanted) = rollout else { return lines(view) };
-            let mut rollouts = StoredGuard::rollouts(view)?.into_iter();
-            let guard = rollouts.find(|guard| guard.revision.to_string() == wanted);
-            let ended = || ApiError::other(StatusCode::CONFLICT, "this roll-out is not pending");
-            lines(&PendingChange::read(view, &guard.ok_or_else(ended)?)?.over(view))
-        })
-    });
-    let record_lines = joined(reading.await)?;
-    Ok(response::lines(stream::iter(record_lines).boxed()))
-}
-
-/// Serializes all entities in `view` as JSON lines, split into chunks.
-fn record_lines(
-    catalog: &Catalog,
-    view: &dyn ReadView,
-    plugins: BTreeMap<String, BTreeMap<String, String>>,
-    limited_by_role: bool,
-    with_expiry: bool,
-    with_blocks: bool,
-) -> Result<Vec<Bytes>, ApiError> {
-    let mut record_lines = Vec::new();
-    let mut head = RecordsHead {
-        revision: view.revision().get(),
-        router_flavor: Some(catalog.registry().flavor().as_str().to_owned()),
-        plugins,
-        omits_kubernetes: troop_writer::managed::has_controller(view)?,
-        limited_by_role,
-        rollouts: StoredGuard::rollouts(view)?
-            .iter()
-            .map(|guard| guard.revision.get())
-            .collect(),
-    };
-    for stored in PluginCode::all(view)? {
-        let code = PluginCode::read(&stored.bytes)?;
-        head.plugins.insert(code.name, code.files);
-    }
-    let mut piece = format!("{}\n", json!(head)).into_bytes();
-    let each = if with_expiry {
-        Catalog::each_with_expiry
-    } else {
-        Catalog::each
-    };
-    let entities = catalog.registry().entities();
-    for entity in entities.filter(|entity| with_blocks || entity.name() != troop_schema::CALLER_BLOCKS) {
-        each(catalog, view, entity.name(), now_ms(), &mut |_, record| {
-            if head.omits_kubernetes && troop_schema::managed::is_managed(entity.name(), &record) {
-                return Ok(());
-            }
-            let line = json!([entity.name(), record]).to_string();
-            piece.extend_from_slice(line.as_bytes());
-            piece.push(b'\n');
-            if piece.len() >= CHUNK_BYTES {
-                record_lines.push(Bytes::from(std::mem::take(&mut piece)));
-            }
-            Ok(())
-        })?;
-    }
-    record_lines.push(piece.into());
-    Ok(record_lines)
 }

@@ -7,7 +7,7 @@ use crate::{
 use serde_json::{Value, json};
 
 async fn inventory(test_admin: &TestAdmin) -> (u64, Vec<(String, Value)>) {
-    let mut lines = test_admin.first_piece("/troop/records").await;
+    let mut lines = test_admin.whole("/troop/records").await;
     lines.truncate(lines.trim_end().len());
     let mut lines = lines.lines();
     let head: Value = serde_json::from_str(lines.next().unwrap()).unwrap();

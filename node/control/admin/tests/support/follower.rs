@@ -7,14 +7,14 @@ use std::{
     collections::VecDeque,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
 use tokio::sync::watch;
 use troop_store::{
-    EventPage, EventsError, MemoryStore, Outcome, ProposeError, ReadError, ReadView, Revision, Store, Txn,
-    ViewError, WritableStore, state_machine::StateSummary,
+    EventPage, EventsError, History, Key, MemoryStore, Outcome, ProposeError, ReadError, ReadView, Revision,
+    Row, Store, Txn, ViewError, WritableStore, state_machine::StateSummary,
 };
 
 #[derive(Default)]
@@ -28,6 +28,8 @@ pub struct Follower {
     pub mute: AtomicBool,
     /// The local copy catches up only on [`Follower::catch_up`] or a linearizable read.
     pub slow: AtomicBool,
+    /// The number of rows that have been read from the local copy.
+    pub rows_read: AtomicUsize,
 }
 
 impl Follower {
@@ -79,7 +81,8 @@ impl WritableStore for Follower {
 
 impl Store for Follower {
     fn read_dyn(&self, f: &mut dyn FnMut(&dyn ReadView)) {
-        self.local.read_dyn(f);
+        self.local
+            .read_dyn(&mut |view| f(&Counting(view, &self.rows_read)));
     }
 
     fn summary(&self) -> Result<StateSummary, ViewError> {
@@ -102,5 +105,28 @@ impl Store for Follower {
 
     fn events(&self, after: Revision, limit: usize) -> Result<EventPage, EventsError> {
         self.local.events(after, limit)
+    }
+}
+
+struct Counting<'a>(&'a dyn ReadView, &'a AtomicUsize);
+
+impl ReadView for Counting<'_> {
+    fn revision(&self) -> Revision {
+        self.0.revision()
+    }
+
+    fn get(&self, key: &Key) -> Result<Option<Row>, ViewError> {
+        self.1.fetch_add(1, Ordering::SeqCst);
+        self.0.get(key)
+    }
+
+    fn scan(&self, prefix: &Key, after: Option<&Key>, limit: usize) -> Result<Vec<(Key, Row)>, ViewError> {
+        let rows = self.0.scan(prefix, after, limit)?;
+        self.1.fetch_add(rows.len(), Ordering::SeqCst);
+        Ok(rows)
+    }
+
+    fn history(&self) -> History<'_> {
+        self.0.history()
     }
 }

@@ -139,7 +139,7 @@ impl TestAdmin {
         let bytes = match self.admin.respond(request).await.into_body() {
             Body::Whole(bytes) => bytes.to_vec(),
             Body::Stream(stream) => stream.collect::<Vec<_>>().await.concat(),
-            Body::File(_) => panic!("{path} is a file"),
+            Body::File(parts) => parts.map(Result::unwrap).collect::<Vec<_>>().await.concat(),
         };
         String::from_utf8(bytes).unwrap()
     }

@@ -17,8 +17,8 @@ use std::io::Write;
 
 use serde_json::{Value, json};
 use troop_api_types::changes::{ChangeSetState, Selection};
-use troop_declarative::{Document, LoadedFiles, Outside};
-use troop_schema::{Flavor, Registry};
+use troop_declarative::{ChangeSet, Document, LoadedFiles, Outside, WORKSPACE_TAG_PREFIX};
+use troop_schema::{Code, Flavor, Registry};
 
 use self::apply::{Difference, apply, preview, warn_of_refusal};
 use self::file::Texts;
@@ -216,8 +216,17 @@ fn compare(
             None => Ok((changes, selection, warnings)),
         }
     };
-    let inventory = Inventory::take(target, tables, false)?;
-    let (changes, selection, warnings) = changes_of(&inventory)?;
+    let mut inventory = Inventory::take_skipping(target, tables, false, skips_consumers)?;
+    let mut compared = changes_of(&inventory);
+    if inventory.omits_consumers
+        && !compared
+            .as_ref()
+            .is_ok_and(|compared| holds_without_consumers(compared, &inventory))
+    {
+        inventory = Inventory::take(target, tables, false)?;
+        compared = changes_of(&inventory);
+    }
+    let (changes, selection, warnings) = compared?;
     let difference = Difference {
         conflicting_rollouts: inventory
             .conflicting_rollouts(target, tables, |with_it| Ok(changes_of(with_it)?.0))?,
@@ -229,6 +238,22 @@ fn compare(
         records: inventory.records.len(),
     };
     Ok((difference, warnings))
+}
+
+/// Returns whether a comparison would have the same outcome with the consumers that the node has left out. It may not if
+/// the files name an entity that seems to be missing, if they are a workspace, which must not share a cluster with
+/// another one's consumers, or if they seem to delete so much of the cluster that the user would be asked.
+fn holds_without_consumers(
+    (changes, selection, warnings): &(ChangeSet, Selection, Vec<String>),
+    inventory: &Inventory,
+) -> bool {
+    let (missing, (_, _, deletions)) = (Code::MissingEntity.explain(""), changes.counts());
+    !warnings.iter().any(|line| line.contains(&missing))
+        && !selection
+            .select_tags
+            .iter()
+            .any(|tag| tag.starts_with(WORKSPACE_TAG_PREFIX))
+        && deletions <= inventory.records.len() / 2
 }
 
 fn schema(tables: Tables<'_>, format: Output, output: &mut dyn Write) -> Result<u8, CommandError> {

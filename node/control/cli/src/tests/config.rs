@@ -397,6 +397,32 @@ fn consumers_are_neither_compared_nor_written_if_they_are_skipped() {
 }
 
 #[test]
+fn skipped_consumers_are_downloaded_only_if_the_file_needs_them() {
+    const WITHOUT: &str = "{\"revision\":7,\"omits_consumers\":true}\n";
+    let file = TempFile::new("without.yaml", ONE_SERVICE);
+    let (result, requests) = run(
+        &["diff", file.path(), "--skip-consumers"],
+        vec![(200, WITHOUT), NO_IMPACT],
+    );
+    assert!(
+        result.code == 2 && requests[0].contains("skip_consumers=1"),
+        "{}",
+        result.errors
+    );
+    let file = TempFile::new(
+        "refers.yaml",
+        &format!("{ONE_SERVICE}keyauth_credentials:\n- consumer: shop\n  key: k\n"),
+    );
+    let command = ["diff", file.path(), "--skip-consumers", "--select-tag", "a"];
+    let (result, requests) = run(&command, vec![(200, WITHOUT), (200, ONE_CONSUMER), NO_IMPACT]);
+    assert!(
+        result.code == 2 && !requests[1].contains("skip_consumers"),
+        "{}",
+        result.errors
+    );
+}
+
+#[test]
 fn a_format_is_not_taken_for_the_name_of_a_file() {
     let (result, requests) = run(&["export", "-o", "json"], Vec::new());
     assert_eq!((result.code, requests.len()), (exit::USAGE, 0));

@@ -205,7 +205,7 @@ impl Cluster {
         let bytes = match body {
             Body::Whole(bytes) => bytes.to_vec(),
             Body::Stream(stream) => stream.collect::<Vec<_>>().await.concat(),
-            Body::File(_) => panic!("{path} is a file"),
+            Body::File(parts) => parts.map(Result::unwrap).collect::<Vec<_>>().await.concat(),
         };
         (head, String::from_utf8(bytes).unwrap())
     }

@@ -182,10 +182,11 @@ fn download(
     target: &Target,
     errors: &mut dyn Write,
 ) -> Result<Inventory, CommandError> {
-    let mut inventory = match Inventory::take(target, tables, selection.local) {
+    let take = |local| Inventory::take_skipping(target, tables, local, selection.skip_consumers);
+    let mut inventory = match take(selection.local) {
         Err(CommandError::Refused { status: 503, .. }) if !selection.local => {
             target.warn_without_quorum(&Value::Bool(false), errors)?;
-            Inventory::take(target, tables, true)
+            take(true)
         }
         result => result,
     }?;

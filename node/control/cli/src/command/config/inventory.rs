@@ -11,6 +11,7 @@ use troop_schema::{Flavor, Record, Registry};
 use crate::args::{KnownPlugins, Tables, Target};
 use crate::error::CommandError;
 use crate::http::RESPONSE_MAX_BYTES;
+use crate::progress::Progress;
 
 pub(crate) struct Inventory {
     pub(crate) revision: u64,
@@ -18,6 +19,8 @@ pub(crate) struct Inventory {
     pub(crate) records: Records,
     /// Whether the entities that the cluster's Kubernetes controller manages are left out.
     pub(crate) omits_kubernetes: bool,
+    /// Whether the consumers and credentials that nothing else refers to are left out.
+    pub(crate) omits_consumers: bool,
     /// Whether some of the cluster's entities are left out, because Kubernetes manages them or the caller's role may
     /// not read them.
     pub(crate) is_partial: bool,
@@ -28,8 +31,18 @@ pub(crate) struct Inventory {
 impl Inventory {
     /// Downloads all entities from a node. With `local`, the node returns its local copy without consulting the leader.
     pub(crate) fn take(target: &Target, tables: Tables<'_>, local: bool) -> Result<Self, CommandError> {
+        Self::take_skipping(target, tables, local, false)
+    }
+
+    /// Works like [`Inventory::take`], but can ask the node to leave out the consumers. Nodes of 0.4.0 send them anyway.
+    pub(crate) fn take_skipping(
+        target: &Target,
+        tables: Tables<'_>,
+        local: bool,
+        skips_consumers: bool,
+    ) -> Result<Self, CommandError> {
         let consistency = if local { "&consistency=local" } else { "" };
-        Self::download(target, tables, consistency)
+        Self::download(target, tables, skips_consumers, consistency)
     }
 
     /// Returns the pending roll-outs that would contradict a declarative file if they were committed. The `changes`
@@ -42,7 +55,12 @@ impl Inventory {
     ) -> Result<Vec<u64>, CommandError> {
         let mut conflicting_rollouts = Vec::new();
         for &rollout in &self.rollouts {
-            let is_contradicted = match Self::download(target, tables, &format!("&with_rollout={rollout}")) {
+            let is_contradicted = match Self::download(
+                target,
+                tables,
+                self.omits_consumers,
+                &format!("&with_rollout={rollout}"),
+            ) {
                 Ok(with_it) => {
                     let is_pending = |change: &Change| {
                         with_it.records.get(change.entity, &change.id)
@@ -63,8 +81,14 @@ impl Inventory {
         Ok(conflicting_rollouts)
     }
 
-    fn download(target: &Target, tables: Tables<'_>, arguments: &str) -> Result<Self, CommandError> {
-        let body = target.download(&format!("/troop/records?expiry=1&blocks=1{arguments}"))?;
+    fn download(
+        target: &Target,
+        tables: Tables<'_>,
+        skips_consumers: bool,
+        arguments: &str,
+    ) -> Result<Self, CommandError> {
+        let skip = if skips_consumers { "&skip_consumers=1" } else { "" };
+        let body = target.download(&format!("/troop/records?expiry=1&blocks=1{skip}{arguments}"))?;
         read(body, tables, RESPONSE_MAX_BYTES as u64).map_err(|error| match error {
             ReadError::CutOff(error) => target.cut_off(error),
             ReadError::Invalid(reason) => CommandError::Document(format!(
@@ -87,13 +111,13 @@ impl From<String> for ReadError {
     }
 }
 
-fn read(body: impl Read, tables: Tables<'_>, max_bytes: u64) -> Result<Inventory, ReadError> {
-    let mut body = BufReader::new(body).take(max_bytes + 1);
+fn read(body: impl Read, tables: Tables<'_>, line_max_bytes: u64) -> Result<Inventory, ReadError> {
+    let mut body = BufReader::new(body);
     let mut next_line = || {
-        let mut line = Vec::new();
+        let (mut line, mut body) = (Vec::new(), body.by_ref().take(line_max_bytes + 1));
         body.read_until(b'\n', &mut line).map_err(ReadError::CutOff)?;
         if body.limit() == 0 {
-            return Err(ReadError::Invalid("the response is too long".to_owned()));
+            return Err(ReadError::Invalid("a line is too long".to_owned()));
         }
         Ok(Some(line).filter(|line| !line.is_empty()))
     };
@@ -103,7 +127,7 @@ fn read(body: impl Read, tables: Tables<'_>, max_bytes: u64) -> Result<Inventory
         flavor(head.router_flavor.as_deref())?,
         KnownPlugins::OfCluster(&head.plugins),
     )?;
-    let mut records = Records::new();
+    let (mut records, mut progress) = (Records::new(), Progress::start());
     while let Some(line) = next_line()? {
         let (name, record): (String, Record) =
             serde_json::from_slice(&line).map_err(|error| format!("a record is invalid ({error})"))?;
@@ -111,12 +135,19 @@ fn read(body: impl Read, tables: Tables<'_>, max_bytes: u64) -> Result<Inventory
         records
             .insert(entity, record)
             .map_err(|error| error.to_string())?;
+        if records.len() % 1_000 == 0 {
+            progress.show(&format!(
+                "reading the cluster's configuration: {} entities",
+                records.len()
+            ));
+        }
     }
     Ok(Inventory {
         revision: head.revision,
         registry: Arc::new(registry),
         records,
         omits_kubernetes: head.omits_kubernetes,
+        omits_consumers: head.omits_consumers,
         is_partial: head.omits_kubernetes || head.limited_by_role,
         rollouts: head.rollouts,
     })
@@ -161,7 +192,15 @@ mod tests {
     }
 
     #[test]
-    fn an_endless_inventory_is_refused() {
+    fn the_number_of_entities_has_no_limit() {
+        let lines =
+            (1..=50).map(|id| format!("[\"services\",{{\"id\":\"{}\"}}]\n", uuid::Uuid::from_u128(id)));
+        let text = "{\"revision\":7}\n".to_owned() + &String::from_iter(lines);
+        assert_eq!(read_with(&text), Ok((7, Flavor::TraditionalCompatible, 50)));
+    }
+
+    #[test]
+    fn an_endless_line_is_refused() {
         let error = read_from(b"{\"revision\":7}\n".chain(io::repeat(b' '))).unwrap_err();
         assert!(error.contains("too long"), "{error}");
     }

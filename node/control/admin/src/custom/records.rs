@@ -1,0 +1,176 @@
+//! `GET /troop/records` streams the stored entities of one revision as JSON lines. The first line is a [`RecordsHead`],
+//! and each further line is an entity, such as `["services", {…}]`.
+
+use crate::{
+    access::Needs,
+    context::ApiContext,
+    custom::row::{Content, EndpointDef, Parameter, handler},
+    endpoint::ApiRequest,
+    error::{ApiError, ApiResult},
+    json_lines::{self, JsonLines},
+};
+use http::StatusCode;
+use std::{
+    collections::{BTreeSet, HashSet},
+    sync::Arc,
+};
+use troop_api_types::changes::RecordsHead;
+use troop_catalog::{Catalog, PluginCode, parent_id};
+use troop_schema::{CALLER_BLOCKS, Entity, Record, managed::is_managed};
+use troop_stdx::clock::now_ms;
+use troop_store::{ReadView, read};
+use troop_writer::guards::{PendingChange, StoredGuard};
+use uuid::Uuid;
+
+pub(super) const ENDPOINTS: &[EndpointDef] = &[EndpointDef::get(
+    "/troop/records",
+    Needs::AnyRole,
+    handler!(records),
+)
+.summary("All entities as they are stored, at one revision")
+.parameters(&[
+    Parameter::text(
+        "expiry",
+        "With `1`, an entity with a `ttl` also has its time of expiry, `expires_at_ms`.",
+    ),
+    Parameter::text("blocks", "With `1`, the blocks of callers are included."),
+    Parameter::text(
+        "skip_consumers",
+        "With `1`, consumers and their credentials are left out, unless another entity refers to them.",
+    ),
+    Parameter::text(
+        "with_rollout",
+        "A pending roll-out of the first line's `rollouts`: the entities as its commit would leave them.",
+    ),
+])
+.responds(200, Content::Text("application/x-ndjson"))
+.errors(&[409])];
+
+#[derive(Clone, Copy)]
+struct Wanted {
+    /// The commands of earlier releases would mistake the time of expiry for a field of the entity.
+    expiry: bool,
+    /// The command of 0.3.0 rejects unknown entity types, so a single block would break every pipeline that uses it.
+    blocks: bool,
+    consumers: bool,
+}
+
+async fn records(api: &ApiContext, request: &ApiRequest) -> ApiResult {
+    let wanted = Wanted {
+        expiry: request.query.is_on("expiry"),
+        blocks: request.query.is_on("blocks"),
+        consumers: !request.query.is_on("skip_consumers"),
+    };
+    let permit = tokio::time::timeout(
+        api.options.read_timeout,
+        Arc::clone(&api.downloads).acquire_owned(),
+    )
+    .await;
+    let permit = permit.map_err(|_| {
+        ApiError::other(
+            StatusCode::TOO_MANY_REQUESTS,
+            "too many clients are downloading the configuration from this node; try again",
+        )
+    })?;
+    api.ready_to_read(request).await?;
+    let (api, rollout) = (api.clone(), request.query.get("with_rollout").map(str::to_owned));
+    json_lines::respond(move |lines| {
+        let _permit = permit;
+        let mut write =
+            |whole: &dyn ReadView| api.as_role_sees(whole, |view| write_all(&api, view, wanted, lines));
+        read(&*api.whole_store, |view| {
+            let Some(rollout) = rollout else {
+                return write(view);
+            };
+            let mut rollouts = StoredGuard::rollouts(view)?.into_iter();
+            let guard = rollouts.find(|guard| guard.revision.to_string() == rollout);
+            let ended = || ApiError::other(StatusCode::CONFLICT, "this roll-out is not pending");
+            write(&PendingChange::read(view, &guard.ok_or_else(ended)?)?.over(view))
+        })
+    })
+    .await
+}
+
+fn head(api: &ApiContext, view: &dyn ReadView, wanted: Wanted) -> Result<RecordsHead, ApiError> {
+    let mut plugins = api.node_info.installed_plugins();
+    for stored in PluginCode::all(view)? {
+        let code = PluginCode::read(&stored.bytes)?;
+        plugins.insert(code.name, code.files);
+    }
+    Ok(RecordsHead {
+        revision: view.revision().get(),
+        router_flavor: Some(api.registry().flavor().as_str().to_owned()),
+        plugins,
+        omits_kubernetes: troop_writer::managed::has_controller(view)?,
+        omits_consumers: !wanted.consumers,
+        limited_by_role: api.role.limits().is_some_and(|rights| !rights.all),
+        rollouts: StoredGuard::rollouts(view)?
+            .iter()
+            .map(|guard| guard.revision.get())
+            .collect(),
+    })
+}
+
+fn write_all(
+    api: &ApiContext,
+    view: &dyn ReadView,
+    wanted: Wanted,
+    lines: &mut JsonLines,
+) -> Result<(), ApiError> {
+    let (head, registry, now_ms) = (head(api, view, wanted)?, api.registry(), now_ms());
+    lines.add(&head)?;
+    let mut skipped = Skipped::default();
+    if !wanted.consumers {
+        skipped.types = troop_declarative::types_of_consumers_alone(registry);
+    }
+    let mut write = |entity: &Entity, record: Record, skipped: &mut Skipped| {
+        if head.omits_kubernetes && is_managed(entity.name(), &record) {
+            return Ok(());
+        }
+        skipped.note_parents(entity, &record);
+        lines.add(&(entity.name(), record))
+    };
+    for entity in registry
+        .entities()
+        .filter(|entity| wanted.blocks || entity.name() != CALLER_BLOCKS)
+    {
+        if !skipped.types.contains(entity.name()) {
+            Catalog::try_each(view, (entity, None), now_ms, wanted.expiry, &mut |_, record| {
+                write(entity, record, &mut skipped)
+            })?;
+        }
+    }
+    while let Some((name, id)) = skipped.due.pop() {
+        if let Some(entity) = registry.entity(name) {
+            Catalog::try_each(
+                view,
+                (entity, Some(id)),
+                now_ms,
+                wanted.expiry,
+                &mut |_, record| write(entity, record, &mut skipped),
+            )?;
+        }
+    }
+    Ok(())
+}
+
+/// The entity types that are left out, and those of their entities that are sent anyway, so that no reference dangles.
+#[derive(Default)]
+struct Skipped {
+    types: HashSet<&'static str>,
+    referred_to: BTreeSet<(&'static str, Uuid)>,
+    /// Those of `referred_to` that have not been sent yet.
+    due: Vec<(&'static str, Uuid)>,
+}
+
+impl Skipped {
+    fn note_parents(&mut self, entity: &Entity, record: &Record) {
+        let foreigns = entity
+            .foreigns()
+            .filter(|foreign| self.types.contains(foreign.reference));
+        let parents =
+            foreigns.filter_map(|foreign| Some((foreign.reference, parent_id(record, foreign.field)?)));
+        self.due
+            .extend(parents.filter(|parent| self.referred_to.insert(*parent)));
+    }
+}
