@@ -1,6 +1,6 @@
 //! Exchanges the shares of a table of accounts with the members every 100 ms, once a limit is configured.
 
-use super::{Accounts, account::AccountKey, sync::AccountSync};
+use super::{account::AccountKey, in_memory::Accounts, sync::AccountSync};
 use bytes::Bytes;
 use std::{
     sync::Arc,

@@ -4,8 +4,8 @@
 //! more data, and shares. A call gives the position already received from the member; the reply gives the new position.
 
 use super::{
-    Accounts,
     account::{AccountKey, KeyedShare},
+    in_memory::Accounts,
 };
 use bytes::{Buf, BufMut};
 use std::{

@@ -1,8 +1,8 @@
 //! Moves accounts between the memory and the book.
 
 use super::{
-    Accounts,
     account::{Account, AccountKey},
+    in_memory::Accounts,
 };
 use crate::{
     book::Book,
@@ -12,19 +12,10 @@ use crate::{
 use std::{
     io,
     ops::Bound,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::SeqCst},
-    },
+    sync::{Arc, atomic::Ordering::SeqCst},
     time::Duration,
 };
-use tokio::{
-    sync::{
-        Mutex, Notify,
-        mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
-    },
-    time::timeout,
-};
+use tokio::time::timeout;
 use troop_stdx::clock::now_ms;
 
 /// How long a request waits for its account. After one such wait, none waits until the disk has answered.
@@ -56,27 +47,6 @@ pub trait Table: Send + Sync {
 
     /// Looks at the next few accounts, and removes those that have expired or are idle.
     fn sweep(&self);
-}
-
-pub(super) struct Loads<K> {
-    /// Each account is in this queue at most once.
-    wanted: UnboundedSender<Arc<Account<K>>>,
-    queue: Mutex<UnboundedReceiver<Arc<Account<K>>>>,
-    done: Notify,
-    /// Whether requests wait for the disk.
-    is_working: AtomicBool,
-}
-
-impl<K> Default for Loads<K> {
-    fn default() -> Self {
-        let (wanted, queue) = unbounded_channel();
-        Loads {
-            wanted,
-            queue: Mutex::new(queue),
-            done: Notify::new(),
-            is_working: AtomicBool::new(false),
-        }
-    }
 }
 
 pub(crate) fn row_key<K: AccountKey>(key: &K) -> Key {
