@@ -25,14 +25,15 @@ const READING: &str = "access; access --consumer ann; admin-role list; admin-tok
     plugin show openid-connect --route login; plugin show request-transformer --route app; \
     route explain GET http://localhost/login; route explain GET http://localhost/login --send; route list; \
     route show app; service list; service show app; snapshot save SNAPSHOT; status; target list; token list; \
-    top --once; top --once --by routes; top --once --by clients --route login; upstream list; upstream show pool";
+    top --once; top --once --by routes; top --once --by clients --route login; upstream list; upstream show pool; \
+    quota show ann; usage --by both";
 
 /// The command lines that change entities. They run as a role that may write.
 const WRITING: &str = "consumer set ann custom_id=7; plugin set request-transformer --route app add.headers+=B:c; \
     plugin disable openid-connect --route login --dry-run; plugin enable openid-connect --route login scopes+=a; \
     plugin remove request-transformer --route app --dry-run; route set app strip_path=false; \
     route remove login --dry-run; service set app retries=1; upstream set pool slots=99; \
-    upstream remove pool --dry-run; consumer remove ann --dry-run; config apply FILE --dry-run";
+    upstream remove pool --dry-run; consumer remove ann --dry-run; config apply FILE --dry-run; quota reset ann";
 
 /// The commands that print no stored entity, only the entity that their arguments describe, or only what a file holds.
 const OTHERS: &str = "admin-role admin-token block cert completions config-from-openapi config-history-purge \

@@ -9,7 +9,7 @@ use crate::help::EXAMPLES;
 
 /// The commands that are exempt from these tests. Any command that is not listed counts as one that changes the
 /// configuration.
-const OTHER_COMMANDS: [&str; 40] = [
+const OTHER_COMMANDS: [&str; 42] = [
     // These commands change nothing in the cluster.
     "access",
     "completions",
@@ -32,6 +32,7 @@ const OTHER_COMMANDS: [&str; 40] = [
     "status",
     "tail",
     "top",
+    "usage",
     "version",
     // These commands manage nodes, access control and the history, which previews and rollbacks do not cover.
     "admin-role",
@@ -55,6 +56,8 @@ const OTHER_COMMANDS: [&str; 40] = [
     "import",
     // A block is not part of the configuration, so it supports neither `--guard` nor `--rollout`.
     "block",
+    // Counts are not part of the configuration either.
+    "quota",
 ];
 
 /// The names of the commands that change the configuration, each with its definition.
