@@ -15,10 +15,10 @@ use std::{
 use troop_ledger::{
     book::Book,
     calendar::{DAY_S, Day},
-    reports::{self, By, Offset, UsageQuery},
     upkeep::Upkeep,
     usage::{Column, Counted, Intake, Subject},
 };
+use troop_ledger_reports::pages::{self, By, Offset, UsageQuery};
 use troop_ledger_store::{Database, FOLDER};
 use uuid::Uuid;
 
@@ -118,7 +118,7 @@ fn report(book: &Book, day: Day, by: By) -> io::Result<(usize, u64)> {
     };
     let (mut rows, mut requests) = (0, 0);
     loop {
-        let page = reports::usage(book, &query)?;
+        let page = pages::usage(book, &query)?;
         rows += page.data.len();
         requests += page.data.iter().map(|row| row.requests).sum::<u64>();
         query.offset = page.offset.as_deref().and_then(Offset::parse);

@@ -61,6 +61,7 @@ impl MadeUpProxy {
             accounts.mark_needed();
             replica.exchange(process, troop_ledger::accounts::connect(&mut handlers, accounts));
             open.ledger.connect(&mut handlers);
+            troop_ledger_reports::Reports(Arc::clone(&open.ledger)).connect(&mut handlers);
         }
         replica.cluster.channel().serve(handlers);
         process.spawn("made-up traffic", async move {

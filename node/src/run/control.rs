@@ -126,6 +126,7 @@ impl Control<'_> {
         self.exchange(accounts::connect(&mut handlers, plugins.spending.clone()));
         if let Some(open) = self.replica.ledger() {
             open.ledger.connect(&mut handlers);
+            troop_ledger_reports::Reports(Arc::clone(&open.ledger)).connect(&mut handlers);
             self.exchange(accounts::connect(
                 &mut handlers,
                 open.ledger.quotas().accounts.clone(),

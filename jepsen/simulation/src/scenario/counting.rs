@@ -22,8 +22,11 @@ use troop_ledger::{
     accounts::Account,
     calendar::{DAY_S, Day},
     quotas::{Callers, QuotaKey},
-    reports::{By, UsageQuery},
     usage::{Column, Counted, Subject},
+};
+use troop_ledger_reports::{
+    Reports,
+    pages::{By, UsageQuery},
 };
 use troop_stdx::clock::now_ms;
 use uuid::Uuid;
@@ -291,7 +294,7 @@ async fn reported(ledger: &Arc<Ledger>) -> Option<Totals> {
         size: 1_000,
     };
     let mut totals = Totals::new();
-    for row in ledger.usage(query).await.ok()?.data {
+    for row in Reports(Arc::clone(ledger)).usage(query).await.ok()?.data {
         totals.insert((row.period, row.consumer?.id.as_u64_pair().1), row.requests);
     }
     for consumer in 1..=CONSUMERS {

@@ -126,7 +126,7 @@ impl Book {
     }
 
     /// Returns the number in the first key of a range.
-    pub(crate) fn first_number(&self, range: Range<Key>) -> io::Result<Option<u64>> {
+    pub fn first_number(&self, range: Range<Key>) -> io::Result<Option<u64>> {
         let first = self.storage.scan(range).next().transpose()?;
         Ok(first.map(|(key, _)| key::number(&key)))
     }

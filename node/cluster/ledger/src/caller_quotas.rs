@@ -1,9 +1,12 @@
 //! Shows and resets the quotas of one caller. Accounts have hashes for names, so each configured limit is asked for the
 //! caller's account.
 
-use crate::{accounts::row_key, ledger::Ledger, quotas::Identifier};
+use crate::{
+    accounts::row_key,
+    ledger::Ledger,
+    quotas::{Identifier, QuotaCount},
+};
 use std::{collections::BTreeSet, io, sync::Arc};
-use troop_api_types::usage::QuotaCount;
 use troop_stdx::clock::now_ms;
 use uuid::Uuid;
 

@@ -67,7 +67,7 @@ pub(crate) fn is_limit(key: &[u8]) -> bool {
     Kind::Budget.has(key) || Kind::Quota.has(key)
 }
 
-pub(crate) fn number(key: &[u8]) -> u64 {
+pub fn number(key: &[u8]) -> u64 {
     let bytes = key.get(1..).and_then(|rest| rest.first_chunk());
     bytes.map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }
@@ -77,7 +77,7 @@ pub(crate) fn subject(key: &[u8]) -> &[u8] {
 }
 
 /// Returns one of the ids of which a key's subject consists.
-pub(crate) fn id(key: &[u8], index: usize) -> Uuid {
+pub fn id(key: &[u8], index: usize) -> Uuid {
     subject(key)
         .as_chunks()
         .0

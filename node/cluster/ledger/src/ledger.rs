@@ -104,6 +104,14 @@ impl Ledger {
         self.options.retention.map(|_| Arc::clone(&self.intake))
     }
 
+    pub fn book(&self) -> &Book {
+        &self.book
+    }
+
+    pub fn channel(&self) -> Channel<'_> {
+        self.host.channel()
+    }
+
     pub fn quotas(&self) -> &Quotas {
         &self.quotas
     }
@@ -163,7 +171,7 @@ impl Ledger {
         Ok(())
     }
 
-    pub(crate) fn is_edge(&self) -> bool {
+    pub fn is_edge(&self) -> bool {
         self.host.channel().network.is_edge()
     }
 
@@ -177,7 +185,7 @@ impl Ledger {
     }
 
     /// Runs work for an operator, who is told if the disk hangs.
-    pub(crate) async fn read<T: Send + 'static>(
+    pub async fn read<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Ledger) -> T + Send + 'static,
     ) -> Result<T, &'static str> {

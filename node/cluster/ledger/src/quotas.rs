@@ -13,7 +13,21 @@ use std::sync::{
     Arc, Mutex, Weak,
     atomic::{AtomicBool, Ordering::Relaxed},
 };
-pub use troop_api_types::usage::QuotaCount;
+use uuid::Uuid;
+
+/// What one caller has used of one limit in its current window.
+#[derive(Clone, Debug, Default)]
+pub struct QuotaCount {
+    pub plugin: String,
+    pub plugin_id: Uuid,
+    /// What the limit counts, such as `requests`.
+    pub counts: String,
+    /// The name of the window, such as `month`, or its length in seconds.
+    pub window: String,
+    pub limit: f64,
+    pub used: u64,
+    pub resets_at: u64,
+}
 
 /// The writer of the share that holds what nodes without a ledger have counted.
 const EARLIER_RELEASES: Writer = Writer {

@@ -59,7 +59,8 @@ struct Message {
 }
 
 impl Ledger {
-    pub(crate) fn answer_exchanges(self: &Arc<Self>, handlers: &mut Handlers) {
+    /// Adds the handlers for the calls of other nodes' ledgers.
+    pub fn connect(self: &Arc<Self>, handlers: &mut Handlers) {
         // The handlers belong to the cluster, which the ledger holds.
         let ledger = Arc::downgrade(self);
         handlers.on_slow(ROWS, move |call| {

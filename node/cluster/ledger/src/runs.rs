@@ -10,7 +10,13 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 use std::{io, ops::Range};
-use troop_api_types::traffic::MissingNode;
+
+/// A node of which some usage may be missing.
+pub struct Gap {
+    pub id: u64,
+    pub name: String,
+    pub reason: String,
+}
 
 /// The order matters, because of two notes with the same time the one with the higher bytes wins.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,11 +54,7 @@ pub(crate) fn is_closed(row: &Row) -> bool {
 }
 
 /// Returns the processes that may have lost usage within `times_s`, apart from those that are `running`.
-pub(crate) fn with_losses(
-    book: &Book,
-    times_s: &Range<u64>,
-    running: &[u64],
-) -> io::Result<Vec<MissingNode>> {
+pub(crate) fn with_losses(book: &Book, times_s: &Range<u64>, running: &[u64]) -> io::Result<Vec<Gap>> {
     let mut missing = Vec::new();
     for pair in book.rows(Kind::Run.all()) {
         let note = pair?.1.note;
@@ -68,7 +70,7 @@ pub(crate) fn with_losses(
             State::Dropped => format!("could not store all its counts on {day}"),
             State::Open | State::Closed => continue,
         };
-        missing.push(MissingNode {
+        missing.push(Gap {
             id: run.node,
             name: run.name,
             reason,

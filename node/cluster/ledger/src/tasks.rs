@@ -20,7 +20,6 @@ use troop_telemetry::{
     background,
     incident::{self, IncidentKind},
 };
-use troop_topics::Handlers;
 
 /// How often quotas and budgets are written. A killed node loses at most this much of them.
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
@@ -59,12 +58,6 @@ impl Ledger {
             ("ledger exchange", Arc::clone(self).keep_exchanging().boxed()),
             ("ledger upkeep", Arc::clone(self).keep_up().boxed()),
         ]
-    }
-
-    /// Adds the handlers for the calls of other nodes' ledgers.
-    pub fn connect(self: &Arc<Self>, handlers: &mut Handlers) {
-        self.answer_exchanges(handlers);
-        self.answer_questions(handlers);
     }
 
     async fn keep_saving(self: Arc<Self>) {

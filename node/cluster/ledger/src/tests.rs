@@ -1,8 +1,7 @@
-//! Tests of books, reports and accounts, without a network. The simulation tests whole nodes.
+//! Tests of books and accounts, without a network. The simulation tests whole nodes.
 
 mod books;
 mod quota_accounts;
-mod usage_reports;
 
 use crate::{
     book::Book,

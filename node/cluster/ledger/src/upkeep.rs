@@ -7,10 +7,9 @@ use crate::{
     key::{self, Key, Kind},
     row::Row,
     runs,
-    usage::{NAME_RENEWAL_S, TRAFFIC_KINDS},
+    usage::{NAME_RENEWAL_S, TRAFFIC_KINDS, TRAFFIC_RESOLUTIONS_S},
 };
 use std::{io, ops::Range, time::Duration};
-use troop_api_types::traffic::LONG_RESOLUTIONS_S;
 
 /// Shares are folded after this many days. A node that is not listed any more has this long to deliver its counts.
 const FOLD_AFTER_DAYS: u32 = 3;
@@ -45,7 +44,7 @@ impl Upkeep<'_> {
         for kind in [Kind::Quota, Kind::Budget] {
             self.delete(kind, hour_ago_s)?;
         }
-        for (kind, (window_s, _)) in TRAFFIC_KINDS.into_iter().zip(LONG_RESOLUTIONS_S) {
+        for (kind, (window_s, _)) in TRAFFIC_KINDS.into_iter().zip(TRAFFIC_RESOLUTIONS_S) {
             self.delete(
                 kind,
                 Day::of(self.now_s.saturating_sub(window_s))

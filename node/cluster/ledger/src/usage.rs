@@ -17,7 +17,6 @@ use std::{
         atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
     },
 };
-use troop_api_types::traffic::LONG_RESOLUTIONS_S;
 use troop_telemetry::{Exposition, metric};
 use uuid::Uuid;
 
@@ -41,8 +40,11 @@ const MODEL_COLUMNS: [Column; 3] = [Column::PromptTokens, Column::CompletionToke
 /// A cheap token costs some hundred-millionths of a dollar, so costs are counted in billionths.
 pub const COST_SCALE: f64 = 1e9;
 
-/// The kinds of rows for the resolutions in [`LONG_RESOLUTIONS_S`].
-pub(crate) const TRAFFIC_KINDS: [Kind; 2] = [Kind::FineTraffic, Kind::CoarseTraffic];
+/// How long traffic is kept, and in which steps, in seconds.
+pub const TRAFFIC_RESOLUTIONS_S: [(u64, u64); 2] = [(DAY_S, 600), (30 * DAY_S, 3_600)];
+
+/// The kinds of rows for the resolutions in [`TRAFFIC_RESOLUTIONS_S`].
+pub const TRAFFIC_KINDS: [Kind; 2] = [Kind::FineTraffic, Kind::CoarseTraffic];
 
 /// Whose usage a request is. An id is nil if the request has no such entity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,7 +62,7 @@ impl std::hash::Hash for Subject {
 }
 
 impl Subject {
-    pub(crate) fn key(self, kind: Kind, day: Day) -> Key {
+    pub fn key(self, kind: Kind, day: Day) -> Key {
         kind.key(
             day.start_s(),
             [self.consumer.into_bytes(), self.service.into_bytes()].as_flattened(),
@@ -91,7 +93,7 @@ pub struct Counted {
     pub names: Vec<(Uuid, Vec<u8>)>,
     /// The ids of the credentials that were used.
     pub credentials: HashSet<u128>,
-    /// The [`troop_traffic::columns`] of each service.
+    /// The `troop_traffic::columns` of each service.
     pub traffic: HashMap<Uuid, Columns>,
 }
 
@@ -174,7 +176,10 @@ impl Intake {
             }
         }
         for (service, columns) in counted.traffic.drain() {
-            if let Some(sum) = self.room(&mut pending.traffic, (start_s(LONG_RESOLUTIONS_S[0].1), service)) {
+            if let Some(sum) = self.room(
+                &mut pending.traffic,
+                (start_s(TRAFFIC_RESOLUTIONS_S[0].1), service),
+            ) {
                 sum.add_all(&columns);
             }
         }
@@ -241,7 +246,7 @@ impl Intake {
             }
         }
         for ((at_s, service), columns) in pending.traffic {
-            for (kind, (_, step_s)) in TRAFFIC_KINDS.into_iter().zip(LONG_RESOLUTIONS_S) {
+            for (kind, (_, step_s)) in TRAFFIC_KINDS.into_iter().zip(TRAFFIC_RESOLUTIONS_S) {
                 let key = kind.key(at_s / step_s * step_s, service.as_bytes());
                 counts.entry(key).or_default().add_all(&columns);
             }

@@ -182,3 +182,15 @@ fn stored_values_have_the_bytes_of_version_one() {
         golden.map(|(key, value)| (key.to_vec(), value.to_vec())).into()
     );
 }
+
+#[test]
+fn periods_follow_the_calendar() {
+    let days = |text| Day::parse_period(text).map(|days| format!("{} {}", days.start, days.end));
+    assert_eq!(FIRST_DAY.to_string(), "2026-12-20");
+    assert_eq!(days("2028-02").unwrap(), "2028-02-01 2028-03-01");
+    assert_eq!(days("2026-12-31").unwrap(), "2026-12-31 2027-01-01");
+    assert_eq!(
+        ["2027-02-29", "2027", "1969-12", "2027-01-01-01", ""].map(days),
+        [const { None }; 5]
+    );
+}

@@ -13,7 +13,7 @@ use crate::{
     response,
 };
 use serde_json::json;
-use troop_api_types::usage::QuotaList;
+use troop_api_types::usage::{QuotaCount, QuotaList};
 use troop_ledger::quotas::Identifier;
 use troop_store::read;
 use uuid::Uuid;
@@ -67,6 +67,15 @@ async fn quotas(api: &ApiContext, request: &ApiRequest, resets: bool) -> ApiResu
         );
     }
     data.retain(|count| plugins.contains(&count.plugin_id));
+    let data = Vec::from_iter(data.into_iter().map(|count| QuotaCount {
+        plugin: count.plugin,
+        plugin_id: count.plugin_id,
+        counts: count.counts,
+        window: count.window,
+        limit: count.limit,
+        used: count.used,
+        resets_at: count.resets_at,
+    }));
     Ok(response::ok(&json!(QuotaList { data })))
 }
 

@@ -25,6 +25,7 @@ use troop_api_types::traffic::{
 };
 use troop_catalog::{Found, Selector};
 use troop_ledger::Ledger;
+use troop_ledger_reports::Reports;
 use troop_stdx::Network;
 use troop_stdx::clock::now_ms;
 use troop_store::{ReadView, read};
@@ -161,9 +162,9 @@ pub(super) fn ledger(api: &ApiContext) -> Result<Arc<Ledger>, ApiError> {
 }
 
 /// Returns the ledger, unless this node's settings have turned usage off. An empty report would look like no traffic.
-pub(super) fn usage_ledger(api: &ApiContext) -> Result<Arc<Ledger>, ApiError> {
+pub(super) fn usage_ledger(api: &ApiContext) -> Result<Reports, ApiError> {
     let ledger = Some(ledger(api)?).filter(|ledger| ledger.intake().is_some());
-    ledger.ok_or_else(|| {
+    ledger.map(Reports).ok_or_else(|| {
         ApiError::other(
             StatusCode::NOT_FOUND,
             "this node keeps no usage, because usage_retention is 0",

@@ -15,10 +15,8 @@ use crate::{
 use serde_json::json;
 use std::{collections::BTreeSet, ops::Range};
 use troop_api_types::usage::UsageReport;
-use troop_ledger::{
-    calendar::Day,
-    reports::{By, Offset, UsageQuery},
-};
+use troop_ledger::calendar::Day;
+use troop_ledger_reports::pages::{By, Offset, UsageQuery};
 use troop_schema::Admission;
 use troop_stdx::clock::now_s;
 use troop_store::{ReadView, read};

@@ -1,26 +1,53 @@
 //! Reports are compared with sums over the list of all requests.
 
-use super::*;
-use crate::reports::{self, By, Offset, UsageQuery};
+use crate::pages::{self, By, Offset, UsageQuery};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::collections::BTreeMap;
-use troop_api_types::traffic::{TrafficEntity, TrafficQuery};
+use std::sync::Arc;
+use troop_api_types::traffic::{LONG_RESOLUTIONS_S, TrafficEntity, TrafficQuery};
+use troop_ledger::{
+    book::Book,
+    calendar::Day,
+    key::Kind,
+    storage::MemoryStorage,
+    upkeep::Upkeep,
+    usage::{Column, Counted, Intake, Subject, TRAFFIC_RESOLUTIONS_S},
+};
 use troop_test_kit::seeds::seeds;
 use troop_traffic::{Routing, Tally, latency};
+use uuid::Uuid;
+
+/// 2026-12-20, so that the tests pass the turn of a year.
+const FIRST_DAY: Day = Day(20_807);
+
+fn open() -> Book {
+    Book::open(Arc::new(MemoryStorage::default()), 0).unwrap()
+}
+
+fn write(book: &Book, day: Day, mut counted: Counted) {
+    let intake = Intake::new(10);
+    intake.add(&mut counted, day.start_s() * 1_000);
+    intake.take().write(book, day).unwrap();
+}
 
 #[test]
 fn the_pages_of_any_report_have_each_selected_request_once() {
-    let (book, mut random) = (open(&Arc::default()), StdRng::seed_from_u64(1));
+    let (book, mut random) = (open(), StdRng::seed_from_u64(1));
     let mut request = |_| {
         (
             Day(FIRST_DAY.0 + random.random_range(0..25) * 2),
-            subject(random.random_range(0..5), random.random_range(0..3)),
+            Subject {
+                consumer: Uuid::from_u128(random.random_range(0..5)),
+                service: Uuid::from_u128(random.random_range(0..3)),
+            },
         )
     };
     let requests = Vec::from_iter((0..300).map(&mut request));
-    requests
-        .iter()
-        .for_each(|(day, subject)| count(&book, *day, &[*subject]).unwrap());
+    for &(day, subject) in &requests {
+        let mut counted = Counted::default();
+        counted.usage.entry(subject).or_default().add(Column::Requests, 1);
+        write(&book, day, counted);
+    }
     for seed in seeds(150) {
         let mut random = StdRng::seed_from_u64(seed);
         let first = FIRST_DAY.0 - 5 + random.random_range(0..40);
@@ -56,7 +83,7 @@ fn the_pages_of_any_report_have_each_selected_request_once() {
             entity.unwrap_or_default().id
         });
         loop {
-            let page = reports::usage(&book, &query).unwrap();
+            let page = pages::usage(&book, &query).unwrap();
             assert!(page.data.len() <= query.size, "seed {seed}");
             found.extend(
                 page.data
@@ -71,20 +98,12 @@ fn the_pages_of_any_report_have_each_selected_request_once() {
 }
 
 #[test]
-fn periods_follow_the_calendar() {
-    let days = |text| Day::parse_period(text).map(|days| format!("{} {}", days.start, days.end));
-    assert_eq!(FIRST_DAY.to_string(), "2026-12-20");
-    assert_eq!(days("2028-02").unwrap(), "2028-02-01 2028-03-01");
-    assert_eq!(days("2026-12-31").unwrap(), "2026-12-31 2027-01-01");
-    assert_eq!(
-        ["2027-02-29", "2027", "1969-12", "2027-01-01-01", ""].map(days),
-        [const { None }; 5]
-    );
-}
-
-#[test]
 fn traffic_is_kept_for_thirty_days() {
-    let (book, intake) = (open(&Arc::default()), Intake::new(10));
+    assert_eq!(
+        TRAFFIC_RESOLUTIONS_S, LONG_RESOLUTIONS_S,
+        "the Admin API offers what is stored"
+    );
+    let book = open();
     let mut tally = Tally::new(Routing::default(), None);
     tally.count_response(latency::class(20_000));
     for day in (FIRST_DAY.0..).map(Day).take(40) {
@@ -92,12 +111,15 @@ fn traffic_is_kept_for_thirty_days() {
         counted
             .traffic
             .insert(Uuid::max(), troop_traffic::columns::of(&tally).collect());
-        intake.add(&mut counted, day.start_s() * 1_000);
-        intake
-            .take()
-            .write(&book, day)
-            .and_then(|()| upkeep(&book, day).expire())
-            .unwrap();
+        write(&book, day, counted);
+        let upkeep = Upkeep {
+            book: &book,
+            now_s: day.start_s(),
+            retention: None,
+            has_heard_all: true,
+            is_stopping: &|| false,
+        };
+        upkeep.expire().unwrap();
     }
     for days in [1, 7, 30] {
         let query = TrafficQuery {
@@ -105,7 +127,7 @@ fn traffic_is_kept_for_thirty_days() {
             step_s: Some(21_600),
             ..TrafficQuery::default()
         };
-        let report = reports::traffic(&book, &query, Day(FIRST_DAY.0 + 39).start_s() + 7_200).unwrap();
+        let report = pages::traffic(&book, &query, Day(FIRST_DAY.0 + 39).start_s() + 7_200).unwrap();
         assert_eq!((report.total.requests, report.rows.len()), (days, 1));
         assert_eq!(
             report
@@ -117,5 +139,5 @@ fn traffic_is_kept_for_thirty_days() {
         );
         assert!((16.0..25.0).contains(&report.total.p50_ms.unwrap()));
     }
-    assert_eq!(book.rows(crate::key::Kind::CoarseTraffic.all()).count(), 31);
+    assert_eq!(book.rows(Kind::CoarseTraffic.all()).count(), 31);
 }

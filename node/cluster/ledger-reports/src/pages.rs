@@ -1,13 +1,6 @@
 //! Reads reports from a book. A page of usage needs memory only for its own rows, because the days of a month are each
 //! stored in the order of their subjects, and are read side by side.
 
-use crate::{
-    book::Book,
-    calendar::Day,
-    key::{self, Kind},
-    row::{Columns, Row},
-    usage::{COST_SCALE, Column, Subject, TRAFFIC_KINDS},
-};
 use serde::{Deserialize, Serialize};
 use std::{
     cmp::Reverse,
@@ -16,8 +9,15 @@ use std::{
     ops::Range,
 };
 use troop_api_types::{
-    traffic::{LONG_RESOLUTIONS_S, TrafficEntity, TrafficPoint, TrafficQuery, TrafficReport, TrafficRow},
+    traffic::{TrafficEntity, TrafficPoint, TrafficQuery, TrafficReport, TrafficRow},
     usage::{LastUse, LastUseReport, UsageReport, UsageRow},
+};
+use troop_ledger::{
+    book::Book,
+    calendar::Day,
+    key::{self, Kind},
+    row::{Columns, Row},
+    usage::{COST_SCALE, Column, Subject, TRAFFIC_KINDS, TRAFFIC_RESOLUTIONS_S},
 };
 use uuid::Uuid;
 
@@ -190,10 +190,7 @@ fn figures(sum: &Columns) -> UsageRow {
 /// Returns the ids of the services that have usage on some of these days.
 pub(crate) fn services(book: &Book, days: &Range<Day>) -> io::Result<BTreeSet<Uuid>> {
     let mut services = BTreeSet::new();
-    for pair in book
-        .storage
-        .scan(Kind::ServiceUsage.range(days.start.start_s()..days.end.start_s()))
-    {
+    for pair in book.rows(Kind::ServiceUsage.range(days.start.start_s()..days.end.start_s())) {
         services.insert(key::id(&pair?.0, 1));
     }
     Ok(services)
@@ -216,8 +213,8 @@ pub(crate) fn last_uses(book: &Book, credentials: &[Uuid]) -> io::Result<LastUse
 
 /// Returns the traffic by service. Of the query, only the window, the step and the services are used.
 pub(crate) fn traffic(book: &Book, query: &TrafficQuery, now_s: u64) -> io::Result<TrafficReport> {
-    let level = usize::from(query.window_s > LONG_RESOLUTIONS_S[0].0);
-    let resolution_s = LONG_RESOLUTIONS_S[level].1;
+    let level = usize::from(query.window_s > TRAFFIC_RESOLUTIONS_S[0].0);
+    let resolution_s = TRAFFIC_RESOLUTIONS_S[level].1;
     let from = now_s.saturating_sub(query.window_s) / resolution_s * resolution_s;
     let step_s = query.step_s.map(|step_s| step_s.max(resolution_s));
     let times = step_s

@@ -1,0 +1,102 @@
+//! Answers questions about usage. A member reads its own book, so it needs no quorum. An edge asks a member.
+
+use crate::pages::{self, UsageQuery};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use std::{collections::BTreeSet, io, ops::Range, sync::Arc, time::Duration};
+use troop_api_types::{
+    traffic::{MissingNode, TrafficQuery, TrafficReport},
+    usage::{LastUseReport, UsageReport},
+};
+use troop_ledger::{Gap, Ledger, calendar::Day};
+use troop_stdx::clock::now_s;
+use troop_topics::{Handlers, Json, Payload, Reach, Topic};
+use uuid::Uuid;
+
+/// The reply is the answer or the text of an error, as JSON.
+const QUESTIONS: Topic<Json<Question>> = Topic::new("ledger_question")
+    .reaching(Reach::OneMember)
+    .with_extra_time(Duration::from_secs(5));
+
+#[derive(Serialize, Deserialize)]
+enum Question {
+    Usage(UsageQuery),
+    Services(Range<Day>),
+    LastUses(Vec<Uuid>),
+    Traffic(TrafficQuery),
+}
+
+pub struct Reports(pub Arc<Ledger>);
+
+impl Reports {
+    pub async fn usage(&self, query: UsageQuery) -> Result<UsageReport, String> {
+        self.ask(Question::Usage(query)).await
+    }
+
+    /// Returns the ids of the services that have usage on some of these days.
+    pub async fn used_services(&self, days: Range<Day>) -> Result<BTreeSet<Uuid>, String> {
+        self.ask(Question::Services(days)).await
+    }
+
+    pub async fn last_uses(&self, credentials: Vec<Uuid>) -> Result<LastUseReport, String> {
+        self.ask(Question::LastUses(credentials)).await
+    }
+
+    /// Returns the traffic by service, for a window of more than an hour.
+    pub async fn traffic(&self, query: TrafficQuery) -> Result<TrafficReport, String> {
+        self.ask(Question::Traffic(query)).await
+    }
+
+    /// Adds the handler for the questions of edges.
+    pub fn connect(&self, handlers: &mut Handlers) {
+        let ledger = Arc::downgrade(&self.0);
+        handlers.on_slow(QUESTIONS, move |question| {
+            Some(Self::answer(&*ledger.upgrade()?, question.read()?))
+        });
+    }
+
+    async fn ask<T: Serialize + DeserializeOwned + 'static>(&self, question: Question) -> Result<T, String> {
+        let answer = if self.0.is_edge() {
+            let reply = self.0.channel().ask(0, QUESTIONS, Json::of(&question)).await;
+            reply.map_err(|_| "this node is an edge, and no member has answered for it")?
+        } else {
+            self.0.read(move |ledger| Self::answer(ledger, question)).await?
+        };
+        Json::<Result<T, String>>::decode(answer)
+            .and_then(|json| json.read())
+            .ok_or("the answer cannot be read")?
+    }
+
+    fn answer(ledger: &Ledger, question: Question) -> Bytes {
+        fn json<T: Serialize + DeserializeOwned + 'static>(answer: io::Result<T>) -> Bytes {
+            Json::of(&answer.map_err(|error| format!("the ledger cannot be read: {error}"))).encode()
+        }
+        let (book, now_s) = (ledger.book(), now_s());
+        match question {
+            Question::Usage(query) => {
+                let gaps = ledger.gaps(query.days.start.start_s()..query.days.end.start_s());
+                json(gaps.map(missing).and_then(|missing| {
+                    Ok(UsageReport {
+                        missing,
+                        ..pages::usage(book, &query)?
+                    })
+                }))
+            }
+            Question::Services(days) => json(pages::services(book, &days)),
+            Question::LastUses(ids) => {
+                let missing = missing(ledger.unheard(u64::MAX));
+                json(pages::last_uses(book, &ids).map(|report| LastUseReport { missing, ..report }))
+            }
+            Question::Traffic(query) => {
+                let missing = missing(ledger.unheard(u64::MAX));
+                json(pages::traffic(book, &query, now_s).map(|report| TrafficReport { missing, ..report }))
+            }
+        }
+    }
+}
+
+fn missing(gaps: Vec<Gap>) -> Vec<MissingNode> {
+    gaps.into_iter()
+        .map(|Gap { id, name, reason }| MissingNode { id, name, reason })
+        .collect()
+}
