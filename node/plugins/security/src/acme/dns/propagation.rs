@@ -34,12 +34,13 @@ impl Polling {
         }
     }
 
-    /// Sleeps until the next poll. Returns `false` immediately if that would pass the deadline.
+    /// Sleeps until the next poll, the last of which is at the deadline. Returns `false` once the deadline has passed.
     pub async fn pause(&mut self) -> bool {
-        if Instant::now() + self.pause > self.until {
+        let left = self.until.saturating_duration_since(Instant::now());
+        if left.is_zero() {
             return false;
         }
-        sleep(self.pause).await;
+        sleep(self.pause.min(left)).await;
         self.pause = PAUSE_MAX.min(self.pause * 2);
         true
     }
@@ -140,4 +141,18 @@ fn cache_time(response: &Message, name: &Name) -> Duration {
         "the order waits until the resolver forgets its response; dns_01.propagation_delay and follow_cnames avoid that"
     );
     time
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_last_poll_is_at_the_deadline() {
+        for time in (0..20).map(Duration::from_secs) {
+            let (began, mut polling) = (Instant::now(), Polling::during(time));
+            while polling.pause().await {}
+            assert_eq!(began.elapsed(), time);
+        }
+    }
 }
