@@ -86,7 +86,7 @@ async fn serve_streams(
 ) {
     let connection = MultiplexedConnection::new(Rc::clone(client));
     let mut port_closed = pin!(port_closed.map(|()| client.cache.requests_max.set(0)).fuse());
-    let (mut rejected_from, mut is_limit_raised) = (u64::MAX, false);
+    let (mut rejected_from, mut is_limit_raised, mut is_concurrent) = (u64::MAX, false, false);
     let mut queued_streams = Http3Memory::new(&client.worker.body_budget);
     loop {
         match next_event(&connection, transport, &mut port_closed).await {
@@ -104,12 +104,14 @@ async fn serve_streams(
                 let (stream_client, hold) = connection.open_stream();
                 let task = boxed(|| stream::serve(Rc::clone(&stream_client), send, receive, transport));
                 spawn_local(StreamFuture::new(task, stream_client, hold));
+                is_concurrent |= connection.open_streams() > 1;
                 let requests_max = &client.cache.requests_max;
                 if client.requests.get() == requests_max.get()
                     && !is_limit_raised
-                    && may_queue(&connection, transport)
+                    && (is_concurrent || was_blocked(transport))
                 {
-                    // Clients retry a request only a few times, so let this one finish its burst.
+                    // Such a client may have more requests than it has sent, which a `GOAWAY` would make Chromium fail.
+                    // The connection therefore ends at its next pause.
                     is_limit_raised = true;
                     requests_max.update(|max| max + u64::from(QUEUED_MAX));
                     connection.close_when_idle_for(DRAIN_GRACE);
@@ -158,14 +160,6 @@ fn has_had_time_to_read(connection: &MultiplexedConnection) -> bool {
 /// Whether the client has ever reported that it had no streams left.
 fn was_blocked(transport: &Transport) -> bool {
     transport.connection.stats().frame_rx.streams_blocked_bidi > 0
-}
-
-/// Whether the client sends so many requests at once that more of them may be waiting for a stream.
-fn may_queue(connection: &MultiplexedConnection, transport: &Transport) -> bool {
-    let client = &connection.client;
-    let streams_max = u64::from(client.worker.options.limits.http2_streams_max);
-    let many = (streams_max.min(client.requests.get()) / 2).max(2);
-    connection.open_streams() >= many || was_blocked(transport)
 }
 
 async fn next_event(
