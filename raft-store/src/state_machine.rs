@@ -35,7 +35,7 @@ use std::{
 };
 use tokio::sync::watch::{self, error::RecvError};
 use troop_store::{
-    Op, Overlay, RecentEvents, Revision, StateError, StateView, Table, Txn, codec,
+    LargeCommit, Op, Overlay, RecentEvents, Revision, StateError, StateView, Table, Txn, codec,
     event::event_key,
     feature_level,
     frame::Kind,
@@ -52,6 +52,7 @@ pub struct Progress {
     pub revision: watch::Sender<Revision>,
     /// The last applied entry of any kind.
     pub applied: watch::Sender<Option<LogId>>,
+    pub(crate) large_commits: watch::Sender<LargeCommit>,
     pub apply_times: Arc<ApplyTimes>,
     pub content_marks: Arc<ContentMarks>,
     pub(crate) recent_events: Arc<RecentEvents>,
@@ -98,6 +99,7 @@ impl StateMachine {
         let progress = Progress {
             revision: watch::Sender::new(Revision::ZERO),
             applied: watch::Sender::new(None),
+            large_commits: watch::Sender::default(),
             apply_times: Arc::default(),
             content_marks: Arc::default(),
             recent_events: Arc::new(RecentEvents::new(RECENT_EVENTS_BYTES)),

@@ -12,12 +12,13 @@ use crate::{
     disk::{DiskError, stored::StoredLogId},
     failpoints::{Failpoint, Timing},
     panics,
-    types::{ApplyResponse, Types},
+    types::{ApplyResponse, LogId, Types},
 };
 use openraft::storage::EntryResponder;
 use std::io;
+use tokio::time::Instant;
 use troop_store::{
-    Outcome, Overlay, Table,
+    Outcome, Overlay, Revision, Table,
     state_machine::chunked::{self, ChunkedApply},
 };
 
@@ -57,21 +58,20 @@ impl StateMachine {
     pub(super) async fn apply_chunked(
         &mut self,
         (entry, responder): EntryResponder<Types>,
-        mut chunked: ChunkedApply,
+        chunked: ChunkedApply,
     ) -> Result<(), io::Error> {
         let stored_id = StoredLogId::from(entry.log_id);
         let before = applied_in(&self.state.current())?.map(|id| id.index);
         check_order(before, stored_id.index)?;
         let _large = troop_stdx::LargeChange::begin();
         self.progress.recent_events.clear();
-        self.state.pin_readers()?;
-        let outcome = loop {
-            if let Some(outcome) = panics::as_error(|| self.apply_chunk(&mut chunked, stored_id))? {
-                break outcome;
-            }
-            // Yield between chunks, because Raft's own tasks share this thread.
-            tokio::task::yield_now().await;
-        };
+        let commits = &self.progress.large_commits;
+        commits.send_modify(|commit| {
+            (commit.revision, commit.is_running) = (Revision::new(stored_id.index), true)
+        });
+        let outcome = self.apply_all_chunks(chunked, entry.log_id).await;
+        commits.send_modify(|commit| commit.is_running = false);
+        let outcome = outcome?;
         self.state.unpin_readers();
         let summary = troop_store::state_machine::summary(&*self.state.current());
         let summary = summary.map_err(io::Error::other)?;
@@ -81,6 +81,22 @@ impl StateMachine {
             responder.send(ApplyResponse(Some(outcome)));
         }
         Ok(())
+    }
+
+    async fn apply_all_chunks(&self, mut chunked: ChunkedApply, id: LogId) -> Result<Outcome, io::Error> {
+        let mut counted = Instant::now();
+        self.state.pin_readers()?;
+        loop {
+            if let Some(outcome) = panics::as_error(|| self.apply_chunk(&mut chunked, id.into()))? {
+                return Ok(outcome);
+            }
+            let spent = std::mem::replace(&mut counted, Instant::now()).elapsed();
+            self.progress
+                .large_commits
+                .send_modify(|commit| commit.spent += spent);
+            // Yield between chunks, because Raft's own tasks share this thread.
+            tokio::task::yield_now().await;
+        }
     }
 
     pub(super) fn apply_chunk(

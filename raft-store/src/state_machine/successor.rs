@@ -4,6 +4,7 @@
 use super::{Progress, StateMachine};
 use crate::disk::{DiskError, StateDb, state::OpenState};
 use std::sync::{Arc, OnceLock, PoisonError};
+use troop_store::Revision;
 
 impl StateMachine {
     /// Switches to the state `received`, and returns a state machine for it that reports to `progress`. The previous
@@ -23,6 +24,9 @@ impl StateMachine {
         let found = std::mem::replace(&mut next.progress, progress.clone());
         next._running = progress.state_machines.subscribe();
         next.failure = failure;
+        progress
+            .large_commits
+            .send_modify(|commit| commit.revision = Revision::ZERO);
         progress.apply_times.clear();
         progress.content_marks.clear();
         progress.revision.send_modify(|revision| {

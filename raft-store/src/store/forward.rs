@@ -27,8 +27,8 @@ use troop_proto::peer::{
     self as wire, propose_reply::Result as Proposed, read_index_reply::Result as ReadIndex,
 };
 use troop_store::{
-    EventPage, EventsError, Outcome, ProposeError, ReadError, ReadView, Revision, Store, Txn, ViewError,
-    WritableStore, codec,
+    Deadline, EventPage, EventsError, LargeCommit, Outcome, ProposeError, ReadError, ReadView, Revision,
+    Store, Txn, ViewError, WritableStore, codec,
     memory::{RevisionView, check_size, events_of},
     state_machine::{self, StateSummary},
 };
@@ -75,6 +75,10 @@ impl Store for RaftStore {
         self.progress.generation()
     }
 
+    fn large_commits(&self) -> watch::Receiver<LargeCommit> {
+        self.progress.large_commits.subscribe()
+    }
+
     fn applied_at(&self, revision: Revision) -> Option<std::time::Instant> {
         self.progress.apply_times.of(revision)
     }
@@ -101,8 +105,8 @@ impl Store for RaftStore {
 
 async fn propose(store: &RaftStore, txn: Txn, deadline: Duration) -> Result<Outcome, ProposeError> {
     let packed = Bytes::from(check_size(&txn)?);
-    let until = Instant::now() + deadline;
-    let Ok(Ok(_permits)) = timeout_at(until, store.proposals.acquire_many(weight(&packed))).await else {
+    let deadline = Deadline::after(deadline, store.large_commits());
+    let Some(Ok(_permits)) = deadline.run(store.proposals.acquire_many(weight(&packed))).await else {
         let reason = "too many writes are in flight on this node".into();
         return Err(ProposeError::Refused(reason));
     };
@@ -119,28 +123,31 @@ async fn propose(store: &RaftStore, txn: Txn, deadline: Duration) -> Result<Outc
             return Err(give_up(perhaps_sent, stopped, ProposeError::Stopped));
         }
         let mut leader_changes = leader_changes(store);
-        let attempt = until.min(Instant::now() + attempt_max(store));
+        let attempt = Instant::now() + attempt_max(store).min(deadline.remaining());
         let tried = tokio::select! {
             tried = timeout_at(attempt, try_propose(store, &txn, packed.clone())) => tried,
             () = leader_changed(store) => Ok(Attempt::PerhapsSent("the leader has changed".into())),
         };
-        let reason = match tried.unwrap_or_else(|_| Attempt::unanswered()) {
-            Attempt::Done(outcome) => {
-                if let Outcome::Applied(revision) = outcome {
-                    // The change is already committed, so a timeout here only ends the wait and is not an error.
-                    let _ = timeout_at(until, wait_until_commit_is_durable(store, revision)).await;
+        // The leader answers only when it has applied the entry, and may be slower than this node.
+        let applied_here = || state_machine::recorded_outcome(&*store.state.for_readers(), &txn).ok()?;
+        let reason =
+            match tried.unwrap_or_else(|_| applied_here().map_or_else(Attempt::unanswered, Attempt::Done)) {
+                Attempt::Done(outcome) => {
+                    if let Outcome::Applied(revision) = outcome {
+                        // The change is already committed, so a timeout here only ends the wait and is not an error.
+                        deadline.run(wait_until_commit_is_durable(store, revision)).await;
+                    }
+                    return Ok(outcome);
                 }
-                return Ok(outcome);
-            }
-            // An earlier attempt may still be applied, whatever this one returned.
-            Attempt::Final(reason) => return Err(give_up(perhaps_sent, reason, ProposeError::Refused)),
-            Attempt::NotSent(reason) => reason,
-            Attempt::PerhapsSent(reason) => {
-                perhaps_sent = true;
-                reason
-            }
-        };
-        if Instant::now() + PAUSE >= until {
+                // An earlier attempt may still be applied, whatever this one returned.
+                Attempt::Final(reason) => return Err(give_up(perhaps_sent, reason, ProposeError::Refused)),
+                Attempt::NotSent(reason) => reason,
+                Attempt::PerhapsSent(reason) => {
+                    perhaps_sent = true;
+                    reason
+                }
+            };
+        if deadline.remaining() <= PAUSE {
             return Err(give_up(perhaps_sent, reason, ProposeError::Unavailable));
         }
         pause(&mut leader_changes).await;

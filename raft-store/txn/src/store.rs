@@ -13,6 +13,7 @@ use crate::{
     event::Event,
     history::History,
     key::Key,
+    large_commit::LargeCommit,
     revision::Revision,
     row::Row,
     state::{StateError, StateSummary},
@@ -159,6 +160,11 @@ pub trait Store: Send + Sync + 'static {
     /// generations. A store that wraps another must forward this method.
     fn generation(&self) -> u64 {
         0
+    }
+
+    /// Returns a receiver of the progress of large change sets. A store that wraps another must forward this method.
+    fn large_commits(&self) -> watch::Receiver<LargeCommit> {
+        watch::channel(LargeCommit::default()).1
     }
 
     /// When a revision was applied on this node. `None` if that was long ago or the store does not record it.

@@ -14,8 +14,8 @@ use std::{
 };
 use tokio::sync::watch;
 use troop_store::{
-    EventDecoder, EventPage, EventsError, Outcome, ProposeError, ReadError, ReadView, Revision, Store, Txn,
-    ViewError, WritableStore, read, state::StateSummary,
+    Deadline, EventDecoder, EventPage, EventsError, LargeCommit, Outcome, ProposeError, ReadError, ReadView,
+    Revision, Store, Txn, ViewError, WritableStore, read, state::StateSummary,
 };
 
 pub struct EncryptedStore {
@@ -36,8 +36,8 @@ impl EncryptedStore {
     /// Proposes a transaction that has no conditions. Its sender expects it never to be refused, so it is encrypted
     /// again and retried if the data keys have changed in the meantime.
     async fn propose_always(&self, mut txn: Txn, deadline: Duration) -> Result<Outcome, ProposeError> {
-        let until = Instant::now() + deadline;
-        let remaining = || until.saturating_duration_since(Instant::now());
+        let deadline = Deadline::after(deadline, self.large_commits());
+        let remaining = || deadline.remaining();
         loop {
             let stored = self.encrypted(txn.clone())?;
             let outcome = self.store.propose(stored, remaining()).await?;
@@ -84,6 +84,10 @@ impl Store for EncryptedStore {
 
     fn applied(&self) -> watch::Receiver<Revision> {
         self.store.applied()
+    }
+
+    fn large_commits(&self) -> watch::Receiver<LargeCommit> {
+        self.store.large_commits()
     }
 
     fn applied_at(&self, revision: Revision) -> Option<Instant> {

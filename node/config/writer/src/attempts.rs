@@ -7,8 +7,8 @@ use crate::{
     error::{ChangeError, no_change},
     plan::Plan,
 };
-use std::time::{Duration, Instant};
-use troop_store::{Revision, Store};
+use std::time::Duration;
+use troop_store::{Deadline, Revision, Store};
 
 /// The result of planning a write on the local state.
 pub enum Prepared<T, E> {
@@ -32,8 +32,8 @@ where
     E: From<ChangeError>,
     F: Future<Output = Prepared<T, E>>,
 {
-    let deadline = Instant::now() + within;
-    let remaining = || deadline.saturating_duration_since(Instant::now());
+    let deadline = Deadline::after(within, store.large_commits());
+    let remaining = || deadline.remaining();
     for attempt in 0..attempts_max {
         let is_current = attempt > 0;
         if is_current {

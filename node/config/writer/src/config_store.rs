@@ -17,8 +17,9 @@ use troop_catalog::{Conditions, level_marks};
 use troop_schema::Descriptors;
 use troop_stdx::clock::now_ms;
 use troop_store::{
-    ConfigBudget, EventPage, EventsError, Guard, Op, Outcome, ProposeError, ReadError, ReadView, RequestId,
-    Revision, Store, Txn, ViewError, WritableStore, memory::check_size, state::StateSummary,
+    ConfigBudget, Deadline, EventPage, EventsError, Guard, LargeCommit, Op, Outcome, ProposeError, ReadError,
+    ReadView, RequestId, Revision, Store, Txn, ViewError, WritableStore, memory::check_size,
+    state::StateSummary,
 };
 
 pub struct ConfigStore {
@@ -142,12 +143,26 @@ impl Store for ConfigStore {
         self.store.applied()
     }
 
+    fn large_commits(&self) -> watch::Receiver<LargeCommit> {
+        self.store.large_commits()
+    }
+
     fn applied_at(&self, revision: Revision) -> Option<Instant> {
         self.store.applied_at(revision)
     }
 
     fn linearize(&self, deadline: Duration) -> BoxFuture<'_, Result<Revision, ReadError>> {
-        self.store.linearize(deadline)
+        // Clients wait for a large change set. Health probes use the store below, and must not wait.
+        Box::pin(async move {
+            let deadline = Deadline::after(deadline, self.large_commits());
+            loop {
+                let extension = deadline.extension();
+                match self.store.linearize(deadline.remaining()).await {
+                    Err(ReadError::Behind { .. }) if deadline.extension() > extension => {}
+                    result => return result,
+                }
+            }
+        })
     }
 
     fn log_len(&self, bytes: usize, parts: usize) -> usize {

@@ -11,7 +11,10 @@ use crate::{
     revoked::RevokedSecrets,
 };
 use bytes::Bytes;
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::{
+    sync::{Arc, LazyLock, Mutex, PoisonError},
+    time::Duration,
+};
 use tokio::sync::{Semaphore, watch};
 use troop_access::Reader;
 use troop_catalog::{Catalog, CurrentCatalog};
@@ -198,6 +201,20 @@ impl ApiContext {
         match self.role.limits() {
             Some(rights) => read(&VisibleView::of(whole, self.registry(), rights)),
             None => read(whole),
+        }
+    }
+
+    /// Returns whether this node is applying or compiling a large change set.
+    pub(crate) fn is_loading(&self) -> bool {
+        self.whole_store.large_commits().borrow().revision > *self.serving.served().borrow()
+    }
+
+    /// Returns how long a request waits by default until this node serves a change.
+    pub(crate) fn serve_timeout(&self) -> Duration {
+        if self.is_loading() {
+            self.options.wait_timeout_max
+        } else {
+            self.options.serve_timeout
         }
     }
 

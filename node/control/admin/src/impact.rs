@@ -93,7 +93,7 @@ impl ApiContext {
         };
         // Wait until the proxy has caught up with the store, because the evaluation uses the proxy's routers.
         let revision = read(&*self.whole_store, |view| view.revision());
-        let is_served = self.served_here(revision, self.options.serve_timeout).await;
+        let is_served = self.served_here(revision, self.serve_timeout()).await;
         let api = self.clone();
         let evaluating = blocking::spawn(Growth::with_same_limit(move || {
             let _permit = permit;

@@ -281,7 +281,7 @@ impl ApiContext {
     /// Waits until this node's data plane serves `revision`, and then for the nodes that the request's `wait` option
     /// selects.
     async fn served(&self, request: &ApiRequest, revision: Revision) -> Result<Option<Served>, ApiError> {
-        let within = request.options.timeout.unwrap_or(self.options.serve_timeout);
+        let within = request.options.timeout.unwrap_or_else(|| self.serve_timeout());
         let started = Instant::now();
         let here = self.served_here(revision, within).await;
         let served = match request.options.wait {

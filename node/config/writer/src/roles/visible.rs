@@ -14,7 +14,8 @@ use tokio::sync::watch;
 use troop_catalog::{Catalog, PLUGIN_CODE, PreparedWrite, UniqueKey};
 use troop_schema::{Entity, Foreign, Record, Registry, ownership};
 use troop_store::{
-    EventPage, EventsError, History, Key, Op, ReadError, ReadView, Revision, Row, Store, ViewError,
+    EventPage, EventsError, History, Key, LargeCommit, Op, ReadError, ReadView, Revision, Row, Store,
+    ViewError,
     state::{MemoryState, StateSummary},
 };
 use uuid::Uuid;
@@ -315,6 +316,10 @@ impl Store for VisibleStore {
 
     fn applied(&self) -> watch::Receiver<Revision> {
         self.store.applied()
+    }
+
+    fn large_commits(&self) -> watch::Receiver<LargeCommit> {
+        self.store.large_commits()
     }
 
     fn applied_at(&self, revision: Revision) -> Option<Instant> {
