@@ -71,7 +71,8 @@ struct Batch {
 }
 
 impl LogFeed {
-    /// `applied` tracks the last applied entry. Later entries are never sent to edges.
+    /// `applied` tracks the last entry that is applied, or committed and held up by a large change set. Later entries
+    /// are never sent to edges.
     pub(crate) fn new(
         log: LogReader,
         applied: watch::Receiver<Option<LogId>>,

@@ -5,6 +5,7 @@
 //! unnoticed. Snapshots are taken here, between batches, so that their content matches their metadata.
 
 mod chunked;
+mod read_ahead;
 mod successor;
 
 use crate::{
@@ -35,7 +36,7 @@ use std::{
 };
 use tokio::sync::watch::{self, error::RecvError};
 use troop_store::{
-    LargeCommit, Op, Overlay, RecentEvents, Revision, StateError, StateView, Table, Txn, codec,
+    Event, LargeCommit, Op, Overlay, RecentEvents, Revision, StateError, StateView, Table, Txn, codec,
     event::event_key,
     feature_level,
     frame::Kind,
@@ -52,6 +53,10 @@ pub struct Progress {
     pub revision: watch::Sender<Revision>,
     /// The last applied entry of any kind.
     pub applied: watch::Sender<Option<LogId>>,
+    /// The last entry that edges may get. It is ahead of `applied` only while a large change set holds entries up.
+    pub(crate) released: watch::Sender<Option<LogId>>,
+    /// The predicted events of the entries that a large change set holds up.
+    pub(crate) waiting_events: watch::Sender<Vec<Event>>,
     pub(crate) large_commits: watch::Sender<LargeCommit>,
     pub apply_times: Arc<ApplyTimes>,
     pub content_marks: Arc<ContentMarks>,
@@ -66,6 +71,11 @@ impl Progress {
     /// Returns the index of the last applied entry, or zero if none has been applied.
     pub fn applied_index(&self) -> u64 {
         index_of(*self.applied.borrow())
+    }
+
+    fn release(&self, upto: Option<LogId>) {
+        self.released
+            .send_if_modified(|now| std::mem::replace(now, upto.max(*now)) < upto);
     }
 
     /// Waits until the entry at `index` is applied. Fails if the store was shut down.
@@ -99,6 +109,8 @@ impl StateMachine {
         let progress = Progress {
             revision: watch::Sender::new(Revision::ZERO),
             applied: watch::Sender::new(None),
+            released: watch::Sender::new(None),
+            waiting_events: watch::Sender::default(),
             large_commits: watch::Sender::default(),
             apply_times: Arc::default(),
             content_marks: Arc::default(),
@@ -166,6 +178,11 @@ impl StateMachine {
     }
 
     fn announce_at(&self, applied: Option<LogId>, revision: Revision) {
+        self.progress.release(applied);
+        self.progress.waiting_events.send_if_modified(|events| {
+            events.retain(|event| event.revision.get() > index_of(applied));
+            false
+        });
         self.progress.apply_times.record(revision);
         self.progress
             .revision

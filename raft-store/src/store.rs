@@ -181,7 +181,7 @@ impl RaftStore {
                 .map_err(|e| OpenError::Start(e.to_string()))?;
         }
         let progress = state_machine.progress();
-        let feed = LogFeed::new(log.reader(), progress.applied.subscribe(), Arc::clone(&holds));
+        let feed = LogFeed::new(log.reader(), progress.released.subscribe(), Arc::clone(&holds));
         let network = Network::new(connector, cluster.clone(), options.node_id, Arc::clone(&holds));
         let config = Arc::new(config(&options, &cluster).validate()?);
         let log_reader = log.reader();

@@ -532,6 +532,10 @@ impl LogReader {
         async move { drop(synced.wait_for(|synced| *synced >= index).await) }
     }
 
+    pub(crate) fn committed_index(&self) -> u64 {
+        self.log.writer.committed_index()
+    }
+
     /// Returns this node's current vote. A vote is written before the node grants it.
     pub(crate) fn vote(&self) -> Result<Option<Vote>, DiskError> {
         self.log.vote()

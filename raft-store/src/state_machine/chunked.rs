@@ -6,7 +6,8 @@
 //! anything is read.
 
 use super::{
-    APPLIED, DecodedEntry, StateMachine, applied_in, check_order, damaged, is_chunked, read_meta, write_meta,
+    APPLIED, DecodedEntry, StateMachine, applied_in, check_order, damaged, is_chunked, read_ahead::ReadAhead,
+    read_meta, write_meta,
 };
 use crate::{
     disk::{DiskError, stored::StoredLogId},
@@ -86,7 +87,14 @@ impl StateMachine {
     async fn apply_all_chunks(&self, mut chunked: ChunkedApply, id: LogId) -> Result<Outcome, io::Error> {
         let mut counted = Instant::now();
         self.state.pin_readers()?;
+        let (mut ahead, before) = (ReadAhead::after(id), self.state.for_readers());
         loop {
+            if let Some(log) = &self.log
+                && panics::as_error(|| ahead.advance(log, &*before))?
+            {
+                self.progress.waiting_events.send_replace(ahead.events.clone());
+            }
+            self.progress.release(Some(ahead.last));
             if let Some(outcome) = panics::as_error(|| self.apply_chunk(&mut chunked, id.into()))? {
                 return Ok(outcome);
             }

@@ -36,6 +36,7 @@ impl StateMachine {
             *revision = *found.revision.borrow();
         });
         progress.applied.send_replace(*found.applied.borrow());
+        progress.released.send_replace(*found.applied.borrow());
         next.announce()?;
         Ok(next)
     }

@@ -27,8 +27,8 @@ use troop_proto::peer::{
     self as wire, propose_reply::Result as Proposed, read_index_reply::Result as ReadIndex,
 };
 use troop_store::{
-    Deadline, EventPage, EventsError, LargeCommit, Outcome, ProposeError, ReadError, ReadView, Revision,
-    Store, Txn, ViewError, WritableStore, codec,
+    Deadline, Event, EventPage, EventsError, LargeCommit, Outcome, ProposeError, ReadError, ReadView,
+    Revision, Store, Txn, ViewError, WritableStore, codec,
     memory::{RevisionView, check_size, events_of},
     state_machine::{self, StateSummary},
 };
@@ -77,6 +77,10 @@ impl Store for RaftStore {
 
     fn large_commits(&self) -> watch::Receiver<LargeCommit> {
         self.progress.large_commits.subscribe()
+    }
+
+    fn waiting_events(&self) -> Result<Vec<Event>, ViewError> {
+        Ok(self.progress.waiting_events.borrow().clone())
     }
 
     fn applied_at(&self, revision: Revision) -> Option<std::time::Instant> {

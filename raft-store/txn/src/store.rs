@@ -167,6 +167,15 @@ pub trait Store: Send + Sync + 'static {
         watch::channel(LargeCommit::default()).1
     }
 
+    /// Predicts the events of the committed entries that wait behind a large change set, as if that change set did not
+    /// exist. Such an entry may still be refused, so the prediction may only be used to deny access.
+    ///
+    /// # Errors
+    /// [`ViewError`] when the storage fails.
+    fn waiting_events(&self) -> Result<Vec<Event>, ViewError> {
+        Ok(Vec::new())
+    }
+
     /// When a revision was applied on this node. `None` if that was long ago or the store does not record it.
     fn applied_at(&self, _revision: Revision) -> Option<Instant> {
         None

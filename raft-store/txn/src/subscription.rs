@@ -69,6 +69,11 @@ impl Subscription {
         if !self.wait().await {
             return Ok(None);
         }
+        self.read().map(Some)
+    }
+
+    /// Reads the next page without waiting. This takes long if the page has a large change set.
+    pub fn read(&mut self) -> Result<EventPage, EventsError> {
         let page = self.store.events(self.after, PAGE_EVENTS);
         // Check the generation after the read, because the read may already have seen a replaced state.
         let generation = self.store.generation();
@@ -80,6 +85,6 @@ impl Subscription {
         }
         let page = page?;
         self.after = page.upto;
-        Ok(Some(page))
+        Ok(page)
     }
 }

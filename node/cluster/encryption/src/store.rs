@@ -14,8 +14,8 @@ use std::{
 };
 use tokio::sync::watch;
 use troop_store::{
-    Deadline, EventDecoder, EventPage, EventsError, LargeCommit, Outcome, ProposeError, ReadError, ReadView,
-    Revision, Store, Txn, ViewError, WritableStore, read, state::StateSummary,
+    Deadline, Event, EventDecoder, EventPage, EventsError, LargeCommit, Outcome, ProposeError, ReadError,
+    ReadView, Revision, Store, Txn, ViewError, WritableStore, read, state::StateSummary,
 };
 
 pub struct EncryptedStore {
@@ -31,6 +31,16 @@ impl EncryptedStore {
     fn encrypted(&self, txn: Txn) -> Result<Txn, ProposeError> {
         let encrypted = read(&*self.store, |view| encrypted(txn, view, &self.keys));
         encrypted.map_err(|error| ProposeError::Refused(error.to_string()))
+    }
+
+    fn decrypted(&self, events: Vec<Event>) -> Result<Vec<Event>, ViewError> {
+        if events.iter().all(is_plain) {
+            return Ok(events);
+        }
+        read(&*self.store, |view| {
+            let view = DecryptedView::new(view, &self.keys);
+            events.into_iter().map(|event| view.decoded(event)).collect()
+        })
     }
 
     /// Proposes a transaction that has no conditions. Its sender expects it never to be refused, so it is encrypted
@@ -90,6 +100,10 @@ impl Store for EncryptedStore {
         self.store.large_commits()
     }
 
+    fn waiting_events(&self) -> Result<Vec<Event>, ViewError> {
+        self.decrypted(self.store.waiting_events()?)
+    }
+
     fn applied_at(&self, revision: Revision) -> Option<Instant> {
         self.store.applied_at(revision)
     }
@@ -110,15 +124,10 @@ impl Store for EncryptedStore {
 
     fn events(&self, after: Revision, limit: usize) -> Result<EventPage, EventsError> {
         let EventPage { events, upto } = self.store.events(after, limit)?;
-        if events.iter().all(is_plain) {
-            return Ok(EventPage { events, upto });
-        }
-        let events = read(&*self.store, |view| {
-            let view = DecryptedView::new(view, &self.keys);
-            let events = events.into_iter().map(|event| view.decoded(event));
-            events.collect::<Result<_, _>>()
-        })?;
-        Ok(EventPage { events, upto })
+        Ok(EventPage {
+            events: self.decrypted(events)?,
+            upto,
+        })
     }
 
     fn unchanged_since(&self, revision: Revision) -> Result<bool, ViewError> {

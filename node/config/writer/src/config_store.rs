@@ -17,8 +17,8 @@ use troop_catalog::{Conditions, level_marks};
 use troop_schema::Descriptors;
 use troop_stdx::clock::now_ms;
 use troop_store::{
-    ConfigBudget, Deadline, EventPage, EventsError, Guard, LargeCommit, Op, Outcome, ProposeError, ReadError,
-    ReadView, RequestId, Revision, Store, Txn, ViewError, WritableStore, memory::check_size,
+    ConfigBudget, Deadline, Event, EventPage, EventsError, Guard, LargeCommit, Op, Outcome, ProposeError,
+    ReadError, ReadView, RequestId, Revision, Store, Txn, ViewError, WritableStore, memory::check_size,
     state::StateSummary,
 };
 
@@ -145,6 +145,10 @@ impl Store for ConfigStore {
 
     fn large_commits(&self) -> watch::Receiver<LargeCommit> {
         self.store.large_commits()
+    }
+
+    fn waiting_events(&self) -> Result<Vec<Event>, ViewError> {
+        self.store.waiting_events()
     }
 
     fn applied_at(&self, revision: Revision) -> Option<Instant> {
