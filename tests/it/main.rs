@@ -78,6 +78,7 @@ mod kong_command;
 mod kong_protections;
 mod kong_settings;
 mod kubernetes;
+mod large_commits;
 mod large_transfers;
 mod ledger;
 mod listeners;

@@ -90,7 +90,8 @@ impl Levels<'_> {
             });
             found.map_err(|error| ProposeError::Refused(error.to_string()))
         };
-        if current()?.0.level < level {
+        let would_wait = need.is_urgent && self.store.large_commits().borrow().is_running;
+        if current()?.0.level < level && !would_wait {
             // Catch up with the leader first. If another node has just raised the level, there is no need to query the
             // nodes' versions.
             let linearized = self.store.linearize(within).await;

@@ -8,7 +8,7 @@ use crate::{
     missing_secrets,
     response::{self, Response},
     response_headers::ResponseInfo,
-    write_warnings::{self, Warnings},
+    write_warnings::{self, Findings, Warnings},
 };
 use serde_json::{Value, json};
 use troop_schema::Record;
@@ -91,7 +91,10 @@ impl ApiContext {
         // All other changes get their warnings after the commit, from the configuration model that the proxy builds
         // anyway.
         if plan.author().is_dry_run || plan.author().rolls_out() || request.idempotency_key.is_some() {
-            warnings.planned = Some(write_warnings::of_writes(self, plan.writes()).await);
+            warnings.planned = Some(match request.options.is_urgent && self.is_loading() {
+                true => Findings::Unchecked,
+                false => write_warnings::of_writes(self, plan.writes()).await,
+            });
         }
         if let Some(writes) = plan.author().is_dry_run.then(|| plan.writes()).flatten() {
             warnings.missing_secrets = Box::pin(missing_secrets::of_writes(self, &writes)).await;

@@ -64,7 +64,13 @@ impl ApiRequest {
 impl ApiContext {
     /// Wraps the dry-run response of a single write in a preview that also has the write's diff and impact. A wrapper
     /// is needed because a 204 response has no body to extend.
-    pub(crate) async fn with_impact(&self, response: Response, ops: Vec<Op>) -> ApiResult {
+    pub(crate) async fn with_impact(
+        &self,
+        request: &ApiRequest,
+        response: Response,
+        ops: Vec<Op>,
+    ) -> ApiResult {
+        self.refuse_slow_impact(request)?;
         let body = response.body().as_bytes();
         let body: Option<Value> = body.and_then(|bytes| serde_json::from_slice(bytes).ok());
         let changes = read(&*self.store, |view| planned_changes(&self.catalog, view, &ops))?;
@@ -79,6 +85,17 @@ impl ApiContext {
             Some(info) => info.clone().on(preview),
             None => preview,
         })
+    }
+
+    /// Fails if an urgent request would have to wait for a large change set to learn its impact.
+    pub(crate) fn refuse_slow_impact(&self, request: &ApiRequest) -> Result<(), ApiError> {
+        if request.options.is_urgent && self.is_loading() {
+            return Err(ApiError::other(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "this node is loading a large change",
+            ));
+        }
+        Ok(())
     }
 
     /// Evaluates the impact that `changes` would have if they were applied to this node's current state.

@@ -3,7 +3,7 @@
 //! `?consistency=local` skips this step, and `?min_revision=N` waits for revision N.
 
 use crate::{context::ApiContext, endpoint::ApiRequest, error::ApiError};
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
 use troop_catalog::Catalog;
 use troop_runtime::blocking;
@@ -17,9 +17,21 @@ impl ApiContext {
             self.wait_for_revision(request, wanted).await?;
         }
         if !request.options.local {
-            self.store.linearize(self.options.read_timeout).await?;
+            self.catch_up(request, self.options.read_timeout).await?;
         }
         Ok(())
+    }
+
+    /// Waits until this node has every acknowledged change. An urgent request stops waiting when a large change set is
+    /// being applied, and sees the state before it.
+    pub(crate) async fn catch_up(&self, request: &ApiRequest, within: Duration) -> Result<(), ReadError> {
+        let mut commits = self.store.large_commits();
+        let is_held_up = async { commits.wait_for(|commit| commit.is_running).await.is_ok() };
+        tokio::select! {
+            biased;
+            true = is_held_up, if request.options.is_urgent => Ok(()),
+            current = self.store.linearize(within) => current.map(drop),
+        }
     }
 
     async fn wait_for_revision(&self, request: &ApiRequest, wanted: Revision) -> Result<(), ApiError> {

@@ -102,7 +102,7 @@ impl ApiContext {
             served,
         })?;
         if request.wants_impact() {
-            response = Box::pin(self.with_impact(response, attempt.ops)).await?;
+            response = Box::pin(self.with_impact(request, response, attempt.ops)).await?;
         }
         attempt.warnings.attach_to(&mut response);
         Ok(response)
@@ -118,7 +118,7 @@ impl ApiContext {
         // Catch up with the leader first, because no precondition would detect stale state in a dry run, or in an
         // idempotent delete that finds nothing to delete.
         if is_dry_run || (is_delete && request.idempotency_key.is_some()) {
-            self.store.linearize(within).await.map_err(no_change)?;
+            self.catch_up(request, within).await.map_err(no_change)?;
         }
         let plan_now = || self.prepare(|view, context| self.plan(request, view, context, prepare));
         let first = plan_now();

@@ -130,6 +130,9 @@ pub(crate) struct TlsArgs {
     /// file.
     #[arg(long, help_heading = CONNECTION_HEADING, value_name = "TOKEN", env = "TROOP_ADMIN_TOKEN", hide_env_values = true, value_parser = secret)]
     pub(crate) admin_token: Option<Secret>,
+    /// Whether the command takes access away, and so must not wait for a large change set.
+    #[arg(skip)]
+    pub(crate) is_urgent: bool,
 }
 
 pub(crate) fn secret(text: &str) -> Result<Secret, String> {

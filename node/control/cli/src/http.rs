@@ -98,7 +98,10 @@ impl Exchange {
         request: Request<'_>,
         deadline: Instant,
     ) -> Result<Self, NoResponse> {
-        let message = encode(address, request, tls_args.token()?.as_ref()).map_err(io::Error::other)?;
+        let mut message = encode(address, request, tls_args.token()?.as_ref()).map_err(io::Error::other)?;
+        if tls_args.is_urgent {
+            message.headers_mut().insert("x-troop-urgent", 1.into());
+        }
         let runtime = runtime()?;
         let stream = until(&runtime, deadline, open_stream(address, tls_args))??;
         let opening = HttpConnection::open(stream, Protocol::Http1TitleCase);

@@ -73,6 +73,12 @@ impl Target {
         &all[*chosen.get_or_init(|| if all.len() > 1 { self.choose() } else { 0 })]
     }
 
+    /// Returns these options for a command that takes access away.
+    pub(crate) fn urgent(mut self) -> Self {
+        self.tls_args.is_urgent = true;
+        self
+    }
+
     /// Returns a copy of these options for each address in `--admin`.
     pub(crate) fn each(&self) -> impl Iterator<Item = Target> {
         self.addresses.all.iter().map(|address| Target {

@@ -107,6 +107,11 @@ impl AdminApi {
         if let Some(token) = token {
             headers.insert(header::AUTHORIZATION, token.bearer());
         }
+        // Pages stay usable while a large file is committed, so that one can still block a caller or delete a key.
+        let path = browser.uri.path();
+        if browser.method == Method::GET || path == "/blocks" || path.ends_with("/delete") {
+            headers.insert("x-troop-urgent", 1.into());
+        }
         AdminApi {
             service,
             headers,

@@ -10,7 +10,7 @@ use troop_stdx::Network;
 use troop_stdx::clock::now_ms;
 use uuid::Uuid;
 
-#[derive(Clone, Copy, Debug, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Deserialize)]
 pub(crate) struct BlockRecord {
     id: Uuid,
     address: Option<Network>,

@@ -5,7 +5,7 @@
 //! microseconds.
 
 use crate::{
-    blocks::Blocks,
+    blocks::{BlockRecord, Blocks},
     certificate_requests::CertificateRequests,
     certificates::Certificates,
     changes::RecentChanges,
@@ -137,6 +137,15 @@ impl CompiledConfig {
         for name in listeners {
             self.listeners
                 .insert_route(name, entry.spec.clone(), Arc::clone(&route));
+        }
+    }
+
+    /// Adds blocks to both sides of a roll-out.
+    pub(crate) fn add_blocks(&mut self, blocks: &[BlockRecord]) {
+        blocks.iter().for_each(|block| self.blocks.put(*block));
+        self.blocks.finish();
+        if let Some((_, pending)) = &mut self.share {
+            Arc::make_mut(pending).add_blocks(blocks);
         }
     }
 

@@ -20,7 +20,11 @@ const KEPT_MAX: usize = 100_000;
 const SEEN_MS: u64 = 10_000;
 
 #[derive(Default)]
-pub struct Deletions(ArcSwap<RecentDeletions>);
+pub struct Deletions {
+    served: ArcSwap<RecentDeletions>,
+    /// The entities that are deleted by changes which wait behind a large change set.
+    pub(crate) ahead: ArcSwap<Vec<Uuid>>,
+}
 
 #[derive(Clone, Default)]
 pub struct RecentDeletions {
@@ -39,7 +43,7 @@ struct Deletion {
 
 /// What makes two entities the same for a client, whatever their ids.
 #[derive(PartialEq, Eq, Hash)]
-enum Name {
+pub(crate) enum Name {
     Unique(Key),
     /// The address of a service that has no name.
     Address(String),
@@ -47,27 +51,39 @@ enum Name {
 
 impl Deletions {
     pub fn recent(&self) -> Arc<RecentDeletions> {
-        self.0.load_full()
+        let (ahead, mut recent) = (self.ahead.load(), self.served.load_full());
+        for id in ahead.iter() {
+            let recent = Arc::make_mut(&mut recent);
+            recent.successors.insert(
+                *id,
+                Deletion {
+                    at_ms: 0,
+                    successor: None,
+                },
+            );
+            recent.order.push_back((0, *id));
+        }
+        recent
     }
 
     /// Records the events of whole revisions. Only the watcher calls this.
     pub(crate) fn record(&self, registry: &Registry, events: &[Event], now_ms: u64) {
         let is_deletion = |event: &Event| matches!(event.body, EventBody::Crud { entity: None, .. });
-        if self.0.load().is_empty() && !events.iter().any(is_deletion) {
+        if self.served.load().is_empty() && !events.iter().any(is_deletion) {
             return;
         }
-        let mut recent = RecentDeletions::clone(&self.0.load());
+        let mut recent = RecentDeletions::clone(&self.served.load());
         recent.forget_old(now_ms);
         for revision in events.chunk_by(|one, other| one.revision == other.revision) {
             recent.record(registry, revision, now_ms);
         }
-        self.0.store(Arc::new(recent));
+        self.served.store(Arc::new(recent));
     }
 
     pub(crate) fn record_gap(&self) {
         // The new state may have the deleted entities again, so they are forgotten.
-        let gaps = self.0.load().gaps + 1;
-        self.0.store(Arc::new(RecentDeletions {
+        let gaps = self.served.load().gaps + 1;
+        self.served.store(Arc::new(RecentDeletions {
             gaps,
             ..RecentDeletions::default()
         }));
@@ -160,7 +176,7 @@ pub(crate) fn is_credential(entity: &Entity) -> bool {
         && entity.foreigns().any(|foreign| foreign.reference == "consumers")
 }
 
-fn names(entity: &Entity, json: &[u8]) -> Vec<Name> {
+pub(crate) fn names(entity: &Entity, json: &[u8]) -> Vec<Name> {
     let record: Record = serde_json::from_slice(json).unwrap_or_default();
     let keys = UniqueKey::all_of(entity, &record);
     if keys.is_empty() && entity.name() == "services" {

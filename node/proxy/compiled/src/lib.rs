@@ -30,6 +30,7 @@ pub mod policy;
 mod preview;
 pub mod recorder;
 mod records;
+mod revocations;
 mod rollout;
 mod route_backends;
 pub mod sites;

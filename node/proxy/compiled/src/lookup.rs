@@ -8,12 +8,16 @@ pub mod cache;
 mod expired;
 pub mod pending;
 pub mod record_writer;
+mod withheld;
 
 use crate::{
     deletions::is_credential,
     lookup::{
-        cache::{CACHED_RECORDS, CERTIFICATE_NAMES, CachedEntity, Expiry, GROUPS, LookupCache, LookupKey},
+        cache::{
+            CACHED_RECORDS, CERTIFICATE_NAMES, CachedEntity, Expiry, GROUPS, LookupCache, LookupKey, Withheld,
+        },
         pending::PendingRecords,
+        withheld::Without,
     },
     records::CONFIG_ENTITIES,
 };
@@ -56,6 +60,7 @@ pub struct ConsumerLookup {
 #[derive(Clone)]
 struct StoreReader {
     pending: Option<Arc<dyn PendingRecords>>,
+    withheld: Withheld,
     store: Arc<dyn Store>,
     catalog: Catalog,
     reads: DiskReads,
@@ -63,11 +68,13 @@ struct StoreReader {
 
 impl ConsumerLookup {
     pub fn new(cache: Arc<LookupCache>, store: Arc<dyn Store>, catalog: Catalog, reads: DiskReads) -> Self {
+        let withheld = Arc::clone(&cache.withheld);
         ConsumerLookup {
             record_cache: Arc::clone(&cache),
             cache,
             store_reader: Arc::new(StoreReader {
                 pending: None,
+                withheld,
                 store,
                 catalog,
                 reads,
@@ -211,6 +218,9 @@ impl StoreReader {
     }
 
     fn read<T>(&self, mut find: impl FnMut(&dyn ReadView) -> T) -> T {
+        // This is loaded before the view. Otherwise a view from before a revocation could meet a set from after it.
+        let withheld = &*self.withheld.load();
+        let mut find = |view: &dyn ReadView| find(&Without { view, withheld });
         read(&*self.store, |view| {
             let Some(pending) = &self.pending else {
                 return find(view);

@@ -4,9 +4,11 @@
 //! as served. Every request that starts after that uses it. A record that cannot be compiled is logged and counted, but
 //! still replaces its previous version, so whatever depends on such a plugin or certificate fails.
 
+mod overtaking;
 mod serving;
 
 use crate::{
+    blocks::BlockRecord,
     builder::ConfigBuilder,
     config::CompiledConfig,
     deletions::Deletions,
@@ -18,6 +20,7 @@ use crate::{
     plugins::PluginRegistry,
     preview,
     records::CONFIG_ENTITIES,
+    revocations::Backlog,
     rollout::{Attempt, RolloutContext},
 };
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -45,11 +48,11 @@ use troop_backends::{
 use troop_balancer::HealthOverride;
 use troop_impact::{Change, Routing};
 use troop_model::{ENTITIES, Model, Snapshot, Subject};
-use troop_runtime::{TaskSet, coarse_ms};
+use troop_runtime::{TaskSet, blocking, coarse_ms};
 use troop_stdx::{Backoff, LargeChange, clock::now_s};
 use troop_store::{
-    ChangeNote, Event, EventBody, EventPage, EventsError, Key, Operation, Revision, Store, Subscription,
-    ViewError, read, scan_all,
+    ChangeNote, Event, EventBody, EventPage, EventsError, Key, LargeCommit, Operation, Revision, Store,
+    Subscription, ViewError, read, scan_all,
 };
 use troop_vault::Secrets;
 use uuid::Uuid;
@@ -101,6 +104,10 @@ pub struct ConfigWatcher {
     pub snapshot: ArcSwapOption<Snapshot>,
     pub rollouts: OnceLock<RolloutContext>,
     attempt: Mutex<Option<Attempt>>,
+    commits: watch::Receiver<LargeCommit>,
+    backlog: Mutex<Backlog>,
+    /// The blocks that are in force although their changes wait behind a large change set.
+    blocks_ahead: ArcSwap<Vec<BlockRecord>>,
     pub lookup_cache: Arc<LookupCache>,
     pub deletions: Arc<Deletions>,
     pub resolver: Arc<Resolver>,
@@ -142,6 +149,9 @@ impl ConfigWatcher {
             snapshot: ArcSwapOption::empty(),
             rollouts: OnceLock::new(),
             attempt: Mutex::default(),
+            commits: store.large_commits(),
+            backlog: Mutex::default(),
+            blocks_ahead: ArcSwap::default(),
             lookup_cache: cache,
             deletions: Arc::default(),
             resolver,
@@ -248,7 +258,9 @@ impl ConfigWatcher {
             let (upto, has_overlay) = (subscription.position(), self.config.load().pending().is_some());
             let next = async {
                 tokio::select! {
-                    next = subscription.next() => Some(next),
+                    is_open = subscription.wait() => {
+                        Some(is_open.then(|| self.off_runtime_if_loading(|| subscription.read())).transpose())
+                    }
                     () = self.guard.retry_due() => None,
                     () = tokio::time::sleep(REVIEW_INTERVAL), if has_overlay => {
                         Some(Ok(Some(EventPage { events: Vec::new(), upto })))
@@ -300,17 +312,28 @@ impl ConfigWatcher {
         problems.clear();
     }
 
+    /// Runs `work`, which takes seconds for a large change set, and must not hold up the Admin API meanwhile.
+    fn off_runtime_if_loading<T>(&self, work: impl FnOnce() -> T) -> T {
+        if self.is_loading() {
+            blocking::in_place(work)
+        } else {
+            work()
+        }
+    }
+
     async fn take_events(self: &Arc<Self>, page: EventPage) -> Step {
         let _large = (page.events.len() >= LARGE_PAGE_EVENTS).then(LargeChange::begin);
         let catalog = self.plugins.catalog().load();
-        self.deletions
-            .record(catalog.registry(), &page.events, coarse_ms());
-        let step = self.guard.step(&page);
+        let step = self.off_runtime_if_loading(|| {
+            self.deletions
+                .record(catalog.registry(), &page.events, coarse_ms());
+            self.guard.step(&page)
+        });
         if step == Step::Compile {
             let reads = FirstReads::of_events(&self.committed.load().vaults, &page);
             reads.wait().await;
             let plugins = self.compile_plugins(&page).await;
-            self.apply_events(page, plugins);
+            self.off_runtime_if_loading(|| self.apply_events(page, plugins));
             self.begin_rollout().await;
             return step;
         }
@@ -595,6 +618,7 @@ impl ConfigWatcher {
             generation: config.generation,
             revision,
         })));
+        self.end_overtaking(revision);
         self.served.send_replace(revision);
     }
 

@@ -285,6 +285,10 @@ impl Gateway {
         crate::observe::lost_routes::watch(&gateway.config_watcher.config, recent, &gateway.tasks);
         let config_watcher = Arc::clone(&gateway.config_watcher);
         gateway.tasks.spawn(
+            "overtake large commits",
+            Arc::clone(&config_watcher).overtake_large_commits(),
+        );
+        gateway.tasks.spawn(
             "follow events",
             async move { config_watcher.follow(served).await },
         );

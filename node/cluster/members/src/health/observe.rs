@@ -129,9 +129,9 @@ impl ClusterHealth<'_> {
     }
 
     /// Asks the leader to confirm a read. Returns `None` without asking if this node already knows that there is no
-    /// quorum.
+    /// quorum, or while a large change set holds up all reads. The verdict then rests on the latest contacts.
     async fn ask_leader(self) -> Option<Result<(), String>> {
-        if !self.0.store.status().quorum {
+        if !self.0.store.status().quorum || self.0.store.large_commits().borrow().is_running {
             return None;
         }
         let (reply, is_full) = tokio::join!(

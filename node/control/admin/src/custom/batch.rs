@@ -60,7 +60,7 @@ async fn batch(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let writer = api.writer();
     for _ in 0..api.options.write_attempts_max {
         let within = api.options.write_timeout;
-        api.store.linearize(within).await.map_err(no_change)?;
+        api.catch_up(request, within).await.map_err(no_change)?;
         if let Some(response) = api.earlier_response(request)? {
             return Ok(response);
         }
@@ -96,6 +96,7 @@ async fn batch(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         };
         let Some(committed) = committed else { continue };
         if request.wants_impact() {
+            api.refuse_slow_impact(request)?;
             let impact = api.impact(Change::of_ops(&ops).collect()).await?;
             record.insert("impact".to_owned(), json!(impact));
         }

@@ -39,6 +39,8 @@ pub enum Match {
 pub struct RequestOptions {
     /// `consistency=local`: read this node's state without asking the leader.
     pub local: bool,
+    /// The header `X-Troop-Urgent`: the request prepares a revocation, and must not wait for a large change set.
+    pub is_urgent: bool,
     /// Wait until this node has this revision.
     pub min_revision: Option<Revision>,
     /// Which nodes besides this one must serve a write before the response.
@@ -73,6 +75,7 @@ impl RequestOptions {
         }
         Ok(RequestOptions {
             local: consistency(query)?,
+            is_urgent: headers.contains_key("x-troop-urgent"),
             min_revision: min_revision(query, headers)?,
             wait: wait(query)?,
             timeout: query
@@ -220,6 +223,7 @@ mod tests {
         .unwrap();
         let expected = RequestOptions {
             local: true,
+            is_urgent: false,
             min_revision: None,
             wait: Some(WaitScope::All),
             timeout: Some(Duration::from_millis(500)),

@@ -40,7 +40,11 @@ pub(super) fn run(
     errors: &mut dyn Write,
 ) -> Result<(), CommandError> {
     match command {
-        BlockCommand::Add { lifetime_s, block } => {
+        BlockCommand::Add {
+            lifetime_s,
+            mut block,
+        } => {
+            block.target = block.target.urgent();
             Changer::new(&block.change(), &block.target, tables, output, errors)
                 .run(|changer| add(&block, lifetime_s, changer))
         }

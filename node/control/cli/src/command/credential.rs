@@ -46,7 +46,8 @@ pub(super) fn run(
             let changer = Changer::new(&credential.change, &credential.target, tables, output, errors);
             Collection::of(&registry, &credential)?.set(&name, values, changer)
         }
-        CredentialCommand::Remove { credential, name } => {
+        CredentialCommand::Remove { mut credential, name } => {
+            credential.target = credential.target.urgent();
             let collection = Collection::of(&registry, &credential)?;
             Changer::new(&credential.change, &credential.target, tables, output, errors)
                 .run(|changer| collection.remove(&name, changer))

@@ -62,6 +62,11 @@ pub(super) fn run(
             read::show(&registry, entity, target.existing(noun, &name)?, &target, output)
         }
         EntityCommand::Stored(StoredCommand::Remove { name, change, target }) => {
+            let target = if noun == "consumer" {
+                target.urgent()
+            } else {
+                target
+            };
             Changer::new(&change, &target, tables, output, errors)
                 .run(|changer| remove::run(noun, &name, &registry, changer))
         }

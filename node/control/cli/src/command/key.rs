@@ -51,7 +51,7 @@ pub(super) fn run(
             id,
             change,
             target,
-        } => Changer::new(&change, &target, tables, output, errors)
+        } => Changer::new(&change, &target.urgent(), tables, output, errors)
             .run(|changer| remove(&consumer, &id, changer)),
     }
 }

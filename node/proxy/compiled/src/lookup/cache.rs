@@ -12,10 +12,10 @@ use imbl::{GenericHashMap, shared_ptr::DefaultSharedPtr};
 use rustc_hash::FxBuildHasher;
 use serde_json::Value;
 use siphasher::sip128::SipHasher24;
-use std::{hash::BuildHasher, sync::Arc};
+use std::{collections::HashSet, hash::BuildHasher, sync::Arc};
 use troop_plugin_api::{Consumer, ConsumerGroup, ConsumerGroups, Credential, Groups};
 use troop_schema::{MEMBERSHIPS, Record};
-use troop_store::EventBody;
+use troop_store::{EventBody, Key};
 use uuid::Uuid;
 
 /// The number of cache shards. It exceeds the number of workers on any machine, so that two writers rarely contend.
@@ -78,7 +78,11 @@ struct Generations {
     epoch: u64,
 }
 
+/// The keys of the records that lookups treat as missing, although the store still has them.
+pub(crate) type Withheld = Arc<ArcSwap<HashSet<Key>>>;
+
 pub struct LookupCache {
+    pub(crate) withheld: Withheld,
     shards: Vec<ArcSwap<Generations>>,
     hasher: SipHasher24,
     /// Random masks that turn ids into cache keys, one for each kind of lookup. Ids need no hashing, because clients do
@@ -99,6 +103,7 @@ impl LookupCache {
     /// Creates a cache that holds approximately `entries_max` entries.
     pub fn new(entries_max: usize) -> Self {
         LookupCache {
+            withheld: Arc::default(),
             shards: (0..SHARDS).map(|_| ArcSwap::default()).collect(),
             hasher: SipHasher24::new_with_keys(rand::random(), rand::random()),
             id_masks: rand::random(),

@@ -88,7 +88,7 @@ impl ConfigWatcher {
     pub(super) fn serve(&self) {
         let (attempt, committed) = (self.attempt(), self.committed.load_full());
         let overlay = attempt.as_ref().and_then(Attempt::overlay);
-        let config = match overlay.zip(attempt.as_ref().map(|attempt| attempt.stage.percent)) {
+        let mut config = match overlay.zip(attempt.as_ref().map(|attempt| attempt.stage.percent)) {
             None => committed,
             Some((overlay, 100..)) => Arc::clone(&overlay.config),
             Some((overlay, percent)) => Arc::new(CompiledConfig {
@@ -96,6 +96,10 @@ impl ConfigWatcher {
                 ..CompiledConfig::clone(&committed)
             }),
         };
+        let blocks_ahead = self.blocks_ahead.load();
+        if !blocks_ahead.is_empty() {
+            Arc::make_mut(&mut config).add_blocks(&blocks_ahead);
+        }
         let before = self.config.load_full();
         config.vaults.serve_after(&before.vaults);
         if let Some(context) = self.rollouts.get().filter(|_| config.rollout != before.rollout) {
