@@ -1,7 +1,6 @@
 //! Reads the entities that are not in the model, such as consumers and their credentials, from a store or from a file.
 
 use crate::change::Change;
-use serde_json::Value;
 use std::{
     cell::{Cell, OnceCell},
     collections::HashMap,
@@ -83,8 +82,8 @@ impl Entities for StoredEntities<'_> {
 pub fn model_of(registry: &Registry, records: &Records) -> Model {
     let mut model = Model::new(registry.descriptors().clone());
     for entity in ENTITIES {
-        for (id, record) in records.of(entity) {
-            model.apply(entity, *id, Some(Value::Object(record).to_string().as_bytes()), 0);
+        for (id, record) in records.packed_of(entity) {
+            model.apply(entity, *id, Some(record.json().as_bytes()), 0);
         }
     }
     model

@@ -149,9 +149,14 @@ pub fn each_change<'a>(
     wanted: &'a Records,
 ) -> impl Iterator<Item = Change> {
     let order = parents_first(registry);
-    let late = late_deletions(&order, current, wanted);
     let children_first = order.iter().rev();
-    let gone = children_first.flat_map(|entity| deleted(entity, current, wanted));
+    let mut gone = children_first
+        .flat_map(|entity| deleted(entity, current, wanted))
+        .peekable();
+    let late = gone
+        .peek()
+        .map(|_| late_deletions(&order, current, wanted))
+        .unwrap_or_default();
     let (late, early): (Vec<_>, Vec<_>) = gone.partition(|name| late.contains(name));
     let deletions = move |names: Vec<(&'static str, Uuid)>| {
         names.into_iter().filter_map(move |(entity, id)| {
@@ -177,9 +182,10 @@ fn written<'a>(
                 after: after.unpack(),
             },
             Some(before) if before == after => return None,
-            Some(before) => ChangeStep::Update {
-                before: before.unpack(),
-                after: after.unpack(),
+            // The text from a node may spell an equal entity differently.
+            Some(before) => match (before.unpack(), after.unpack()) {
+                (before, after) if before == after => return None,
+                (before, after) => ChangeStep::Update { before, after },
             },
         };
         Some(Change {
@@ -221,11 +227,10 @@ fn late_deletions(order: &[&Entity], current: &Records, wanted: &Records) -> Has
         .rev()
         .filter(|entity| entity.foreigns().next().is_some())
     {
-        for (id, record) in current.packed_of(entity.name()) {
+        for (id, record) in current.keys_of(entity) {
             if !wanted.has(entity.name(), id) && !late.contains(&(entity.name(), *id)) {
                 continue;
             }
-            let record = record.unpack();
             for foreign in entity.foreigns() {
                 let parent = record.get(foreign.field).and_then(referred_id);
                 late.extend(parent.map(|parent| (foreign.reference, parent)));

@@ -4,7 +4,10 @@
 //! unambiguous. Kong checks only the id and the lookup name. troop's store also enforces other unique fields and
 //! compound keys, so those are checked here too, before anything is written.
 
-use crate::{limits::INVALID_RECORDS_MAX, load_errors::LoadErrors, path::PathSegment, validate::Validated};
+use crate::{
+    limits::INVALID_RECORDS_MAX, load_errors::LoadErrors, packed::key_fields, path::PathSegment,
+    validate::Validated,
+};
 use serde_json::Value;
 use std::collections::{BTreeMap, HashSet};
 use troop_schema::{Entity, FieldError, FieldErrors, MASK, Record};
@@ -138,7 +141,7 @@ type Key = (String, String);
 /// Returns the entity's unique keys in the order in which Kong checks them: the lookup name, the id, and then the
 /// others.
 fn keys(one: &Validated<'_>) -> Vec<Key> {
-    let (entity, record) = (one.entity, &one.record.unpack());
+    let (entity, record) = (one.entity, &one.record.only(&key_fields(one.entity)));
     let mut keys: Vec<_> = unique_fields(entity)
         .into_iter()
         .filter_map(|field| Some((field.to_owned(), record.get(field)?.as_str()?.to_owned())))

@@ -77,6 +77,8 @@ pub(crate) type RecordOrigins = HashMap<(&'static str, Uuid), RecordOrigin>;
 pub(crate) struct RecordOrigin {
     /// The fields that the document did not give, and that got a generated value.
     pub(crate) auto_filled: Vec<&'static str>,
+    /// Whether a plugin converts the entity before it is stored.
+    pub(crate) is_converted: bool,
     /// The entity's index in its parent's list, or `None` for a top-level entity.
     pub(crate) nested_at: Option<usize>,
 }
@@ -359,6 +361,7 @@ impl<'r> Loader<'r> {
             records,
             keeps_others,
         } = self.outside
+            && (keeps_others || !items.deck_options.selection.is_everything())
         {
             let selection = &items.deck_options.selection;
             let of_others = records.of_ignored_parents(self.registry, selection);
@@ -464,6 +467,7 @@ fn finished(
         records.put_packed(one.entity.name(), one.id, one.record);
         let origin = RecordOrigin {
             auto_filled: one.auto_filled,
+            is_converted: one.is_converted,
             nested_at: one.path.nested_at(),
         };
         origins.insert((one.entity.name(), one.id), origin);

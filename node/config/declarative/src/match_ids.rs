@@ -7,12 +7,12 @@
 use crate::{
     load::{Document, RecordOrigin},
     order::parents_first,
-    packed::PackedRecord,
+    packed::{PackedRecord, key_fields},
     records::{Records, referred_id},
     ttl,
 };
 use serde_json::{Value, json};
-use std::collections::{HashMap, HashSet};
+use std::collections::{HashMap, HashSet, VecDeque};
 use troop_schema::{
     Auto, Entity, Record, Registry, Sent, WriteContext,
     ttl::{EXPIRES_AT, TTL},
@@ -39,7 +39,7 @@ impl Document {
         let mut renamed = Renamed::new();
         let mut records = Records::new();
         for entity in parents_first(registry) {
-            let wanted = self.take_records(entity, &renamed);
+            let wanted = self.take_records(entity, &renamed, current);
             for (old, new) in matched(entity, &wanted, current) {
                 renamed.insert((entity.name(), old), new);
             }
@@ -50,8 +50,13 @@ impl Document {
                 }
             }
             for one in wanted {
-                let mut record = one.record.unpack();
                 let id = renamed.get(&(entity.name(), one.id)).copied().unwrap_or(one.id);
+                if let Some(record) = one.as_it_is(entity, id, current).filter(|_| expired.is_empty()) {
+                    records.put_packed(entity.name(), id, record.clone());
+                    self.origins.insert((entity.name(), id), one.origin);
+                    continue;
+                }
+                let mut record = one.record.unpack();
                 record.insert("id".to_owned(), id.to_string().into());
                 let stored = current.get(entity.name(), &id);
                 let stored = stored.as_ref();
@@ -90,13 +95,14 @@ impl Document {
 
     /// Takes all entities of one type out of the document, and updates their references to entities whose ids have
     /// changed.
-    fn take_records(&mut self, entity: &Entity, renamed: &Renamed) -> Vec<DesiredRecord> {
+    fn take_records(&mut self, entity: &Entity, renamed: &Renamed, current: &Records) -> Vec<DesiredRecord> {
         let records = self.records.take(entity.name()).into_iter();
         let mut wanted: Vec<_> = records
             .map(|(id, record)| DesiredRecord {
                 id,
                 record,
                 origin: RecordOrigin::default(),
+                is_unchanged: false,
             })
             .collect();
         let has_references = entity.foreigns().next().is_some();
@@ -109,6 +115,9 @@ impl Document {
                 }
                 one.record = PackedRecord::new(&record);
             }
+            one.is_unchanged = current
+                .packed(entity.name(), &one.id)
+                .is_some_and(|stored| one.equals(stored));
         }
         wanted
     }
@@ -118,9 +127,27 @@ struct DesiredRecord {
     id: Uuid,
     record: PackedRecord,
     origin: RecordOrigin,
+    /// Whether the cluster has an equal entity with the same id.
+    is_unchanged: bool,
 }
 
 impl DesiredRecord {
+    /// Returns the final text of an entity that need not be parsed, because it is either new or unchanged.
+    fn as_it_is<'a>(&'a self, entity: &Entity, id: Uuid, current: &'a Records) -> Option<&'a PackedRecord> {
+        let expires = entity.has_ttl() && !self.record.only(&[TTL, EXPIRES_AT]).is_empty();
+        if entity.hashes() || self.origin.is_converted || expires {
+            return None;
+        }
+        match current.packed(entity.name(), &id) {
+            None => (id == self.id).then_some(&self.record),
+            Some(stored) => ((self.is_unchanged && id == self.id) || self.equals(stored)).then_some(stored),
+        }
+    }
+
+    fn equals(&self, stored: &PackedRecord) -> bool {
+        self.record.is_same_except(stored, &self.origin.auto_filled)
+    }
+
     fn gives_its_id(&self) -> bool {
         !self.origin.auto_filled.contains(&"id")
     }
@@ -154,16 +181,23 @@ fn convert(registry: &Registry, entity: &Entity, record: &mut Record, stored: Op
 
 /// Returns the old and the new id of every entity whose id changes by matching it with `current`.
 fn matched(entity: &Entity, wanted: &[DesiredRecord], current: &Records) -> Vec<(Uuid, Uuid)> {
-    let (given, without_id): (Vec<_>, Vec<_>) = wanted.iter().partition(|one| one.gives_its_id());
+    let (given, without_id): (Vec<_>, Vec<_>) = wanted
+        .iter()
+        .partition(|one| one.gives_its_id() || one.is_unchanged);
     // The ids within a document are distinct, so an id can only change because of an existing entity.
     if without_id.is_empty() || !current.has_any(entity.name()) {
         return Vec::new();
     }
-    let names_of = |one: &DesiredRecord| names(entity, &one.record.unpack(), &one.origin.auto_filled);
+    let fields = key_fields(entity);
+    let names_of = |one: &DesiredRecord| names(entity, &one.record.only(&fields), &one.origin.auto_filled);
     let without_id: Vec<_> = without_id.into_iter().map(|one| (one, names_of(one))).collect();
     let by_content = without_id.iter().any(|(_, names)| names.is_empty());
-    let mut free = Unmatched::of(entity, current, by_content);
-    given.iter().for_each(|one| free.take(one.id));
+    let mut free = Unmatched::of(
+        entity,
+        current,
+        given.iter().map(|one| one.id).collect(),
+        by_content,
+    );
     let mut renamed = Vec::new();
     let mut without_match = Vec::new();
     for (one, mut keys) in without_id {
@@ -189,34 +223,43 @@ fn matched(entity: &Entity, wanted: &[DesiredRecord], current: &Records) -> Vec<
 
 /// The existing entities of one type that have not been matched yet.
 struct Unmatched {
-    by_key: HashMap<String, Vec<Uuid>>,
+    by_key: HashMap<String, VecDeque<Uuid>>,
     taken: HashSet<Uuid>,
 }
 
 impl Unmatched {
     /// Indexes the existing entities by their names. With `by_content` they are also indexed by content, for matching
     /// entities without a name. That is optional because it costs as much time and memory as the entities themselves.
-    fn of(entity: &Entity, current: &Records, by_content: bool) -> Self {
-        let mut by_key: HashMap<_, Vec<_>> = HashMap::new();
-        for (id, record) in current.of(entity.name()) {
+    fn of(entity: &Entity, current: &Records, taken: HashSet<Uuid>, by_content: bool) -> Self {
+        let mut by_key: HashMap<_, VecDeque<_>> = HashMap::new();
+        let fields = key_fields(entity);
+        for (id, record) in current
+            .packed_of(entity.name())
+            .filter(|(id, _)| !taken.contains(id))
+        {
+            let record = if by_content {
+                record.unpack()
+            } else {
+                record.only(&fields)
+            };
             let content = by_content.then(|| content(entity, &record));
             for key in names(entity, &record, &[]).into_iter().chain(content) {
-                by_key.entry(key).or_default().push(*id);
+                by_key.entry(key).or_default().push_back(*id);
             }
         }
-        Unmatched {
-            by_key,
-            taken: HashSet::new(),
-        }
+        Unmatched { by_key, taken }
     }
 
     fn take(&mut self, id: Uuid) {
         self.taken.insert(id);
     }
 
-    fn find(&self, keys: &[String]) -> Option<Uuid> {
-        let candidates = keys.iter().filter_map(|key| self.by_key.get(key)).flatten();
-        candidates.copied().find(|id| !self.taken.contains(id))
+    fn find(&mut self, keys: &[String]) -> Option<Uuid> {
+        // Taken ids are removed, so that many equal entities do not take quadratic time.
+        keys.iter().find_map(|key| {
+            let ids = self.by_key.get_mut(key)?;
+            std::iter::from_fn(|| ids.pop_front()).find(|id| !self.taken.contains(id))
+        })
     }
 
     /// Returns `id` if it is not taken, and otherwise a free id derived from it.

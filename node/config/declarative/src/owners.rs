@@ -87,7 +87,7 @@ impl Records {
     fn inherited(&self, registry: &Registry, has_tag: &dyn Fn(&Record) -> bool, inherits: &Inherits) -> Ids {
         let (mut owned, mut inherited) = (Owned::default(), Ids::new());
         for entity in parents_first(registry) {
-            for (id, record) in self.of(entity.name()) {
+            for (id, record) in self.keys_of(entity) {
                 let parents = parents(entity, &record);
                 if has_tag(&record) {
                     owned.add(entity, *id, &record);

@@ -1,28 +1,73 @@
 //! Compact in-memory storage of entities as JSON text, called "packed". A route takes eight times as much memory as a
 //! tree of values, and a document can have many thousands of them.
 
+use crate::members::{is_object, members};
 use serde_json::Value;
 use std::{collections::BTreeMap, fmt, sync::Arc};
-use troop_schema::Record;
+use troop_schema::{Entity, Record};
 
 /// An entity stored as JSON text. Its members are sorted by name, so equal entities have equal bytes.
 #[derive(Clone, PartialEq)]
-pub(crate) struct PackedRecord(Arc<[u8]>);
+pub struct PackedRecord(Arc<str>);
+
+/// Most entities fit into a buffer of this size, which then need not grow.
+const USUAL_MAX_BYTES: usize = 1_024;
 
 impl PackedRecord {
     pub(crate) fn new(record: &Record) -> Self {
-        PackedRecord(
-            serde_json::to_vec(record)
-                .expect("invariant: names are strings")
-                .into(),
-        )
+        let mut json = Vec::with_capacity(USUAL_MAX_BYTES);
+        serde_json::to_writer(&mut json, record).expect("invariant: names are strings");
+        PackedRecord(str::from_utf8(&json).expect("invariant: JSON is text").into())
     }
 
-    pub(crate) fn unpack(&self) -> Record {
+    /// Takes the text that a node has stored. Returns `None` unless it is an object.
+    pub fn of_json(json: &str) -> Option<Self> {
+        is_object(json).then(|| PackedRecord(json.into()))
+    }
+
+    pub fn json(&self) -> &str {
+        &self.0
+    }
+
+    pub fn unpack(&self) -> Record {
         // Parsing cannot exceed the depth limit, because documents and stored entities were read with the same or a
         // lower limit.
-        serde_json::from_slice(&self.0).expect("invariant: it was packed from a record")
+        serde_json::from_str(&self.0).expect("invariant: it was packed from a record")
     }
+
+    /// Parses only these fields.
+    pub fn only(&self, fields: &[&str]) -> Record {
+        let mut record = Record::new();
+        for (name, value) in members(&self.0)
+            .filter(|(name, _)| fields.contains(name))
+            .take(fields.len())
+        {
+            record.insert(
+                name.to_owned(),
+                serde_json::from_str(value).expect("invariant: a part of a record"),
+            );
+        }
+        record
+    }
+
+    /// Returns whether the texts of two entities differ at most in the values of `fields`.
+    pub(crate) fn is_same_except(&self, other: &PackedRecord, fields: &[&str]) -> bool {
+        let compared = |(name, value)| (name, Some(value).filter(|_| !fields.contains(&name)));
+        members(&self.0).map(compared).eq(members(&other.0).map(compared))
+    }
+}
+
+/// Returns the fields by which an entity is named, and by which it refers to other entities.
+pub(crate) fn key_fields(entity: &Entity) -> Vec<&'static str> {
+    let together = entity.unique_together().into_iter().flatten().copied();
+    let references = entity.foreigns().map(|foreign| foreign.field);
+    entity
+        .unique_fields()
+        .chain(entity.endpoint_key())
+        .chain(together)
+        .chain(entity.key_extension())
+        .chain(references)
+        .collect()
 }
 
 impl fmt::Debug for PackedRecord {

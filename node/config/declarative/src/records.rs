@@ -1,7 +1,10 @@
 //! A set of entities of all types, keyed by type and id. It holds the current state of a cluster or the content of a
 //! document.
 
-use crate::{packed::PackedRecord, selection::Selection};
+use crate::{
+    packed::{PackedRecord, key_fields},
+    selection::Selection,
+};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use thiserror::Error;
@@ -39,6 +42,28 @@ impl Records {
         }
         self.put(entity_name, id, &record);
         Ok(())
+    }
+
+    /// Works like [`Records::insert`], for an entity that is still text.
+    ///
+    /// # Errors
+    /// Fails if the record has no id.
+    pub fn insert_packed(&mut self, entity: &Entity, record: PackedRecord) -> Result<(), NoId> {
+        if entity.has_ttl() && record.only(&[TTL]).get(TTL).is_some_and(Value::is_null) {
+            return self.insert(entity, record.unpack());
+        }
+        let id = id_of(&record.only(&["id"])).ok_or(NoId {
+            entity: entity.name(),
+        })?;
+        self.put_packed(entity.name(), id, record);
+        Ok(())
+    }
+
+    /// Works like [`Records::of`], but parses only the names, references and tags.
+    pub(crate) fn keys_of(&self, entity: &Entity) -> impl Iterator<Item = (&Uuid, Record)> {
+        let fields = [key_fields(entity), vec!["tags", "backends"]].concat();
+        self.packed_of(entity.name())
+            .map(move |(id, record)| (id, record.only(&fields)))
     }
 
     pub fn get(&self, entity: &str, id: &Uuid) -> Option<Record> {
@@ -80,11 +105,13 @@ impl Records {
             return self.clone();
         }
         let mut chosen = Records::new();
-        let found = self
-            .iter()
-            .filter(|(entity, _, record)| *entity != MEMBERSHIPS && selection.contains(record));
-        for (entity, id, record) in found {
-            chosen.put(entity, *id, &record);
+        for (entity, records) in self.0.iter().filter(|(entity, _)| **entity != MEMBERSHIPS) {
+            for (id, record) in records
+                .iter()
+                .filter(|(_, record)| selection.contains_packed(record))
+            {
+                chosen.put_packed(entity, *id, record.clone());
+            }
         }
         for (id, membership) in self.of(MEMBERSHIPS) {
             let consumer = membership.get("consumer").and_then(referred_id);
@@ -161,7 +188,7 @@ impl Records {
         self.0.get(entity)?.get(id)
     }
 
-    pub(crate) fn packed_of(&self, entity: &str) -> impl Iterator<Item = (&Uuid, &PackedRecord)> {
+    pub fn packed_of(&self, entity: &str) -> impl Iterator<Item = (&Uuid, &PackedRecord)> {
         self.0.get(entity).into_iter().flatten()
     }
 

@@ -69,7 +69,7 @@ impl Index {
         let referred: BTreeSet<_> = foreigns.map(|foreign| foreign.reference).collect();
         for entity in referred.into_iter().filter_map(|entity| registry.entity(entity)) {
             for (id, record) in records
-                .of(entity.name())
+                .keys_of(entity)
                 .filter(|(id, record)| stays(entity.name(), **id, record))
             {
                 if let Some(name) = name(entity, &record) {

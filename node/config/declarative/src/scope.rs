@@ -155,7 +155,9 @@ impl Records {
     /// consumer or a group.
     pub fn drop_consumers(&mut self, registry: &Registry) {
         let consumers = ConsumerRecords::new(registry);
-        let found = self.iter();
+        let found = registry
+            .entities()
+            .flat_map(|table| self.keys_of(table).map(|(id, keys)| (table.name(), id, keys)));
         let found = found.filter(|(entity, _, record)| consumers.contain(entity, record));
         let found: Vec<_> = found.map(|(entity, id, _)| (entity, *id)).collect();
         for (entity, id) in found {
@@ -285,7 +287,7 @@ fn refuse_orphans(
         {
             let mut others = errors
                 .records
-                .of(table.name())
+                .keys_of(table)
                 .filter(|(id, _)| !selected.has(table.name(), id));
             let orphan = others.find_map(|(id, record)| {
                 let parent = record.get(foreign.field).and_then(referred_id)?;
@@ -314,11 +316,11 @@ fn foreign<'r>(
     registry.entities().find_map(|table| {
         let entity = table.name();
         let mut by_name = HashMap::new();
-        for (id, record) in current.of(entity).filter(|(id, _)| !selected.has(entity, id)) {
+        for (id, record) in current.keys_of(table).filter(|(id, _)| !selected.has(entity, id)) {
             let names = names(table, &record, &[]).into_iter();
             by_name.extend(names.filter(|name| !is_hidden(name)).map(|name| (name, *id)));
         }
-        let id = wanted.of(entity).find_map(|(id, record)| {
+        let id = wanted.keys_of(table).find_map(|(id, record)| {
             if current.has(entity, id) && !selected.has(entity, id) {
                 return Some(*id);
             }

@@ -1,5 +1,6 @@
 //! Selects by tags which of a cluster's entities a document manages.
 
+use crate::packed::PackedRecord;
 use serde_json::Value;
 use troop_schema::Record;
 
@@ -20,6 +21,10 @@ impl Selection {
     pub fn contains(&self, record: &Record) -> bool {
         let has = |wanted: &String| tags_of(record).any(|tag| tag == wanted);
         self.select_tags.iter().all(has) && self.ignored_tag(record).is_none()
+    }
+
+    pub(crate) fn contains_packed(&self, record: &PackedRecord) -> bool {
+        self.is_everything() || self.contains(&record.only(&["tags"]))
     }
 
     /// Returns the first tag of the entity that matches `ignore_tags`.

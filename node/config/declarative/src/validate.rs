@@ -31,6 +31,7 @@ pub(crate) struct Validated<'r> {
     pub(crate) given: PackedRecord,
     /// The fields that the document did not give, and that got a generated value.
     pub(crate) auto_filled: Vec<&'static str>,
+    pub(crate) is_converted: bool,
     pub(crate) dangling: Vec<Dangling>,
 }
 
@@ -129,6 +130,7 @@ impl<'r> Validator<'r, '_, '_> {
             record: PackedRecord::new(&record),
             given: PackedRecord::new(&as_listed(item)),
             auto_filled,
+            is_converted: item.entity.converts(&record),
             dangling,
         })
     }

@@ -3,12 +3,13 @@
 use crate::{
     diagnostic::{self, Diagnostic},
     limits::WARNINGS_MAX,
+    packed::PackedRecord,
     path::Path,
     records::Records,
     selection::Selection,
     validate::Validated,
 };
-use troop_schema::{Code, Record, Registry};
+use troop_schema::{Code, Registry};
 use uuid::Uuid;
 
 const IS_OUTSIDE: &str = "refers to a record that is not in the file; the cluster must have it";
@@ -29,23 +30,27 @@ pub struct ValidDocument<'a> {
 }
 
 impl ValidDocument<'_> {
-    pub fn records(&self) -> impl Iterator<Item = (&'static str, Uuid, &Path, Record)> {
+    pub fn records(&self) -> impl Iterator<Item = (&'static str, Uuid, &Path, &PackedRecord)> {
         self.validated
             .iter()
-            .map(|one| (one.entity.name(), one.id, &one.path, one.record.unpack()))
+            .map(|one| (one.entity.name(), one.id, &one.path, &one.record))
     }
 
     /// Returns the cluster's entities of one type, each with whether it is assumed to remain if the document has no
     /// entity with its name. Consumers always are, because an apply may skip them. A route without a name is not kept
     /// by `keeps_others`, because it may be one of the document's routes, matched by content.
-    pub fn stored(&self, entity: &'static str) -> impl Iterator<Item = (Uuid, Record, bool)> {
+    pub fn stored(&self, entity: &'static str) -> impl Iterator<Item = (Uuid, &PackedRecord, bool)> {
         let all = self
             .cluster
             .into_iter()
-            .flat_map(move |records| records.of(entity));
+            .flat_map(move |records| records.packed_of(entity));
         all.map(move |(id, record)| {
-            let is_kept = self.keeps_others && record.get("name").is_some_and(|name| name.is_string());
-            let stays = is_kept || entity == "consumers" || !self.selection.contains(&record);
+            let is_kept = self.keeps_others
+                && record
+                    .only(&["name"])
+                    .get("name")
+                    .is_some_and(|name| name.is_string());
+            let stays = is_kept || entity == "consumers" || !self.selection.contains_packed(record);
             (*id, record, stays)
         })
     }
@@ -65,14 +70,14 @@ impl ValidDocument<'_> {
                     IS_OUTSIDE,
                 );
             }
-            if one.entity.name() == "plugins" {
+            if one.entity.name() == "plugins" && one.given.json().contains("session") {
                 let given = serde_json::Value::Object(one.given.unpack());
                 if given["name"] == "session" && given["config"]["secret"].is_null() {
                     let text = "has no `secret`, so sessions end whenever an import generates a new one";
                     diagnostic::warn(warnings, &one.path, Code::RandomSecret, text);
                 }
             }
-            if transform && one.entity.holds_hash(&one.record.unpack()) {
+            if transform && one.entity.hashes() && one.entity.holds_hash(&one.record.unpack()) {
                 diagnostic::warn(warnings, &one.path, Code::HashedTwice, HASHED_AGAIN);
             }
         }

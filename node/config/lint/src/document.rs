@@ -7,7 +7,7 @@ use crate::{
 };
 use serde_json::{Value, json};
 use std::collections::HashMap;
-use troop_declarative::{Diagnostic, Path, ValidDocument};
+use troop_declarative::{Diagnostic, PackedRecord, Path, ValidDocument};
 use troop_model::{Model, Subject};
 use uuid::Uuid;
 
@@ -21,16 +21,21 @@ pub fn of_document(document: &ValidDocument<'_>) -> Vec<Diagnostic> {
     let (mut names, mut warnings) = (Names::new(), Vec::new());
     let mut places: HashMap<Subject, (usize, &Path)> = HashMap::new();
     for (at, (entity, id, path, record)) in document.records().enumerate() {
-        let mut record = Value::Object(record);
-        add_names(&mut names, (entity, id), &record);
-        if entity == "routes" && record["name"].is_null() {
+        let named = named(entity, record);
+        add_names(&mut names, (entity, id), &named);
+        if entity == "routes" && named["name"].is_null() {
             // An unnamed route has no id in the file either, so warnings identify it by its position in the document.
+            let mut record = Value::Object(record.unpack());
             record["name"] = json!(format!("at {path}"));
-        }
-        if CHECKED.contains(&entity) {
             model.apply(entity, id, Some(record.to_string().as_bytes()), 0);
+        } else if CHECKED.contains(&entity) {
+            model.apply(entity, id, Some(record.json().as_bytes()), 0);
         } else {
-            warnings.extend(of_record(document.registry, (entity, id), &record));
+            warnings.extend(of_record(
+                document.registry,
+                (entity, id),
+                &Value::Object(record.unpack()),
+            ));
         }
         places.insert((entity, id), (at, path));
     }
@@ -71,16 +76,20 @@ fn add_others(
 ) {
     let mut replaced = HashMap::<Uuid, Uuid>::new();
     for entity in NAMED.into_iter().chain(["routes", "plugins"]) {
-        for (id, record, stays) in document.stored(entity) {
-            let mut record = Value::Object(record);
+        for (id, record, stays) in document
+            .stored(entity)
+            .filter(|(id, ..)| !is_in_document((entity, *id)))
+        {
+            let named = named(entity, record);
             // CA certificates have no name, and a tool may leave them out of a document without deleting them.
             let stays = stays || entity == "ca_certificates";
             let document_id =
-                names_of(&record).find_map(|name| names.get(&(entity, name.to_owned())).copied());
+                names_of(&named).find_map(|name| names.get(&(entity, name.to_owned())).copied());
             if let Some(document_id) = document_id {
                 replaced.insert(id, document_id);
                 names.insert((entity, id.to_string()), document_id);
-            } else if stays && !is_in_document((entity, id)) {
+            } else if stays {
+                let mut record = Value::Object(record.unpack());
                 for field in ["service", "route"] {
                     if let Some(document_id) = record[field]["id"]
                         .as_str()
@@ -95,6 +104,15 @@ fn add_others(
                 }
             }
         }
+    }
+}
+
+/// Returns the fields by which other entities can name this one.
+fn named(entity: &str, record: &PackedRecord) -> Value {
+    match entity {
+        "plugins" => Value::Null,
+        "consumers" => record.only(&["id", "username"]).into(),
+        _ => record.only(&["id", "name"]).into(),
     }
 }
 

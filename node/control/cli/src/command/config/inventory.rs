@@ -5,8 +5,8 @@ use std::io::{self, BufRead as _, BufReader, Read};
 use std::sync::Arc;
 
 use troop_api_types::changes::RecordsHead;
-use troop_declarative::{Change, ChangeSet, Records};
-use troop_schema::{Flavor, Record, Registry};
+use troop_declarative::{Change, ChangeSet, PackedRecord, Records};
+use troop_schema::{Flavor, Registry};
 
 use crate::args::{KnownPlugins, Tables, Target};
 use crate::error::CommandError;
@@ -112,7 +112,7 @@ impl From<String> for ReadError {
 }
 
 fn read(body: impl Read, tables: Tables<'_>, line_max_bytes: u64) -> Result<Inventory, ReadError> {
-    let mut body = BufReader::new(body);
+    let mut body = BufReader::with_capacity(256 << 10, body);
     let mut next_line = || {
         let (mut line, mut body) = (Vec::new(), body.by_ref().take(line_max_bytes + 1));
         body.read_until(b'\n', &mut line).map_err(ReadError::CutOff)?;
@@ -129,11 +129,10 @@ fn read(body: impl Read, tables: Tables<'_>, line_max_bytes: u64) -> Result<Inve
     )?;
     let (mut records, mut progress) = (Records::new(), Progress::start());
     while let Some(line) = next_line()? {
-        let (name, record): (String, Record) =
-            serde_json::from_slice(&line).map_err(|error| format!("a record is invalid ({error})"))?;
-        let entity = registry.entity(&name).ok_or_else(|| unknown("entity", &name))?;
+        let (name, record) = entity_in(&line).ok_or_else(|| "a record is invalid".to_owned())?;
+        let entity = registry.entity(name).ok_or_else(|| unknown("entity", name))?;
         records
-            .insert(entity, record)
+            .insert_packed(entity, record)
             .map_err(|error| error.to_string())?;
         if records.len() % 1_000 == 0 {
             progress.show(&format!(
@@ -151,6 +150,17 @@ fn read(body: impl Read, tables: Tables<'_>, line_max_bytes: u64) -> Result<Inve
         is_partial: head.omits_kubernetes || head.limited_by_role,
         rollouts: head.rollouts,
     })
+}
+
+/// Splits a line such as `["services",{…}]`.
+fn entity_in(line: &[u8]) -> Option<(&str, PackedRecord)> {
+    let pair = str::from_utf8(line)
+        .ok()?
+        .trim()
+        .strip_prefix("[\"")?
+        .strip_suffix(']')?;
+    let (name, record) = pair.split_once("\",")?;
+    Some((name, PackedRecord::of_json(record.trim())?))
 }
 
 fn flavor(word: Option<&str>) -> Result<Flavor, String> {
