@@ -1,7 +1,7 @@
 //! Finds the few routes that may overlap with a given route, based on path prefixes and hosts, so that only those need
 //! to be compared with it.
 
-use std::collections::BTreeSet;
+use std::{cmp::Ordering, collections::BTreeSet};
 use troop_model::{Model, Route};
 use uuid::Uuid;
 
@@ -11,6 +11,9 @@ const COMPETING_ROUTES_MAX: usize = 32;
 /// The maximum number of routes that are checked for being shadowed by a newly written route. The response to the write
 /// waits for this check.
 const AFFECTED_MAX: usize = 64;
+/// The maximum number of index entries that are examined for one path and host of a newly written route. The lint of the
+/// whole configuration finds the shadowed routes beyond them.
+const EXAMINED_MAX: usize = 2_000;
 /// The maximum number of routes with the same path that are examined. Thousands of sites may all have the path `/`.
 const HOSTS_MAX: usize = 256;
 
@@ -61,17 +64,23 @@ pub(crate) fn siblings(model: &Model, route: &Route) -> Vec<Uuid> {
 pub(crate) fn within(model: &Model, route: &Route) -> Vec<Uuid> {
     let mut found = BTreeSet::new();
     for (path, host) in &route.prefixes {
-        let longer = model
-            .routes_from(path, "")
-            .take_while(|(longer, ..)| longer.starts_with(&**path));
-        let fits = |other: &str| {
+        let mut routes = model.routes_from(path, "");
+        for _ in 0..EXAMINED_MAX {
+            let Some((longer, other, id)) = routes.next().filter(|(longer, ..)| longer.starts_with(&**path))
+            else {
+                break;
+            };
             if is_open(host) {
-                other.contains(host.trim_matches('*'))
-            } else {
-                other == &**host
+                found.extend(other.contains(host.trim_matches('*')).then_some(id));
+                continue;
             }
-        };
-        found.extend(longer.filter(|(_, other, _)| fits(other)).map(|(.., id)| id));
+            // Many sites have the same paths, so the routes of other hosts are skipped and not read.
+            match other.cmp(host) {
+                Ordering::Equal => _ = found.insert(id),
+                Ordering::Less => routes = model.routes_from(longer, host),
+                Ordering::Greater => routes = model.routes_from(&format!("{longer}\0"), ""),
+            }
+        }
     }
     let mut found = Vec::from_iter(found);
     found.sort_by_cached_key(|id| {
