@@ -25,6 +25,17 @@ impl Catalog {
             .transpose()
     }
 
+    /// Returns a record with its id, as it is stored and even if it has expired.
+    pub fn find_stored(
+        &self,
+        view: &dyn ReadView,
+        entity: &str,
+        selector: &Selector,
+    ) -> Result<Option<(Uuid, Record)>, CatalogError> {
+        let stored = self.load_named(view, self.entity(entity)?, selector, 0)?;
+        Ok(stored.map(|stored| (stored.id, stored.record)))
+    }
+
     /// Decodes a record's stored bytes, such as those in a history event, into the form that API readers get.
     pub fn shown(&self, entity: &str, bytes: &[u8], now_ms: u64) -> Result<Record, CatalogError> {
         Ok(self.show(self.entity(entity)?, decode(bytes)?, now_ms))

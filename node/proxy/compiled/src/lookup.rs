@@ -31,7 +31,7 @@ use troop_plugin_api::{
 use troop_runtime::DiskReads;
 use troop_schema::Record;
 use troop_stdx::clock::now_ms;
-use troop_store::{Event, EventsError, Key, ReadView, Revision, Store, read};
+use troop_store::{Event, EventsError, ReadView, Revision, Store, read};
 use uuid::Uuid;
 
 /// The timeout for a read from the local store. Reads take microseconds to milliseconds, so a longer one means that the
@@ -245,23 +245,28 @@ impl StoreReader {
 
     /// Reads a credential from the store. This also covers tokens and sessions, whose records have no consumer.
     fn credential(&self, schema: &str, selector: &Selector) -> Result<CachedEntity, String> {
-        let found = self.read(|view| {
-            // An expired credential is found too. It is cached with its expiry time, and hidden when it is picked.
-            let Some(found) = self.catalog.find(view, schema, selector, 0)? else {
-                return Ok(None);
-            };
-            let row = view.get(&Key::record(schema, found.id.as_bytes()))?;
-            Ok::<_, CatalogError>(row.map(|row| (found.id, row)))
-        });
-        let Some((id, row)) = found.map_err(|e| e.to_string())? else {
+        // An expired credential is found too. It is cached with its expiry time, and hidden when it is picked.
+        let found = self.read(|view| self.catalog.find_stored(view, schema, selector));
+        let Some((id, record)) = found.map_err(|e| e.to_string())? else {
             return Ok(CachedEntity::Credential(None, None));
         };
-        let record: Record = serde_json::from_slice(&row.value).map_err(|e| e.to_string())?;
         let ends: Expiry = record.get("expires_at_ms").and_then(Value::as_u64);
         Ok(CachedEntity::Credential(
             credential(id, record).map(Arc::new),
             ends,
         ))
+    }
+
+    /// Caches the consumer of a credential. The request asks for it next, and is spared a second trip to this thread.
+    fn cache_owner(&self, found: &CachedEntity, cache: &LookupCache) {
+        if let CachedEntity::Credential(Some(credential), _) = found {
+            let key = cache.cache_key(LookupKey::Consumer(credential.consumer));
+            if let Err(epoch) = cache.get(key)
+                && let Ok(consumer) = self.consumer(&Selector::Id(credential.consumer))
+            {
+                cache.insert(key, consumer, epoch);
+            }
+        }
     }
 
     fn groups(&self, consumer: Uuid) -> Result<CachedEntity, String> {
@@ -386,7 +391,12 @@ impl Lookup for ConsumerLookup {
                 Ok(id) if field == "id" => Selector::Id(id),
                 _ => unique(field, value),
             };
-            move |store_reader: &StoreReader| store_reader.credential(entity, &selector)
+            let cache = Arc::clone(&self.cache);
+            move |reader: &StoreReader| {
+                reader
+                    .credential(entity, &selector)
+                    .inspect(|found| reader.cache_owner(found, &cache))
+            }
         })
     }
 
