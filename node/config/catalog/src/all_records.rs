@@ -46,6 +46,16 @@ impl Catalog {
         Self::try_each(view, (self.entity(entity)?, None), now_ms, true, take)
     }
 
+    /// Passes each record to `take` as it is stored, without parsing it. The entity type must not have a `ttl`.
+    pub fn each_json<E: From<CatalogError>>(
+        view: &dyn ReadView,
+        entity: &Entity,
+        mut take: impl FnMut(&[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        scan_all(view, &layout::records(entity.name()), ROWS_PER_READ)
+            .try_for_each(|row| take(&row.map_err(CatalogError::from)?.1.value))
+    }
+
     /// Returns the ids of up to `limit` records whose unique `field` begins with `prefix`, in the order of that field.
     pub fn ids_by_prefix(
         view: &dyn ReadView,

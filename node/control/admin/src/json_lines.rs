@@ -27,6 +27,17 @@ impl JsonLines {
     pub(crate) fn add(&mut self, line: &impl Serialize) -> Result<(), ApiError> {
         let start = self.piece.len();
         serde_json::to_writer(&mut self.piece, line).expect("invariant: a line has string keys only");
+        self.end_line(start)
+    }
+
+    /// Adds a line that consists of these pieces of JSON.
+    pub(crate) fn add_text(&mut self, parts: &[&[u8]]) -> Result<(), ApiError> {
+        let start = self.piece.len();
+        parts.iter().for_each(|part| self.piece.extend_from_slice(part));
+        self.end_line(start)
+    }
+
+    fn end_line(&mut self, start: usize) -> Result<(), ApiError> {
         self.piece.push(b'\n');
         if start < PIECE_BYTES {
             return Ok(());

@@ -123,7 +123,7 @@ fn write_all(
     if !wanted.consumers {
         skipped.types = troop_declarative::types_of_consumers_alone(registry);
     }
-    let mut write = |entity: &Entity, record: Record, skipped: &mut Skipped| {
+    let write = |entity: &Entity, record: Record, skipped: &mut Skipped, lines: &mut JsonLines| {
         if head.omits_kubernetes && is_managed(entity.name(), &record) {
             return Ok(());
         }
@@ -134,9 +134,19 @@ fn write_all(
         .entities()
         .filter(|entity| wanted.blocks || entity.name() != CALLER_BLOCKS)
     {
-        if !skipped.types.contains(entity.name()) {
+        if skipped.types.contains(entity.name()) {
+            continue;
+        }
+        let may_refer_to_skipped = entity
+            .foreigns()
+            .any(|foreign| skipped.types.contains(foreign.reference));
+        if !entity.has_ttl() && !head.omits_kubernetes && !may_refer_to_skipped {
+            Catalog::each_json(view, entity, |json| {
+                lines.add_text(&[b"[\"", entity.name().as_bytes(), b"\",", json, b"]"])
+            })?;
+        } else {
             Catalog::try_each(view, (entity, None), now_ms, wanted.expiry, &mut |_, record| {
-                write(entity, record, &mut skipped)
+                write(entity, record, &mut skipped, lines)
             })?;
         }
     }
@@ -147,7 +157,7 @@ fn write_all(
                 (entity, Some(id)),
                 now_ms,
                 wanted.expiry,
-                &mut |_, record| write(entity, record, &mut skipped),
+                &mut |_, record| write(entity, record, &mut skipped, lines),
             )?;
         }
     }
