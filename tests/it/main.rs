@@ -139,6 +139,7 @@ mod same_address;
 mod saved_files;
 mod script_environment;
 mod secrets_in_commands;
+mod selected_downloads;
 mod service_manager;
 mod settings_reload;
 mod several_nodes;

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The first line of the response to `/troop/records`. Each following line is one entity, as `[ENTITY, RECORD]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,12 +21,34 @@ pub struct RecordsHead {
     /// Whether the consumers and credentials that nothing else refers to are left out.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub omits_consumers: bool,
+    /// Whether only the entities of a [`RecordsQuery`] follow, or none because of `?head_only=1`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_selection: bool,
+    /// The number of entities in the cluster, up to the query's `count_up_to`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub counted: Option<usize>,
     /// Whether the caller's role may read only some of the entities.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub limited_by_role: bool,
     /// The ids of pending roll-outs. Their changes are not included in the returned entities.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rollouts: Vec<u64>,
+}
+
+/// The body of `POST /troop/records`. It describes a declarative file, so that the node can send only the entities that
+/// matter for comparing that file with the cluster.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RecordsQuery {
+    /// The file manages the entities that have all of these tags.
+    pub select_tags: Vec<String>,
+    /// The ids and unique values that the file uses or refers to, by entity type. Some are secrets, such as API keys.
+    pub names: BTreeMap<String, BTreeSet<String>>,
+    /// The conditions of the file's routes. The routes that may match the same requests are sent.
+    pub routes: Vec<Value>,
+    /// Whether all routes are sent, with their services and plugins.
+    pub all_routes: bool,
+    pub count_up_to: Option<usize>,
 }
 
 /// Describes which entities a client compared with its declarative file. It is the field `selection` of `POST

@@ -12,6 +12,7 @@ mod current;
 mod delete;
 mod error;
 mod expiry;
+pub mod indexed_ids;
 mod key_text;
 mod label;
 mod layout;

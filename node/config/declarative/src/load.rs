@@ -66,6 +66,8 @@ pub struct Document {
     pub(crate) keeps_others: bool,
     /// Whether the document takes over matching entities that exist outside its tag selection.
     pub(crate) adopts: bool,
+    /// The type and the name or id of each entity that the document refers to but does not contain.
+    outside: Vec<(&'static str, String)>,
     warnings: Vec<Diagnostic>,
 }
 
@@ -86,6 +88,29 @@ pub(crate) struct RecordOrigin {
 impl Document {
     pub fn records(&self) -> &Records {
         &self.records
+    }
+
+    /// Returns each id and unique value that the document uses or refers to with a foreign key, with its entity type.
+    pub fn names(&self, registry: &Registry) -> Vec<(&'static str, String)> {
+        let mut names = self.outside.clone();
+        for entity in registry.entities() {
+            let first_of_compound = entity
+                .unique_together()
+                .and_then(|fields| fields.first().copied());
+            for (id, keys) in self.records.keys_of(entity) {
+                let values = entity
+                    .unique_fields()
+                    .chain(first_of_compound)
+                    .filter_map(|field| keys.get(field)?.as_str());
+                names.extend(
+                    values
+                        .map(str::to_owned)
+                        .chain([id.to_string()])
+                        .map(|name| (entity.name(), name)),
+                );
+            }
+        }
+        names
     }
 
     pub fn into_records(self) -> Records {
@@ -172,7 +197,8 @@ impl<'r> Loader<'r> {
         self
     }
 
-    /// Sets whether the entities in [`Outside::Cluster`] are only a part of the cluster's entities.
+    /// Sets whether the entities in [`Outside::Cluster`] are only a part of the cluster's entities. With
+    /// [`Outside::Unknown`], it lets any document refer to entities outside it.
     pub fn partial(mut self, is_partial: bool) -> Self {
         self.is_partial = is_partial;
         self
@@ -411,7 +437,8 @@ impl<'r> Loader<'r> {
         if load_errors.is_empty() {
             constraints::duplicates(&validated, load_errors);
         }
-        let may_dangle = matches!(self.outside, Outside::Unknown) && !selection.is_everything();
+        let may_dangle =
+            matches!(self.outside, Outside::Unknown) && (self.is_partial || !selection.is_everything());
         if load_errors.is_empty() && !may_dangle {
             constraints::dangling(&validated, load_errors);
         }
@@ -463,7 +490,13 @@ fn finished(
 ) -> Document {
     let mut records = Records::new();
     let mut origins = RecordOrigins::with_capacity(validated.len());
+    let mut outside = Vec::new();
     for one in validated {
+        outside.extend(
+            one.dangling
+                .into_iter()
+                .map(|dangling| (dangling.reference, dangling.key)),
+        );
         records.put_packed(one.entity.name(), one.id, one.record);
         let origin = RecordOrigin {
             auto_filled: one.auto_filled,
@@ -479,6 +512,7 @@ fn finished(
         selection: deck_options.selection,
         keeps_others: false,
         adopts: false,
+        outside,
         warnings,
     }
 }

@@ -27,6 +27,8 @@ pub(crate) struct Index {
 pub(crate) struct Dangling {
     pub(crate) field: &'static str,
     pub(crate) reference: &'static str,
+    /// The name or id in the reference.
+    pub(crate) key: String,
     pub(crate) written: String,
 }
 
@@ -102,6 +104,7 @@ impl Index {
                 dangling.push(Dangling {
                     field: foreign.field,
                     reference: foreign.reference,
+                    key: key.to_owned(),
                     written: written(value),
                 });
                 PLACEHOLDER_ID

@@ -22,4 +22,5 @@ pub use relations::CHECKED;
 pub use stored::{FullPass, Written};
 pub use troop_model::Subject;
 pub use values::of_record;
+pub use warning::ABSENCES;
 pub use warning::Warning;

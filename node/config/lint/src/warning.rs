@@ -19,6 +19,15 @@ pub struct Warning {
     pub causes: Vec<Uuid>,
 }
 
+/// The codes of the warnings about something missing.
+pub const ABSENCES: [Code; 5] = [
+    Code::MissingEntity,
+    Code::NoAuthentication,
+    Code::OrderingCircle,
+    Code::OpenBackend,
+    Code::NoAnonymous,
+];
+
 impl Warning {
     pub(crate) fn new(code: Code, subject: Subject, label: &str, field: &str, message: &str) -> Self {
         Warning {
@@ -42,14 +51,7 @@ impl Warning {
     /// Returns whether the warning is about something missing. Such a warning is reliable only if the whole
     /// configuration was checked.
     pub fn is_about_absence(&self) -> bool {
-        matches!(
-            self.code,
-            Code::MissingEntity
-                | Code::NoAuthentication
-                | Code::OrderingCircle
-                | Code::OpenBackend
-                | Code::NoAnonymous
-        )
+        ABSENCES.contains(&self.code)
     }
 
     /// All entities that the warning names, its subject first.

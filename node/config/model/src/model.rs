@@ -13,7 +13,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
-use troop_entities::{ServiceRecord, TargetRecord, Traffic, Typed, Unreadable, UpstreamRecord};
+use troop_entities::{RouteRecord, ServiceRecord, TargetRecord, Traffic, Typed, Unreadable, UpstreamRecord};
 use troop_schema::{Descriptors, Effect, Scope, mentions_vault};
 use uuid::Uuid;
 
@@ -313,6 +313,11 @@ impl Model {
     /// Returns the routes that may match some of the requests of `route`, which need not be in this model.
     pub fn routes_near(&self, route: &Route) -> BTreeSet<Uuid> {
         self.0.places.near(route)
+    }
+
+    /// Works like [`Model::routes_near`] for several routes, which are JSON and need only their conditions.
+    pub fn routes_near_any(&self, routes: &[serde_json::Value]) -> BTreeSet<Uuid> {
+        self.0.places.near_any(routes.iter().map(RouteRecord::shown))
     }
 
     /// Returns whether any plugin instance is limited to a consumer or a group. Limits on traffic do not count.

@@ -32,7 +32,19 @@ impl Places {
     }
 
     pub(crate) fn near(&self, route: &RouteRecord) -> BTreeSet<Uuid> {
-        let (hosts, paths) = keys(route);
+        self.near_keys(keys(route))
+    }
+
+    /// Routes that differ only in other conditions, such as headers, are looked up once.
+    pub(crate) fn near_any(&self, routes: impl Iterator<Item = RouteRecord>) -> BTreeSet<Uuid> {
+        let distinct = BTreeSet::from_iter(routes.map(|route| keys(&route)));
+        distinct
+            .into_iter()
+            .flat_map(|keys| self.near_keys(keys))
+            .collect()
+    }
+
+    fn near_keys(&self, (hosts, paths): (Vec<Arc<str>>, Vec<Arc<str>>)) -> BTreeSet<Uuid> {
         let mut found = BTreeSet::new();
         for host in BTreeSet::from_iter(hosts.iter().flat_map(|host| covering(host))) {
             let from = |path: &str| {

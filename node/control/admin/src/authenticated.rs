@@ -203,10 +203,13 @@ impl Authenticated {
             },
         };
         let is_tentative = head.extensions.remove::<TentativeRead>().is_some();
-        let writes = !matches!(head.method, Method::GET | Method::HEAD | Method::OPTIONS);
         let path = workspace::without_prefix(head.uri.path());
         // Endpoints also match a path with a trailing slash.
-        let is_export = EXPORTS.contains(&path.strip_suffix('/').unwrap_or(path));
+        let path = path.strip_suffix('/').unwrap_or(path);
+        let is_export = EXPORTS.contains(&path);
+        // A `POST` to `/troop/records` only carries a query.
+        let writes =
+            !matches!(head.method, Method::GET | Method::HEAD | Method::OPTIONS) && path != "/troop/records";
         let audit_log = self.audit_log().filter(|_| writes || !is_tentative);
         let mut line = audit_log.map(|log| AuditLine {
             log: Arc::clone(log),

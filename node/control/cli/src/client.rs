@@ -116,7 +116,12 @@ impl Target {
 
     /// Sends a GET request and returns the response body as a stream, for large responses.
     pub(crate) fn download(&self, path: &str) -> Result<Body, CommandError> {
-        match download(self.admin(), &self.tls_args, path, self.timeout) {
+        self.download_with(path, None)
+    }
+
+    /// Works like [`Target::download`], and posts `query` if there is one.
+    pub(crate) fn download_with(&self, path: &str, query: Option<&str>) -> Result<Body, CommandError> {
+        match download(self.admin(), &self.tls_args, (path, query), self.timeout) {
             Ok(Ok(body)) => Ok(body),
             Ok(Err(response)) => Err(self.error_of(&response)),
             Err(NoResponse::Connection(source) | NoResponse::Lost(source)) => Err(self.no_response(source)),

@@ -19,18 +19,18 @@ pub(crate) struct Body {
     timeout: Duration,
 }
 
-/// Sends a GET request. For status 200, the inner result is the streaming body. For any other status, it is `Err` with
+/// Sends a GET request, or a POST with a body. For status 200, the inner result is the streaming body. For any other status, it is `Err` with
 /// the complete response.
 pub(crate) fn download(
     address: &AdminAddress,
     tls_args: &TlsArgs,
-    path: &str,
+    (path, body): (&str, Option<&str>),
     timeout: Duration,
 ) -> Result<Result<Body, Response>, NoResponse> {
     let request = Request {
-        method: "GET",
+        method: if body.is_some() { "POST" } else { "GET" },
         path,
-        body: None,
+        body,
         comment: None,
     };
     let deadline = Instant::now() + timeout;
@@ -78,7 +78,12 @@ mod tests {
             assert!(connection.read(&mut request).unwrap() > 0);
             connection.write_all(response.as_bytes()).unwrap();
         });
-        let downloaded = download(&address, &TlsArgs::default(), "/", Duration::from_secs(20));
+        let downloaded = download(
+            &address,
+            &TlsArgs::default(),
+            ("/", None),
+            Duration::from_secs(20),
+        );
         let text = match downloaded.map_err(|error| error.to_string())? {
             Ok(mut body) => {
                 let mut text = String::new();

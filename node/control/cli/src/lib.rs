@@ -81,7 +81,8 @@ pub fn begin(args: impl IntoIterator<Item = OsString>, tables: Tables<'_>) -> Be
     columns::fit_to_terminal();
     confirm::detect_terminal();
     let mut output = std::io::stdout().lock();
-    let mut errors = std::io::stderr().lock();
+    // Standard error is not locked, because another thread may draw the progress.
+    let mut errors = std::io::stderr();
     begin_with(args, tables, &mut output, &mut errors)
 }
 

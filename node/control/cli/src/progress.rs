@@ -2,6 +2,8 @@
 //! second, and is erased at the end. Nothing is written if standard error is not a terminal.
 
 use std::io::{self, IsTerminal, Stderr, Write};
+use std::sync::mpsc;
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use crate::columns::{shortened, terminal_width};
@@ -70,6 +72,34 @@ impl<W: Write> Drop for Progress<W> {
     fn drop(&mut self) {
         if self.drawn.is_some() {
             self.write(ERASE);
+        }
+    }
+}
+
+/// Shows the elapsed time of work that cannot count its steps, until it is dropped.
+pub(crate) struct Ticker(Option<(mpsc::Sender<()>, JoinHandle<()>)>);
+
+impl Ticker {
+    pub(crate) fn start(what: &'static str) -> Self {
+        Ticker(io::stderr().is_terminal().then(|| {
+            let (running, ended) = mpsc::channel();
+            let drawing = thread::spawn(move || {
+                let mut progress = Progress::start();
+                while ended.recv_timeout(REDRAW_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
+                    progress.show(&format!("{what}: {} s", progress.started.elapsed().as_secs()));
+                }
+            });
+            (running, drawing)
+        }))
+    }
+}
+
+impl Drop for Ticker {
+    fn drop(&mut self) {
+        if let Some((running, drawing)) = self.0.take() {
+            drop(running);
+            // The line must be erased before the command prints anything else.
+            let _ = drawing.join();
         }
     }
 }

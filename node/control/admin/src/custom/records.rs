@@ -1,6 +1,10 @@
 //! `GET /troop/records` streams the stored entities of one revision as JSON lines. The first line is a [`RecordsHead`],
-//! and each further line is an entity, such as `["services", {…}]`.
+//! and each further line is an entity, such as `["services", {…}]`. `POST` streams only those that matter for
+//! a file with select tags.
 
+mod selection;
+
+use self::selection::Selector;
 use crate::{
     access::Needs,
     context::ApiContext,
@@ -9,16 +13,20 @@ use crate::{
     error::{ApiError, ApiResult},
     json_lines::{self, JsonLines},
 };
-use http::StatusCode;
+use http::{Method, StatusCode};
+use serde::Deserialize as _;
 use std::{
     collections::{BTreeSet, HashSet},
     sync::Arc,
 };
-use troop_api_types::changes::RecordsHead;
+use troop_api_types::changes::{RecordsHead, RecordsQuery};
 use troop_catalog::{Catalog, PluginCode, parent_id};
-use troop_schema::{CALLER_BLOCKS, Entity, Record, managed::is_managed};
+use troop_schema::{
+    CALLER_BLOCKS, Entity, Record,
+    managed::{self, is_managed},
+};
 use troop_stdx::clock::now_ms;
-use troop_store::{ReadView, read};
+use troop_store::{Key, ReadView, read, scan_all};
 use troop_writer::guards::{PendingChange, StoredGuard};
 use uuid::Uuid;
 
@@ -38,13 +46,17 @@ pub(super) const ENDPOINTS: &[EndpointDef] = &[EndpointDef::get(
         "skip_consumers",
         "With `1`, consumers and their credentials are left out, unless another entity refers to them.",
     ),
+    Parameter::text("head_only", "With `1`, only the first line is sent."),
     Parameter::text(
         "with_rollout",
         "A pending roll-out of the first line's `rollouts`: the entities as its commit would leave them.",
     ),
 ])
 .responds(200, Content::Text("application/x-ndjson"))
-.errors(&[409])];
+.errors(&[409]),
+EndpointDef::post("/troop/records", Needs::AnyRole, handler!(records))
+.summary("The stored entities that matter for a file with select tags").responds(200, Content::Text("application/x-ndjson")).errors(&[409]),
+];
 
 #[derive(Clone, Copy)]
 struct Wanted {
@@ -61,6 +73,12 @@ async fn records(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         blocks: request.query.is_on("blocks"),
         consumers: !request.query.is_on("skip_consumers"),
     };
+    let is_head_only = request.query.is_on("head_only");
+    let query = (request.method == Method::POST).then(|| RecordsQuery::deserialize(request.payload.fields()));
+    // The parser's message is dropped, because it may quote a key.
+    let query = query
+        .transpose()
+        .map_err(|_| ApiError::bad("expected an object with select_tags, names or routes"))?;
     let permit = tokio::time::timeout(
         api.options.read_timeout,
         Arc::clone(&api.downloads).acquire_owned(),
@@ -76,8 +94,16 @@ async fn records(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let (api, rollout) = (api.clone(), request.query.get("with_rollout").map(str::to_owned));
     json_lines::respond(move |lines| {
         let _permit = permit;
-        let mut write =
-            |whole: &dyn ReadView| api.as_role_sees(whole, |view| write_all(&api, view, wanted, lines));
+        let mut write = |whole: &dyn ReadView| {
+            api.as_role_sees(whole, |view| match &query {
+                _ if is_head_only => lines.add(&RecordsHead {
+                    is_selection: true,
+                    ..head(&api, view, wanted)?
+                }),
+                Some(query) => write_selected(&api, view, (query, wanted), lines),
+                None => write_all(&api, view, wanted, lines),
+            })
+        };
         read(&*api.whole_store, |view| {
             let Some(rollout) = rollout else {
                 return write(view);
@@ -102,6 +128,8 @@ fn head(api: &ApiContext, view: &dyn ReadView, wanted: Wanted) -> Result<Records
         router_flavor: Some(api.registry().flavor().as_str().to_owned()),
         plugins,
         omits_kubernetes: troop_writer::managed::has_controller(view)?,
+        is_selection: false,
+        counted: None,
         omits_consumers: !wanted.consumers,
         limited_by_role: api.role.limits().is_some_and(|rights| !rights.all),
         rollouts: StoredGuard::rollouts(view)?
@@ -109,6 +137,73 @@ fn head(api: &ApiContext, view: &dyn ReadView, wanted: Wanted) -> Result<Records
             .map(|guard| guard.revision.get())
             .collect(),
     })
+}
+
+fn write_selected(
+    api: &ApiContext,
+    view: &dyn ReadView,
+    (query, wanted): (&RecordsQuery, Wanted),
+    lines: &mut JsonLines,
+) -> Result<(), ApiError> {
+    let (mut head, registry) = (
+        RecordsHead {
+            is_selection: true,
+            ..head(api, view, wanted)?
+        },
+        api.registry(),
+    );
+    head.counted = query
+        .count_up_to
+        .map(|limit| count(api, view, head.omits_kubernetes, limit))
+        .transpose()?;
+    lines.add(&head)?;
+    let mut skipped = HashSet::from_iter((!wanted.blocks).then_some(CALLER_BLOCKS));
+    if !wanted.consumers {
+        skipped.extend(troop_declarative::types_of_consumers_alone(registry));
+    }
+    let selector = Selector {
+        view,
+        registry,
+        model: &api.current_model()?,
+        query,
+        skipped: &skipped,
+    };
+    for (name, id) in selector.select()? {
+        Catalog::try_each(
+            view,
+            (api.catalog.entity(name)?, Some(id)),
+            now_ms(),
+            wanted.expiry,
+            &mut |_, record| {
+                if head.omits_kubernetes && is_managed(name, &record) {
+                    Ok(())
+                } else {
+                    lines.add(&(name, record))
+                }
+            },
+        )?;
+    }
+    Ok(())
+}
+
+/// Counts the entities of the cluster, up to `limit`.
+fn count(
+    api: &ApiContext,
+    view: &dyn ReadView,
+    omits_kubernetes: bool,
+    limit: usize,
+) -> Result<usize, ApiError> {
+    let mut count = 0;
+    for entity in api.registry().entities() {
+        for row in scan_all(view, &Key::record(entity.name(), &[]), limit.clamp(1, 512)) {
+            if count == limit {
+                return Ok(count);
+            }
+            let id = row?.0.as_record().and_then(|(_, id)| Uuid::from_slice(id).ok());
+            count += usize::from(!(omits_kubernetes && id.is_some_and(managed::is_id)));
+        }
+    }
+    Ok(count)
 }
 
 fn write_all(

@@ -206,6 +206,7 @@ async fn a_read_only_role_sees_no_secrets_and_changes_nothing_at_any_endpoint() 
             let is_harmless = pattern.ends_with("/validate")
                 || pattern == "/troop/explain"
                 || pattern == "/troop/impact"
+                || pattern == "/troop/records"
                 || pattern.contains("filter-chains")
                 || pattern.contains("/filters/");
             assert!(

@@ -94,3 +94,21 @@ async fn a_search_reads_all_consumers_only_if_no_name_begins_with_its_text() {
         assert_eq!(store.rows_read.swap(0, SeqCst) >= CONSUMERS, reads_all, "{words}");
     }
 }
+
+#[tokio::test]
+async fn a_selection_by_tag_reads_only_its_own_entities() {
+    let (test_admin, store) = cluster().await;
+    let query = json!({"select_tags": ["gold"], "count_up_to": 5});
+    let request = Request::post("/troop/records")
+        .header("content-type", "application/json")
+        .body(query.to_string().into());
+    let Body::File(pieces) = test_admin.admin.respond(request.unwrap()).await.into_body() else {
+        panic!("refused")
+    };
+    let text = String::from_utf8(pieces.map(Result::unwrap).collect::<Vec<_>>().await.concat()).unwrap();
+    assert!(
+        text.lines().count() == 3 && text.contains(r#""counted":5"#),
+        "{text}"
+    );
+    assert!(store.rows_read.load(SeqCst) < 100);
+}

@@ -3,6 +3,7 @@
 //! of the compared entities has changed since the download. Otherwise the file is compared again.
 
 pub(super) mod apply;
+mod compare;
 mod export;
 mod file;
 mod folder;
@@ -16,13 +17,13 @@ mod send;
 use std::io::Write;
 
 use serde_json::{Value, json};
-use troop_api_types::changes::{ChangeSetState, Selection};
-use troop_declarative::{ChangeSet, Document, LoadedFiles, Outside, WORKSPACE_TAG_PREFIX};
-use troop_schema::{Code, Flavor, Registry};
+use troop_api_types::changes::ChangeSetState;
+use troop_declarative::Document;
+use troop_schema::{Flavor, Registry};
 
-use self::apply::{Difference, apply, preview, warn_of_refusal};
+use self::apply::{apply, preview, warn_of_refusal};
+use self::compare::compare;
 use self::file::Texts;
-use self::inventory::Inventory;
 use self::messages::warn;
 use crate::args::{ConfigCommand, DocumentArgs, KnownPlugins, Output, Tables, Target, TextFormat};
 use crate::columns::print;
@@ -168,92 +169,6 @@ pub(super) fn read_files(
 fn has_expressions(document: &Document) -> bool {
     let mut routes = document.records().of("routes");
     routes.any(|(_, route)| route.get("expression").is_some_and(Value::is_string))
-}
-
-/// Compares the files with the cluster's configuration, and returns the changes and the warnings about the files. The
-/// files are validated against the node's `router_flavor`, which may differ from the setting on this machine.
-fn compare(
-    texts: &Texts<'_>,
-    tables: Tables<'_>,
-    target: &Target,
-    keeps_others: bool,
-    skips_consumers: bool,
-) -> Result<(Difference, Vec<String>), CommandError> {
-    let changes_of = |inventory: &Inventory| {
-        let Inventory {
-            registry, records, ..
-        } = inventory;
-        let outside = Outside::Cluster {
-            records,
-            keeps_others,
-        };
-        let LoadedFiles {
-            document,
-            warnings,
-            dropped,
-        } = texts.load(registry, outside, inventory.is_partial)?;
-        let selection = Selection {
-            select_tags: document.select_tags().to_vec(),
-            ignore_tags: document.ignore_tags().to_vec(),
-            skip_consumers: skips_consumers,
-            keep_others: keeps_others,
-        };
-        let changes = file::with_context(|context| match skips_consumers {
-            true => document.changes_without_consumers(registry, records, context),
-            false => document.changes(registry, records, context),
-        });
-        let changes = changes.map_err(|error| CommandError::Inapplicable(error.to_string()))?;
-        let changes = if keeps_others {
-            changes.without_deletions()
-        } else {
-            changes
-        };
-        let (_, _, deletions) = changes.counts();
-        match dropped.filter(|_| deletions > 0) {
-            Some(dropped) => Err(CommandError::Inapplicable(format!(
-                "{dropped}. Entities would be deleted: join the two values, or remove the first"
-            ))),
-            None => Ok((changes, selection, warnings)),
-        }
-    };
-    let mut inventory = Inventory::take_skipping(target, tables, false, skips_consumers)?;
-    let mut compared = changes_of(&inventory);
-    if inventory.omits_consumers
-        && !compared
-            .as_ref()
-            .is_ok_and(|compared| holds_without_consumers(compared, &inventory))
-    {
-        inventory = Inventory::take(target, tables, false)?;
-        compared = changes_of(&inventory);
-    }
-    let (changes, selection, warnings) = compared?;
-    let difference = Difference {
-        conflicting_rollouts: inventory
-            .conflicting_rollouts(target, tables, |with_it| Ok(changes_of(with_it)?.0))?,
-        has_rollouts: !inventory.rollouts.is_empty(),
-        revision: inventory.revision,
-        registry: inventory.registry,
-        changes,
-        selection,
-        records: inventory.records.len(),
-    };
-    Ok((difference, warnings))
-}
-
-/// Returns whether a comparison would have the same outcome with the consumers that the node has left out. It may not if
-/// the files name an entity that seems to be missing, if they are a workspace, which must not share a cluster with
-/// another one's consumers, or if they seem to delete so much of the cluster that the user would be asked.
-fn holds_without_consumers(
-    (changes, selection, warnings): &(ChangeSet, Selection, Vec<String>),
-    inventory: &Inventory,
-) -> bool {
-    let (missing, (_, _, deletions)) = (Code::MissingEntity.explain(""), changes.counts());
-    !warnings.iter().any(|line| line.contains(&missing))
-        && !selection
-            .select_tags
-            .iter()
-            .any(|tag| tag.starts_with(WORKSPACE_TAG_PREFIX))
-        && deletions <= inventory.records.len() / 2
 }
 
 fn schema(tables: Tables<'_>, format: Output, output: &mut dyn Write) -> Result<u8, CommandError> {

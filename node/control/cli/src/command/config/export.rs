@@ -8,12 +8,13 @@ use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
 use serde_json::Value;
+use troop_api_types::changes::RecordsQuery;
 use troop_declarative::limits::DOCUMENT_MAX_BYTES;
 use troop_declarative::{Dialect, Export, Format, Loader, MinimalExport, Outside, environment};
 use troop_schema::{MASK, has_mask};
 
 use super::file::with_context;
-use super::inventory::Inventory;
+use super::inventory::{Extent, Inventory};
 use super::left_out;
 use super::messages::{unusable, warn};
 use super::secrets_file;
@@ -182,7 +183,26 @@ fn download(
     target: &Target,
     errors: &mut dyn Write,
 ) -> Result<Inventory, CommandError> {
-    let take = |local| Inventory::take_skipping(target, tables, local, selection.skip_consumers);
+    let take = |local| {
+        let extent = Extent {
+            local,
+            skips_consumers: selection.skip_consumers,
+            query: None,
+        };
+        if selection.select_tags.is_empty() {
+            return Inventory::of(target, tables, extent);
+        }
+        let query = RecordsQuery {
+            select_tags: selection.select_tags.to_vec(),
+            ..RecordsQuery::default()
+        };
+        let probed = Inventory::probe(target, tables, extent)?;
+        if probed.is_selection {
+            probed.selecting(target, tables, query)
+        } else {
+            Ok(probed)
+        }
+    };
     let mut inventory = match take(selection.local) {
         Err(CommandError::Refused { status: 503, .. }) if !selection.local => {
             target.warn_without_quorum(&Value::Bool(false), errors)?;

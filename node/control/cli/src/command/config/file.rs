@@ -19,6 +19,7 @@ use super::messages::{unusable, warn};
 use super::secrets_file::{self, SecretsFile};
 use crate::args::DocumentArgs;
 use crate::error::CommandError;
+use crate::progress::Ticker;
 
 /// The contents of all declarative files. They are read only once, because standard input cannot be read again.
 pub(super) struct Texts<'a> {
@@ -135,6 +136,19 @@ impl<'a> Texts<'a> {
         Ok(LoadedFiles { document, ..loaded })
     }
 
+    /// Returns whether the files may have select tags, and manage nothing outside them. It does not parse them.
+    pub(super) fn may_select(&self) -> bool {
+        let mentions_tags =
+            |file: &DocumentFile| file.text.contains("select_tags") || file.text.contains("_workspace");
+        !self.args.adopt && (!self.args.select_tags.is_empty() || self.files.iter().any(mentions_tags))
+    }
+
+    /// Loads the files without the lint, and leaves references to other entities unresolved.
+    pub(super) fn load_alone(&self, registry: &Registry) -> Result<Document, CommandError> {
+        let loaded = self.load_with(Loader::new(registry).outside(Outside::Unknown).partial(true));
+        Ok(loaded.map_err(command_error)?.document)
+    }
+
     /// Validates the files without contacting a node, and returns the document and the warnings. The document is `None`
     /// if it depends on unset variables, and the warnings then say where.
     pub(super) fn validate(
@@ -171,11 +185,18 @@ impl<'a> Texts<'a> {
         outside: Outside<'_>,
         is_partial: bool,
     ) -> Result<LoadedFiles, FilesError> {
-        let loader = Loader::new(registry)
+        self.load_with(
+            Loader::new(registry)
+                .outside(outside)
+                .partial(is_partial)
+                .lint(troop_lint::of_document),
+        )
+    }
+
+    fn load_with(&self, loader: Loader<'_>) -> Result<LoadedFiles, FilesError> {
+        let _progress = Ticker::start("checking the files");
+        let loader = loader
             .dialect(Dialect::Deck)
-            .outside(outside)
-            .partial(is_partial)
-            .lint(troop_lint::of_document)
             .select_tags(&self.args.select_tags)
             .unknown(&self.missing);
         let mut loaded = with_context(|context| loader.load_files(&self.files, context));

@@ -1,10 +1,10 @@
-//! Downloads all entities of a cluster at one revision. The node sends one JSON line per entity, and the lines are
+//! Downloads the entities of a cluster at one revision. The node sends one JSON line per entity, and the lines are
 //! parsed as they arrive.
 
 use std::io::{self, BufRead as _, BufReader, Read};
 use std::sync::Arc;
 
-use troop_api_types::changes::RecordsHead;
+use troop_api_types::changes::{RecordsHead, RecordsQuery};
 use troop_declarative::{Change, ChangeSet, PackedRecord, Records};
 use troop_schema::{Flavor, Registry};
 
@@ -13,7 +13,21 @@ use crate::error::CommandError;
 use crate::http::RESPONSE_MAX_BYTES;
 use crate::progress::Progress;
 
+/// Which entities the node is asked for.
+#[derive(Clone, Default)]
+pub(crate) struct Extent {
+    /// Whether the node returns its local copy without consulting the leader.
+    pub(crate) local: bool,
+    pub(crate) skips_consumers: bool,
+    pub(crate) query: Option<RecordsQuery>,
+}
+
 pub(crate) struct Inventory {
+    extent: Extent,
+    /// Whether the node has sent only the entities that matter for a query.
+    pub(crate) is_selection: bool,
+    /// The number of entities in the cluster, or for a selection a lower bound.
+    pub(crate) cluster_size: usize,
     pub(crate) revision: u64,
     pub(crate) registry: Arc<Registry>,
     pub(crate) records: Records,
@@ -31,18 +45,39 @@ pub(crate) struct Inventory {
 impl Inventory {
     /// Downloads all entities from a node. With `local`, the node returns its local copy without consulting the leader.
     pub(crate) fn take(target: &Target, tables: Tables<'_>, local: bool) -> Result<Self, CommandError> {
-        Self::take_skipping(target, tables, local, false)
+        Self::of(
+            target,
+            tables,
+            Extent {
+                local,
+                ..Extent::default()
+            },
+        )
     }
 
-    /// Works like [`Inventory::take`], but can ask the node to leave out the consumers. Nodes of 0.4.0 send them anyway.
-    pub(crate) fn take_skipping(
+    /// Downloads the entities in `extent`. Nodes of 0.4.0 send all entities anyway.
+    pub(crate) fn of(target: &Target, tables: Tables<'_>, extent: Extent) -> Result<Self, CommandError> {
+        Self::download(target, tables, extent, "")
+    }
+
+    /// Asks for the schemas alone. A node that cannot select sends the entities in `extent` too.
+    pub(crate) fn probe(target: &Target, tables: Tables<'_>, extent: Extent) -> Result<Self, CommandError> {
+        Self::download(target, tables, extent, "&head_only=1")
+    }
+
+    /// Downloads the entities that matter for `query`, or all if the query is too large for one request.
+    pub(crate) fn selecting(
+        &self,
         target: &Target,
         tables: Tables<'_>,
-        local: bool,
-        skips_consumers: bool,
+        query: RecordsQuery,
     ) -> Result<Self, CommandError> {
-        let consistency = if local { "&consistency=local" } else { "" };
-        Self::download(target, tables, skips_consumers, consistency)
+        let of = |query| Self::of(target, tables, Extent { query, ..self.extent });
+        match of(Some(query)) {
+            // A node may close the connection before it has read a body that is too large.
+            Err(CommandError::Refused { status: 413, .. } | CommandError::Unreachable { .. }) => of(None),
+            result => result,
+        }
     }
 
     /// Returns the pending roll-outs that would contradict a declarative file if they were committed. The `changes`
@@ -58,7 +93,7 @@ impl Inventory {
             let is_contradicted = match Self::download(
                 target,
                 tables,
-                self.omits_consumers,
+                self.extent.clone(),
                 &format!("&with_rollout={rollout}"),
             ) {
                 Ok(with_it) => {
@@ -84,18 +119,31 @@ impl Inventory {
     fn download(
         target: &Target,
         tables: Tables<'_>,
-        skips_consumers: bool,
+        extent: Extent,
         arguments: &str,
     ) -> Result<Self, CommandError> {
-        let skip = if skips_consumers { "&skip_consumers=1" } else { "" };
-        let body = target.download(&format!("/troop/records?expiry=1&blocks=1{skip}{arguments}"))?;
-        read(body, tables, RESPONSE_MAX_BYTES as u64).map_err(|error| match error {
-            ReadError::CutOff(error) => target.cut_off(error),
-            ReadError::Invalid(reason) => CommandError::Document(format!(
-                "cannot read the configuration of {}: {reason}",
-                target.admin()
-            )),
-        })
+        let skip = if extent.skips_consumers {
+            "&skip_consumers=1"
+        } else {
+            ""
+        };
+        let consistency = if extent.local { "&consistency=local" } else { "" };
+        let path = format!("/troop/records?expiry=1&blocks=1{skip}{consistency}{arguments}");
+        let query = extent
+            .query
+            .as_ref()
+            .map(|query| serde_json::json!(query).to_string());
+        let body = target.download_with(&path, query.as_deref())?;
+        let inventory = read(body, tables, RESPONSE_MAX_BYTES as u64);
+        inventory
+            .map(|inventory| Inventory { extent, ..inventory })
+            .map_err(|error| match error {
+                ReadError::CutOff(error) => target.cut_off(error),
+                ReadError::Invalid(reason) => CommandError::Document(format!(
+                    "cannot read the configuration of {}: {reason}",
+                    target.admin()
+                )),
+            })
     }
 }
 
@@ -142,6 +190,9 @@ fn read(body: impl Read, tables: Tables<'_>, line_max_bytes: u64) -> Result<Inve
         }
     }
     Ok(Inventory {
+        extent: Extent::default(),
+        is_selection: head.is_selection,
+        cluster_size: records.len().max(head.counted.unwrap_or(0)),
         revision: head.revision,
         registry: Arc::new(registry),
         records,

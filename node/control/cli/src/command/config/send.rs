@@ -15,7 +15,7 @@ use troop_declarative::{Change, ChangeSet, ChangeStep};
 use crate::args::Target;
 use crate::command::impact;
 use crate::error::CommandError;
-use crate::progress::Progress;
+use crate::progress::{Progress, Ticker};
 
 /// The maximum number of changes per request. Together with the approximate byte limit below, it keeps requests well
 /// under the Admin API's size limit.
@@ -105,6 +105,7 @@ fn dry_run_lines(
         opened => opened?,
     };
     fill(target, &format!("/troop/changes/{id}?dry_run=1"), lines)?;
+    let _progress = Ticker::start("checking the changes");
     // The preview of a large change takes about as long as its commit.
     let patient_target = Target {
         timeout: COMMIT_MAX,
