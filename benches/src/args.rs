@@ -43,6 +43,14 @@ pub enum Subject {
     LargeInputs,
     /// Many routes with counts in their regex or with query parameters, and a slow log server
     Scale,
+    /// 100,000 services, a million consumers, 50,000 certificates and 10,000 upstreams
+    Large {
+        /// The installations to measure; all by default
+        kinds: Vec<Installation>,
+        /// The size of the installations, in percent
+        #[arg(long, default_value_t = 100)]
+        percent: usize,
+    },
     /// Consistent hashing with many targets: their shares, and the time to add one
     Hashing,
     /// Requests that pass proxy-cache, and its responses to conditions and failures
@@ -291,6 +299,15 @@ pub struct CompareArgs {
     pub writes: WritesArgs,
     #[command(flatten)]
     pub distance: DistanceArgs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Installation {
+    Services,
+    Consumers,
+    Certificates,
+    Sites,
+    Upstreams,
 }
 
 #[cfg(test)]

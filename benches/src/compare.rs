@@ -28,6 +28,9 @@ pub fn measure(troop: &Path, subject: &Subject, report: &mut Report) {
             document::measure(troop, *args, report)
         }),
         Subject::Scale => part(report, "scale", |report| crate::scale::measure(troop, report)),
+        Subject::Large { kinds, percent } => part(report, "large", |report| {
+            crate::large::measure(troop, kinds, *percent, report)
+        }),
         Subject::LargeInputs => part(report, "large inputs", |report| {
             large_inputs::measure(troop, report)
         }),

@@ -13,6 +13,7 @@
 //! | `kubernetes.rs`, `kubernetes/` | the controller, compared with Traefik |
 //! | `growth.rs`, `entity_kinds.rs` | costs with N and with 10 N entities |
 //! | `large_inputs.rs`, `hashing.rs` | memory for large bodies and exports; consistent hashing with many targets |
+//! | `large.rs` | the largest installations |
 //! | `scale.rs` | routes with counts or query parameters; a slow log server |
 //! | `args.rs` | the command line |
 //! | `compare.rs` | selection of measurements |
@@ -55,6 +56,7 @@ mod http3;
 mod idle;
 mod instructions;
 mod kubernetes;
+mod large;
 mod large_inputs;
 mod load;
 mod machine;
