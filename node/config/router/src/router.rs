@@ -7,7 +7,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use imbl::HashMap;
+use imbl::{HashMap, OrdMap};
 use uuid::Uuid;
 
 use crate::bucket::Bucket;
@@ -23,7 +23,7 @@ use crate::spec::RouteSpec;
 /// The router for HTTP requests. `T` is a value that the caller stores with each route.
 pub struct Router<T> {
     /// All routes by id. When a route is removed, its spec is needed to find its entries in the index.
-    routes: HashMap<Uuid, Installed<T>>,
+    routes: OrdMap<Uuid, Installed<T>>,
     exact: HashMap<Box<str>, PathTable<T>>,
     /// The routes with a leading wildcard. `*.a.test` is stored under the bytes of `.a.test` in reverse order.
     suffixes: PrefixTree<PathTable<T>>,
@@ -62,7 +62,7 @@ impl<T> Clone for Router<T> {
 impl<T> Default for Router<T> {
     fn default() -> Self {
         Router {
-            routes: HashMap::new(),
+            routes: OrdMap::new(),
             exact: HashMap::new(),
             suffixes: PrefixTree::default(),
             prefixes: PrefixTree::default(),

@@ -19,7 +19,7 @@ use crate::{
     unusable::UnusableRecords,
     vaults::Vaults,
 };
-use imbl::HashMap;
+use imbl::{HashMap, OrdMap};
 use std::sync::Arc;
 use troop_backends::{TargetEntry, Upstream};
 use troop_entities::UpstreamRecord;
@@ -64,11 +64,11 @@ pub struct CompiledConfig {
     /// During a roll-out, the percentage of traffic that gets the pending change, and the configuration that includes
     /// it.
     pub share: Option<(u8, Arc<CompiledConfig>)>,
-    pub services: HashMap<Uuid, Arc<Service>>,
+    pub services: OrdMap<Uuid, Arc<Service>>,
     /// All HTTP routes, including those that are not currently in a router.
-    pub routes: HashMap<Uuid, Arc<RouteEntry>>,
+    pub routes: OrdMap<Uuid, Arc<RouteEntry>>,
     pub(crate) upstream_records: HashMap<Uuid, Arc<UpstreamRecord>>,
-    pub targets: HashMap<Uuid, Arc<TargetEntry>>,
+    pub targets: OrdMap<Uuid, Arc<TargetEntry>>,
     pub vaults: Vaults,
     pub upstream_tls: UpstreamTlsCache,
     /// The keys that contain vault references. Only scripts use keys, so they are tracked here just to report

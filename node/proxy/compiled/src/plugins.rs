@@ -115,8 +115,8 @@ pub struct PluginInstances {
     /// Whether these instances include the pending change of a roll-out. They may be served alongside the committed
     /// instances.
     pub is_pending: bool,
-    by_id: HashMap<Uuid, Arc<PluginInstance>>,
-    by_position: OrdMap<Position, HashMap<InstanceScope, Arc<PluginInstance>>>,
+    by_id: OrdMap<Uuid, Arc<PluginInstance>>,
+    by_position: OrdMap<Position, OrdMap<InstanceScope, Arc<PluginInstance>>>,
     /// The number of instances scoped to each consumer. Consumers without any have no entry.
     by_consumer: HashMap<Uuid, usize>,
     /// The number of instances scoped to each consumer group.
@@ -382,7 +382,7 @@ impl PluginInstance {
 }
 
 /// Returns whether a working instance of the same plugin may be selected instead, once the consumer is known.
-fn may_be_replaced(scopes: &HashMap<InstanceScope, Arc<PluginInstance>>) -> bool {
+fn may_be_replaced(scopes: &OrdMap<InstanceScope, Arc<PluginInstance>>) -> bool {
     let mut instances = scopes.values();
     instances.any(|instance| instance.is_consumer_scoped() && !instance.fails_requests())
 }
@@ -391,13 +391,8 @@ impl PluginInstances {
     pub fn put(&mut self, instance: PluginInstance) {
         self.remove(instance.id);
         let instance = Arc::new(instance);
-        let mut scopes = self
-            .by_position
-            .get(&instance.position)
-            .cloned()
-            .unwrap_or_default();
+        let scopes = self.by_position.entry(instance.position).or_default();
         scopes.insert(instance.whole_scope(), Arc::clone(&instance));
-        self.by_position.insert(instance.position, scopes);
         if let Some(consumer) = instance.scope.consumer {
             *self.by_consumer.entry(consumer).or_default() += 1;
         }
@@ -422,7 +417,7 @@ impl PluginInstances {
             self.by_group = self.by_group.alter(one_less, group);
             self.with_group = self.with_group.alter(one_less, instance.scope);
         }
-        let Some(mut scopes) = self.by_position.get(&instance.position).cloned() else {
+        let Some(scopes) = self.by_position.get_mut(&instance.position) else {
             return;
         };
         // Within one batch of changes, another instance may already have taken over this scope.
@@ -434,8 +429,6 @@ impl PluginInstances {
         }
         if scopes.is_empty() {
             self.by_position.remove(&instance.position);
-        } else {
-            self.by_position.insert(instance.position, scopes);
         }
     }
 
@@ -641,7 +634,7 @@ impl PluginInstances {
     /// request's route.
     fn choose<'i>(
         &self,
-        scopes: &'i HashMap<InstanceScope, Arc<PluginInstance>>,
+        scopes: &'i OrdMap<InstanceScope, Arc<PluginInstance>>,
         preferred: &[InstanceScope],
         request: Scope,
     ) -> Option<&'i Arc<PluginInstance>> {

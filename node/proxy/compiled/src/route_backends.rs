@@ -5,7 +5,7 @@ use crate::{
     compile::{Route, RouteEntry, Service},
     policy::{Backend, Policy, millis, timeouts_of, weighted::Weighted},
 };
-use imbl::HashMap;
+use imbl::OrdMap;
 use std::sync::Arc;
 use troop_model::Model;
 use uuid::Uuid;
@@ -18,7 +18,7 @@ const NO_WEIGHT_STATUS: u16 = 500;
 pub(crate) fn route_of(
     entry: &RouteEntry,
     model: &Model,
-    services: &HashMap<Uuid, Arc<Service>>,
+    services: &OrdMap<Uuid, Arc<Service>>,
 ) -> Option<Route> {
     let usable = |id: Uuid| {
         services

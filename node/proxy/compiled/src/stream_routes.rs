@@ -168,7 +168,7 @@ impl StreamRoutes {
     }
 
     /// Rebuilds all stream routers. Kong: routes of a disabled service are left out.
-    pub fn rebuild_router(&mut self, model: &Model, services: &imbl::HashMap<Uuid, Arc<Service>>) {
+    pub fn rebuild_router(&mut self, model: &Model, services: &imbl::OrdMap<Uuid, Arc<Service>>) {
         let find = |id: Uuid| services.get(&id).cloned();
         let route_of = |entry: &Arc<StreamEntry>| {
             let service = match entry.service {
