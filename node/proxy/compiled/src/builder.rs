@@ -21,7 +21,7 @@ use troop_backends::{Resolver, TargetEntry, Upstream};
 use troop_entities::{
     CertificateRecord, PluginRecord, RouteRecord, ServiceRecord, Typed, Unreadable, UpstreamRecord, whole,
 };
-use troop_model::{Protocols, Subject, Traffic};
+use troop_model::{Model, Protocols, Subject, Traffic};
 use troop_plugin_api::Scope;
 use troop_router::Router;
 use troop_store::Revision;
@@ -49,6 +49,11 @@ impl ConfigBuilder {
             changed_certificates: BTreeSet::new(),
             streams_changed: false,
         }
+    }
+
+    /// Sets the model of the records that [`ConfigBuilder::put_or_note`] has compiled.
+    pub fn set_model(&mut self, model: Model) {
+        self.config.model = model;
     }
 
     pub fn vaults(&self) -> &Vaults {
@@ -150,7 +155,8 @@ impl ConfigBuilder {
         Ok(())
     }
 
-    fn put_or_note(&mut self, schema: &'static str, id: Uuid, typed: &Typed) -> Result<(), CompileError> {
+    /// Compiles a record without adding it to the model or rebuilding what refers to it.
+    pub fn put_or_note(&mut self, schema: &'static str, id: Uuid, typed: &Typed) -> Result<(), CompileError> {
         self.put(schema, typed).inspect_err(|error| {
             if !matches!(error, CompileError::Unusable) {
                 self.put_unusable(schema, id, typed, error);

@@ -4,6 +4,7 @@
 //! as served. Every request that starts after that uses it. A record that cannot be compiled is logged and counted, but
 //! still replaces its previous version, so whatever depends on such a plugin or certificate fails.
 
+mod full_load;
 mod overtaking;
 mod serving;
 
@@ -12,7 +13,7 @@ use crate::{
     builder::ConfigBuilder,
     config::CompiledConfig,
     deletions::Deletions,
-    first_reads::{FirstReads, may_need_a_read},
+    first_reads::FirstReads,
     load_guard::{LoadGuard, Step},
     lookup::{cache::LookupCache, record_writer::plugin_of_channel},
     metrics::ConfigMetrics,
@@ -37,28 +38,22 @@ use std::{
     },
     time::{Duration, Instant},
 };
-use tokio::{
-    runtime::Handle,
-    sync::{broadcast, watch},
-};
+use tokio::sync::{broadcast, watch};
 use troop_backends::{
     HealthChecker, Resolver, TargetState, Upstream, endpoint_changes::follow_endpoints,
     upstream::keep_resolved,
 };
 use troop_balancer::HealthOverride;
 use troop_impact::{Change, Routing};
-use troop_model::{ENTITIES, Model, Snapshot, Subject};
+use troop_model::{ENTITIES, Snapshot, Subject};
 use troop_runtime::{TaskSet, blocking, coarse_ms};
 use troop_stdx::{Backoff, LargeChange, clock::now_s};
 use troop_store::{
-    ChangeNote, Event, EventBody, EventPage, EventsError, Key, LargeCommit, Operation, Revision, Store,
-    Subscription, ViewError, read, scan_all,
+    ChangeNote, Event, EventBody, EventPage, EventsError, LargeCommit, Operation, Revision, Store,
+    Subscription,
 };
 use troop_vault::Secrets;
 use uuid::Uuid;
-
-/// The number of rows read at a time during a full load.
-const SCAN_ROWS: usize = 1_000;
 
 /// A page with this many events counts as a large change. Only a large revision produces one, and with its compiled
 /// records it takes several MiB.
@@ -168,60 +163,6 @@ impl ConfigWatcher {
             health_checker,
             tasks,
         }
-    }
-
-    /// Builds the configuration from the whole state and publishes it, if the [`LoadGuard`] allows that. Returns the
-    /// revision of the state. This call blocks, so it must run on a blocking thread of the control runtime.
-    pub fn load_all(&self) -> Result<Revision, ViewError> {
-        let started = Instant::now();
-        let (mut with_secrets, generation) = (Vec::new(), self.store.generation());
-        let (builder, plugins, revision) = read(&*self.store, |view| {
-            let plugins = self.plugins.load(view)?;
-            if !self.guard.begin_load(view)? {
-                return Ok((None, plugins, view.revision()));
-            }
-            let mut builder = ConfigBuilder::new(
-                CompiledConfig {
-                    generation,
-                    model: Model::new(self.plugins.catalog().load().registry().descriptors().clone()),
-                    ..CompiledConfig::default()
-                },
-                self.plugin_registry_of(&plugins),
-            );
-            for schema in CONFIG_ENTITIES {
-                for row in scan_all(view, &Key::record(schema, &[]), SCAN_ROWS) {
-                    let (key, row) = row?;
-                    let id = key.as_record().and_then(|(_, id)| Uuid::from_slice(id).ok());
-                    let id = id.unwrap_or_default();
-                    if schema != "vaults" && may_need_a_read(&row.value) {
-                        with_secrets.push((schema, id, row));
-                    } else {
-                        self.apply_record(&mut builder, schema, id, Some(&row.value), row.modified);
-                    }
-                }
-            }
-            Ok::<_, ViewError>((Some(builder), plugins, view.revision()))
-        })?;
-        let Some(mut builder) = builder else {
-            self.lookup_cache.invalidate_all();
-            self.plugins.publish(&plugins);
-            return Ok(revision);
-        };
-        let reads = FirstReads::of_records(
-            builder.vaults(),
-            with_secrets.iter().map(|(.., row)| &row.value[..]),
-        );
-        Handle::current().block_on(reads.wait());
-        for (schema, id, row) in &with_secrets {
-            self.apply_record(&mut builder, schema, *id, Some(&row.value), row.modified);
-        }
-        self.lookup_cache.invalidate_all();
-        self.publish(builder, revision, &Written::new());
-        self.plugins.publish(&plugins);
-        self.guard.end_load();
-        self.announce(revision);
-        self.metrics.build.observe(started.elapsed());
-        Ok(revision)
     }
 
     /// Returns the router as it is now and as it would be after `changes`, without applying them.
