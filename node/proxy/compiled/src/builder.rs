@@ -56,6 +56,11 @@ impl ConfigBuilder {
         self.config.model = model;
     }
 
+    /// Returns whether the record is a certificate that was added without reading its keys.
+    pub fn defer(&mut self, typed: &Typed) -> bool {
+        matches!(typed, Typed::Certificate(record) if self.config.certificates.defer(record, self.plugin_registry.provider()))
+    }
+
     pub fn vaults(&self) -> &Vaults {
         &self.config.vaults
     }

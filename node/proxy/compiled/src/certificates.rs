@@ -9,7 +9,10 @@ use crate::{
 };
 use imbl::HashMap;
 use rustls::crypto::CryptoProvider;
-use std::{ops::Range, sync::Arc};
+use std::{
+    ops::Range,
+    sync::{Arc, LazyLock},
+};
 use troop_backends::{CertifiedKeys, certified_keys::certified_key};
 use troop_entities::CertificateRecord;
 use uuid::Uuid;
@@ -17,9 +20,37 @@ use uuid::Uuid;
 /// The SNI of the default certificate.
 const ANY: &str = "*";
 
+/// A start reads this many private keys, which takes a tenth of a second, before it defers the others.
+const READ_AT_START_MAX: usize = 1_000;
+
+type ReadKeys = Box<dyn FnOnce() -> Arc<CertifiedKeys> + Send>;
+
+#[derive(Clone)]
+enum Keys {
+    Read(Arc<CertifiedKeys>),
+    /// The keys are read at their first use, or by [`Certificates::read_deferred`].
+    Deferred(Arc<LazyLock<Arc<CertifiedKeys>, ReadKeys>>),
+}
+
+impl Keys {
+    fn get(&self) -> &Arc<CertifiedKeys> {
+        match self {
+            Keys::Read(keys) => keys,
+            Keys::Deferred(keys) => LazyLock::force(keys),
+        }
+    }
+
+    fn if_read(&self) -> Option<&Arc<CertifiedKeys>> {
+        match self {
+            Keys::Read(keys) => Some(keys),
+            Keys::Deferred(keys) => LazyLock::get(keys),
+        }
+    }
+}
+
 #[derive(Clone, Default)]
 pub struct Certificates {
-    keys: HashMap<Uuid, Arc<CertifiedKeys>>,
+    keys: HashMap<Uuid, Keys>,
     /// The id of the SNI entity and the id of its certificate, by server name.
     names: HashMap<Arc<str>, (Uuid, Uuid)>,
     /// The server name of each SNI entity, by its id.
@@ -49,12 +80,36 @@ impl Certificates {
             Ok(keys) => (keys, Ok(())),
             Err(reason) => (CertifiedKeys::UNUSABLE, Err(reason)),
         };
-        self.keys.insert(id, Arc::new(keys));
+        self.keys.insert(id, Keys::Read(Arc::new(keys)));
         result
     }
 
+    /// Adds a new certificate without reading its keys, if there are many certificates. Returns whether it did.
+    pub(crate) fn defer(&mut self, record: &Arc<CertificateRecord>, provider: &Arc<CryptoProvider>) -> bool {
+        if self.keys.len() < READ_AT_START_MAX || record.texts().any(is_reference) {
+            return false;
+        }
+        let (id, record, provider) = (record.id, Arc::clone(record), Arc::clone(provider));
+        let read: ReadKeys = Box::new(move || {
+            Arc::new(compile_keys(&record, &Vaults::default(), &provider).unwrap_or(CertifiedKeys::UNUSABLE))
+        });
+        self.keys
+            .insert(id, Keys::Deferred(Arc::new(LazyLock::new(read))));
+        true
+    }
+
+    /// Reads the deferred keys one by one, and yields for each certificate whether it is usable.
+    pub(crate) fn read_deferred(&self) -> impl Iterator<Item = bool> {
+        let deferred = self
+            .keys
+            .values()
+            .filter(|keys| matches!(keys, Keys::Deferred(_)));
+        deferred.map(|keys| keys.get().is_usable())
+    }
+
     pub fn put_unusable(&mut self, id: Uuid) {
-        self.keys.insert(id, Arc::new(CertifiedKeys::UNUSABLE));
+        self.keys
+            .insert(id, Keys::Read(Arc::new(CertifiedKeys::UNUSABLE)));
     }
 
     pub fn remove(&mut self, id: Uuid) {
@@ -82,14 +137,14 @@ impl Certificates {
     /// Returns each server name with the validity period of its certificate, in Unix seconds.
     pub fn validities(&self) -> impl Iterator<Item = (&str, Range<u64>)> {
         self.names.iter().filter_map(|(name, (_, certificate))| {
-            let certified_keys = self.keys.get(certificate)?;
+            let certified_keys = self.keys.get(certificate)?.if_read()?;
             Some((&**name, certified_keys.validity_s()?))
         })
     }
 
     /// Returns the keys of a certificate, or an unusable placeholder if there is no such certificate.
     pub fn certified_keys(&self, id: Uuid) -> Arc<CertifiedKeys> {
-        let found = self.keys.get(&id).cloned();
+        let found = self.keys.get(&id).map(Keys::get).cloned();
         found.unwrap_or_else(|| Arc::new(CertifiedKeys::UNUSABLE))
     }
 
@@ -119,7 +174,7 @@ impl Certificates {
 
     fn named(&self, name: &str) -> Option<&Arc<CertifiedKeys>> {
         let (_, certificate) = self.names.get(name)?;
-        self.keys.get(certificate)
+        self.keys.get(certificate).map(Keys::get)
     }
 }
 
@@ -186,6 +241,41 @@ mod tests {
             }
         }
         certificates
+    }
+
+    #[test]
+    fn a_deferred_key_is_read_at_its_first_use_and_a_damaged_one_is_found() {
+        let (mut certificates, provider) = (Certificates::default(), Arc::new(default_provider()));
+        let made = rcgen::generate_simple_self_signed(["x".to_owned()]).unwrap();
+        let record = |id, key| {
+            Arc::new(CertificateRecord {
+                id,
+                cert: made.cert.pem(),
+                key,
+                cert_alt: None,
+                key_alt: None,
+            })
+        };
+        let good = record(Uuid::max(), made.signing_key.serialize_pem());
+        assert!(!certificates.defer(&good, &provider));
+        (1..=READ_AT_START_MAX).for_each(|number| certificates.put_unusable(Uuid::from_u128(number as u128)));
+        assert!(certificates.defer(&good, &provider));
+        certificates.put_sni(SniRecord {
+            id: good.id,
+            name: "x".into(),
+            certificate: Reference { id: good.id },
+        });
+        assert_eq!(certificates.validities().count(), 0);
+        assert!(certificates.find(Some("x")).unwrap().is_usable());
+        assert_eq!(certificates.validities().count(), 1);
+        assert!(certificates.defer(&record(Uuid::nil(), "damaged".to_owned()), &provider));
+        assert_eq!(
+            certificates
+                .read_deferred()
+                .filter(|is_usable| !is_usable)
+                .count(),
+            1
+        );
     }
 
     #[track_caller]

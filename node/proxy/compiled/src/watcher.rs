@@ -26,6 +26,7 @@ use crate::{
 };
 use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use std::{
     cell::LazyCell,
     collections::{BTreeMap, VecDeque},
@@ -34,7 +35,7 @@ use std::{
     pin::pin,
     sync::{
         Arc, Mutex, OnceLock, PoisonError,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
@@ -119,6 +120,8 @@ pub struct ConfigWatcher {
     problems: Mutex<VecDeque<(RangeInclusive<Revision>, Vec<String>)>>,
     store: Arc<dyn Store>,
     guard: LoadGuard,
+    /// Whether the first load is over. Later loads read all private keys.
+    is_following: AtomicBool,
     health_checker: Arc<HealthChecker>,
     tasks: TaskSet,
 }
@@ -160,6 +163,7 @@ impl ConfigWatcher {
             problems: Mutex::default(),
             store,
             guard,
+            is_following: AtomicBool::new(false),
             health_checker,
             tasks,
         }
@@ -194,6 +198,8 @@ impl ConfigWatcher {
         let mut secrets = self.secrets().map(|secrets| secrets.changes());
         // Secrets may have changed between the initial load and this subscription.
         secrets.iter_mut().for_each(watch::Receiver::mark_changed);
+        self.is_following.store(true, Relaxed);
+        let mut unusable_keys = pin!(self.find_unusable_keys().fuse());
         loop {
             let generation = subscription.generation();
             let (upto, has_overlay) = (subscription.position(), self.config.load().pending().is_some());
@@ -203,6 +209,7 @@ impl ConfigWatcher {
                         Some(is_open.then(|| self.off_runtime_if_loading(|| subscription.read())).transpose())
                     }
                     () = self.guard.retry_due() => None,
+                    () = &mut unusable_keys => None,
                     () = tokio::time::sleep(REVIEW_INTERVAL), if has_overlay => {
                         Some(Ok(Some(EventPage { events: Vec::new(), upto })))
                     }

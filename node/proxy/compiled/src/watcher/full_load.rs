@@ -14,7 +14,7 @@ use std::{
     thread,
     time::Instant,
 };
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, sync::oneshot};
 use troop_entities::Typed;
 use troop_model::{Model, Subject};
 use troop_store::{Key, ReadView, Revision, Row, ViewError, read, scan_all};
@@ -64,6 +64,25 @@ impl ConfigWatcher {
         Ok(revision)
     }
 
+    /// Reads the private keys that the start has deferred. Returns only if one of them is unusable. A full load then
+    /// names that certificate and its problem.
+    pub(super) async fn find_unusable_keys(&self) {
+        let (certificates, (found, result)) =
+            (self.committed.load().certificates.clone(), oneshot::channel());
+        tokio::task::spawn_blocking(move || {
+            if certificates
+                .read_deferred()
+                .take_while(|_| !found.is_closed())
+                .any(|is_usable| !is_usable)
+            {
+                let _ = found.send(());
+            }
+        });
+        if result.await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
     /// Returns the records that are left, because they need the model or a secret, or cannot be read.
     fn build_in_parallel(
         &self,
@@ -78,6 +97,7 @@ impl ConfigWatcher {
             }
             model
         });
+        let is_start = !self.is_following.load(Relaxed);
         let (mut batch, mut rest) = (Batch::new(), Vec::new());
         for schema in CONFIG_ENTITIES {
             for row in scan_all(view, &Key::record(schema, &[]), BATCH_ROWS) {
@@ -93,7 +113,8 @@ impl ConfigWatcher {
                     rest.push(((schema, id), row));
                     continue;
                 };
-                if builder.put_or_note(schema, id, &typed).is_err() {
+                let is_deferred = is_start && builder.defer(&typed);
+                if !is_deferred && builder.put_or_note(schema, id, &typed).is_err() {
                     self.records_skipped.fetch_add(1, Relaxed);
                 }
                 batch.push(((schema, id), row, typed));
