@@ -86,6 +86,7 @@ mod load_balancing;
 mod loading_snapshots;
 mod log_level;
 mod log_records;
+mod long_lists;
 mod lost_and_copied_directories;
 mod lost_fields;
 mod lua;

@@ -43,12 +43,20 @@ pub(crate) fn beyond<'l>(kind: Entries, list: &'l [String], others: &[String]) -
         .map(String::as_str)
         .collect();
     if kind == Entries::Addresses && !rest.is_empty() {
-        let networks: Vec<Network> = others.iter().filter_map(|other| other.parse().ok()).collect();
-        rest.retain(|entry| {
-            !entry
-                .parse()
-                .is_ok_and(|one| networks.iter().any(|other| other.covers(one)))
-        });
+        let mut ranges: Vec<_> = others
+            .iter()
+            .filter_map(|other| other.parse().ok())
+            .map(Network::bounds)
+            .collect();
+        // Networks are nested or disjoint. Without the nested ones, only the nearest range can cover an entry.
+        ranges.sort_unstable_by_key(|(first, last)| (*first, std::cmp::Reverse(*last)));
+        ranges.dedup_by(|inner, outer| inner.1 <= outer.1);
+        let is_covered = |(first, last)| {
+            ranges[..ranges.partition_point(|range| range.0 <= first)]
+                .last()
+                .is_some_and(|range| last <= range.1)
+        };
+        rest.retain(|entry| !entry.parse().map(Network::bounds).is_ok_and(is_covered));
     }
     rest
 }

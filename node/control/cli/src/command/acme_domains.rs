@@ -1,5 +1,7 @@
 //! Maintains the domain lists of the `acme` plugin. All routes share one instance of that plugin.
 
+use std::collections::HashSet;
+
 use serde_json::{Value, json};
 
 use crate::args::Target;
@@ -45,6 +47,7 @@ impl Acme {
         // If the route was not created with `--https`, its domains may have been listed for a route that matches any
         // host.
         let is_published = route["protocols"] == json!(["https"]);
+        let mut used = Vec::new();
         for other in target
             .all("/routes")?
             .iter()
@@ -52,10 +55,12 @@ impl Acme {
         {
             let named = [names(&other["hosts"]), names(&other["snis"])].concat();
             let may_need_any = other["expression"].is_string() || (named.is_empty() && !is_published);
-            hosts.retain(|host| {
-                !may_need_any && !named.iter().any(|name| covers(name, host) || covers(host, name))
-            });
+            if may_need_any {
+                hosts.clear();
+            }
+            used.extend(named);
         }
+        let hosts: HashSet<String> = without_overlap(hosts, &used).into_iter().collect();
         let mut released = Vec::new();
         for field in ["domains", "local_domains"] {
             let listed = names(config.get(field).unwrap_or(&self.plugin()["config"][field]));
@@ -107,8 +112,25 @@ pub(super) fn names(list: &Value) -> Vec<String> {
         .collect()
 }
 
+/// Returns the hosts that neither cover one of `others` nor are covered by one.
+pub(super) fn without_overlap(mut hosts: Vec<String>, others: &[String]) -> Vec<String> {
+    let exact: HashSet<&str> = others.iter().map(|other| without_port(other)).collect();
+    let patterns = Vec::from_iter(others.iter().filter(|other| other.contains('*')));
+    hosts.retain(|host| {
+        let covers_one = host.contains('*') && others.iter().any(|other| covers(host, other));
+        !covers_one
+            && !exact.contains(without_port(host))
+            && !patterns.iter().any(|pattern| covers(pattern, host))
+    });
+    hosts
+}
+
+fn without_port(host: &str) -> &str {
+    host.split(':').next().unwrap_or(host)
+}
+
 pub(super) fn covers(pattern: &str, host: &str) -> bool {
-    let [pattern, host] = [pattern, host].map(|name| name.split(':').next().unwrap_or(name));
+    let [pattern, host] = [pattern, host].map(without_port);
     pattern.split_once('*').map_or(pattern == host, |(start, end)| {
         host.starts_with(start) && host.ends_with(end)
     })

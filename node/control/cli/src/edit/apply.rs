@@ -2,7 +2,7 @@
 //! the command removes elements. Asterisks in a place where `show` masks a secret stand for the stored secret. Errors
 //! never include a value, because it may be a secret.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use serde_json::{Value, json};
 use troop_schema::Registry;
@@ -137,9 +137,12 @@ impl<'a> Editing<'a> {
                     add(list(slot, edit)?, elements(place.field, value, edit)?)
                 }
                 (Operation::Remove, Kind::List(_)) => {
-                    for unwanted in elements(place.field, value, edit)? {
-                        remove(list(slot, edit)?, &unwanted, (shown, old), edit)?;
-                    }
+                    remove(
+                        list(slot, edit)?,
+                        &elements(place.field, value, edit)?,
+                        (shown, old),
+                        edit,
+                    )?;
                 }
                 (Operation::Remove, Kind::Map(_)) => remove_key(slot, &value, edit)?,
                 _ => return Err(refused(edit, "is not a list")),
@@ -238,7 +241,8 @@ impl<'a> Editing<'a> {
         for (steps, name) in &self.assigned {
             let lists = [self.stored, &self.edited.entity].map(|entity| at(entity, steps).as_array());
             let [Some(old), Some(new)] = lists else { continue };
-            let loses_values = old.iter().any(|element| !new.contains(element));
+            let [old, kept] = [old, new].map(HashSet::<&Value>::from_iter);
+            let loses_values = !old.is_subset(&kept);
             let Some(added) = new
                 .iter()
                 .position(|element| !old.contains(element))
@@ -296,29 +300,46 @@ fn elements(list: &FieldSchema, value: Value, edit: &Edit) -> Result<Vec<Value>,
 /// Appends the elements that the list does not contain yet. Numbers are always appended, because lists such as `limit`
 /// and `window_size` are paired by index.
 fn add(list: &mut Vec<Value>, elements: Vec<Value>) {
-    for element in elements {
-        if element.is_number() || !list.contains(&element) {
-            list.push(element);
-        }
-    }
+    let mut known: HashSet<Value> = list.iter().cloned().collect();
+    list.extend(
+        elements
+            .into_iter()
+            .filter(|element| element.is_number() || known.insert(element.clone())),
+    );
 }
 
-/// Removes the elements that match `unwanted` by setting them to null, so that the indexes of the other elements do not
+/// Removes the elements that match one of `unwanted` by setting them to null, so that the indexes of the other elements do not
 /// shift.
 fn remove(
     list: &mut [Value],
-    unwanted: &Value,
+    unwanted: &[Value],
     (shown, stored): (&Value, &Value),
     edit: &Edit,
 ) -> Result<(), CommandError> {
-    let mut is_found = false;
+    let (exact, parts): (HashSet<&Value>, HashSet<&Value>) =
+        unwanted.iter().partition(|one| !one.is_object());
+    let mut found = HashSet::<Value>::new();
     for (position, element) in list.iter_mut().enumerate() {
-        let is_shown_so = *element == stored[position] && is_part_of(unwanted, &shown[position]);
-        if is_shown_so || is_part_of(unwanted, element) {
-            (*element, is_found) = (Value::Null, true);
+        let mut matches = Vec::<Value>::new();
+        for form in [&*element]
+            .into_iter()
+            .chain((*element == stored[position]).then(|| &shown[position]))
+        {
+            matches.extend(
+                exact
+                    .get(form)
+                    .into_iter()
+                    .chain(parts.iter().filter(|part| is_part_of(part, form)))
+                    .copied()
+                    .cloned(),
+            );
+        }
+        if !matches.is_empty() {
+            found.extend(matches);
+            *element = Value::Null;
         }
     }
-    is_found
+    (found.len() == exact.len() + parts.len())
         .then_some(())
         .ok_or_else(|| refused(edit, "does not have the value to remove"))
 }
@@ -418,11 +439,21 @@ fn unmask(new: &mut Value, shown: &Value, stored: &Value) {
             }
         }
         Value::Array(elements) => {
+            let masked = shown
+                .as_array()
+                .filter(|_| shown != stored)
+                .map_or(&[][..], Vec::as_slice);
+            let first_positions: HashMap<&Value, usize> = masked
+                .iter()
+                .enumerate()
+                .rev()
+                .map(|(at, one)| (one, at))
+                .collect();
             for (position, element) in elements.iter_mut().enumerate() {
-                let others = shown
-                    .as_array()
-                    .filter(|_| shown != stored && shown[position] != *element);
-                let moved = others.and_then(|all| all.iter().position(|one| one == element));
+                let moved = first_positions
+                    .get(&*element)
+                    .copied()
+                    .filter(|_| shown[position] != *element);
                 let old = moved.unwrap_or(position);
                 unmask(element, &shown[old], &stored[old]);
             }

@@ -212,6 +212,8 @@ fn add_hidden_changes(
 }
 
 fn changed_lines(FieldChange { path, shown }: &FieldChange) -> Vec<String> {
+    /// Nobody can compare the order of longer lists by eye.
+    const REORDERED_MAX: usize = 30;
     let Some((old, new)) = shown else {
         return vec![format!("{path}: changed, not shown")];
     };
@@ -228,9 +230,14 @@ fn changed_lines(FieldChange { path, shown }: &FieldChange) -> Vec<String> {
         let only_here = side.iter().filter(|part| !other.contains(part));
         lines.extend(only_here.map(|part| format!("  {sign} {part}")));
     }
-    // No element was added or removed, so only their order or the number of duplicates differs. Show both values in
-    // full.
-    if lines.len() == 1 { inline } else { lines }
+    // No element was added or removed, so only their order or the number of duplicates differs.
+    match lines.len() {
+        1 if new.len() > REORDERED_MAX => {
+            vec![format!("{path}: the same {} values in another order", new.len())]
+        }
+        1 => inline,
+        _ => lines,
+    }
 }
 
 /// Splits a list into its elements, or a multi-line string into its lines. Returns `None` for any other value.

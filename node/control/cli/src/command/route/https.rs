@@ -1,6 +1,7 @@
 //! `troop route add --https`: makes the route redirect to the TLS listener, and adds its hosts to the `acme` plugin in
 //! the same batch. No CA is contacted before the user has accepted its terms. The command waits for the certificates.
 
+use std::collections::HashSet;
 use std::io::Write;
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -18,6 +19,7 @@ use crate::connect::AdminAddress;
 use crate::edit::{Edit, FieldSchema};
 use crate::error::CommandError;
 use crate::listeners::listeners;
+use crate::records::member;
 
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 /// A placeholder email address. The `acme` plugin requires an address, but the cluster's local CA does not use it.
@@ -227,7 +229,23 @@ fn published_ports(configuration: &Value, is_tls: bool) -> Vec<u64> {
 }
 
 pub(super) fn without_certificate(target: &Target, hosts: &[String]) -> Result<Vec<String>, CommandError> {
-    let (snis, mut names) = (target.all("/snis")?, Vec::new());
+    let (page, mut names) = (target.get("/snis?size=1000")?, Vec::new());
+    let first_snis: HashSet<&str> = page["data"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(|sni| sni["name"].as_str())
+        .collect();
+    // A cluster can have hundreds of pages of SNIs, so the names beyond the first page are looked up one by one.
+    let has_sni = |name: &str| match first_snis.contains(name) || page["offset"].is_null() {
+        true => Ok(first_snis.contains(name)),
+        false => match target.get(&member("/snis", name)) {
+            Err(CommandError::Refused {
+                status: 400 | 404, ..
+            }) => Ok(false),
+            found => found.map(|_| true),
+        },
+    };
     for host in hosts {
         let name = host.to_ascii_lowercase();
         if name.contains(':') || name.parse::<Ipv4Addr>().is_ok() {
@@ -240,11 +258,11 @@ pub(super) fn without_certificate(target: &Target, hosts: &[String]) -> Result<V
             name.split_once('.').map(|(_, rest)| format!("*.{rest}")),
             name.rsplit_once('.').map(|(rest, _)| format!("{rest}.*")),
         ];
-        let has_sni = |name: &str| snis.iter().any(|sni| sni["name"] == name);
-        if covering.iter().flatten().any(|name| has_sni(name)) {
+        let found: Result<Vec<bool>, _> = covering.iter().flatten().map(|name| has_sni(name)).collect();
+        if found?.contains(&true) {
             continue;
         }
-        if has_sni("*") {
+        if has_sni("*")? {
             return Err(refused(&format!(
                 "the certificate of the SNI * would hide a new one for {host}: remove that SNI, or add one for the host"
             )));
@@ -289,8 +307,8 @@ pub(super) fn changes(
     for (field, added) in [("local_domains", &local), ("domains", &public)] {
         if !added.is_empty() {
             let mut all = texts(&old[field]);
-            all.retain(|name| !added.contains(name));
-            all.extend(added.iter().copied());
+            let mut listed: HashSet<&str> = all.iter().copied().collect();
+            all.extend(added.iter().copied().filter(|name| listed.insert(name)));
             new[field] = json!(all);
         }
     }

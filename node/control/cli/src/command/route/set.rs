@@ -1,13 +1,15 @@
 //! `troop route set`. If the `acme` plugin lists a host of the route, a change to the route's `hosts` also updates the
 //! plugin's domains, in the same batch.
 
+use std::collections::HashSet;
+
 use serde_json::{Value, json};
 use troop_stdx::escaped;
 
 use super::https;
 use crate::args::{HttpsArgs, Target};
 use crate::batch::Batch;
-use crate::command::acme_domains::{Acme, covers, names};
+use crate::command::acme_domains::{Acme, names, without_overlap};
 use crate::command::change::Changer;
 use crate::command::fields::Fields;
 use crate::command::schemas;
@@ -56,18 +58,15 @@ fn follow_hosts(
     }
     let acme = Acme::read(target)?;
     let plugin = acme.plugin();
-    let listed = ["domains", "local_domains"]
-        .map(|field| names(&plugin["config"][field]))
-        .concat();
+    let listed: HashSet<String> = ["domains", "local_domains"]
+        .iter()
+        .flat_map(|field| names(&plugin["config"][field]))
+        .collect();
     if plugin["enabled"] == false || !before.iter().any(|host| listed.contains(host)) {
         return Ok(Vec::new());
     }
-    let (mut unused, still_used) = (before.clone(), [hosts.clone(), names(&new["snis"])].concat());
-    unused.retain(|host| {
-        !still_used
-            .iter()
-            .any(|name| covers(name, host) || covers(host, name))
-    });
+    let unused = without_overlap(before.clone(), &[hosts.clone(), names(&new["snis"])].concat());
+    let before: HashSet<String> = before.into_iter().collect();
     hosts.retain(|host| !before.contains(host) && !listed.contains(host));
     let added = https::without_certificate(target, &hosts)?;
     let mut config = https::changes(&HttpsArgs::default(), plugin, &added, true)?;
