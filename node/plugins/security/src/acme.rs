@@ -16,6 +16,7 @@ mod instance;
 mod known;
 mod local_ca;
 mod on_demand;
+mod order_polling;
 mod renewal;
 mod storage;
 mod worker;

@@ -6,13 +6,13 @@ use super::{
     dns::{provider::DnsProvider, published::Publisher},
     instance::{Instance, KeyType},
     known::Message,
+    order_polling,
     storage::{PLUGIN, Storage, StoredCertificate, account_key, lock_key},
 };
 use base64::Engine as _;
 use instant_acme::{
     Account, AccountBuilder, AccountCredentials, AuthorizationStatus, CertificateIdentifier, ChallengeHandle,
     ChallengeType, Error, ExternalAccountKey, Identifier, NewAccount, NewOrder, Order, OrderStatus,
-    RetryPolicy,
 };
 use rcgen::{
     CertificateParams, DistinguishedName, KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256, RsaKeySize,
@@ -41,9 +41,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// How long an order waits for its challenge to reach the other nodes through the Raft log, because the CA may contact
 /// any node.
 const CHALLENGE_PROPAGATION_TIME: Duration = Duration::from_millis(500);
-/// The polling policy for an order. The timeout is long, because the CA validates a name from several locations in
-/// turn.
-const RETRIES: RetryPolicy = RetryPolicy::new().timeout(Duration::from_secs(90));
 /// How long the creation of an account may take. It needs three calls to the CA.
 const ACCOUNT_TIME: Duration = Duration::from_secs(100);
 /// How often an order polls the store for the account that another order is creating.
@@ -254,7 +251,7 @@ impl Attempt<'_> {
         let mut order = self.new_order(account).await?;
         let status = match self.pending_dns_challenge(&mut order).await? {
             // The CA still has a valid authorization from an earlier order.
-            None => order.poll_ready(&RETRIES).await?,
+            None => order_polling::validation(&mut order, self.connection).await?,
             Some((token, authorization)) => {
                 let publisher = Publisher {
                     storage: &Storage(self.records),
@@ -306,8 +303,7 @@ impl Attempt<'_> {
                 result => result?,
             }
         }
-        self.wait_for_retry_after().await;
-        Ok(order.poll_ready(&RETRIES).await?)
+        Ok(order_polling::validation(order, self.connection).await?)
     }
 
     /// Creates an order. A renewal names the certificate that it replaces, because that may exempt it from the CA's
@@ -339,8 +335,7 @@ impl Attempt<'_> {
             self.records,
         )
         .await?;
-        self.wait_for_retry_after().await;
-        Ok(order.poll_ready(&RETRIES).await?)
+        Ok(order_polling::validation(order, self.connection).await?)
     }
 
     async fn finish(&self, account: &Account, mut order: Order) -> Result<StoredCertificate, OrderError> {
@@ -350,8 +345,7 @@ impl Attempt<'_> {
         let request = parameters.serialize_request(&key)?;
         self.has_finalized.store(true, Relaxed);
         order.finalize_csr(request.der()).await?;
-        self.wait_for_retry_after().await;
-        let certificate = order.poll_certificate(&RETRIES).await?;
+        let certificate = order_polling::certificate(&mut order, self.connection).await?;
         Ok(StoredCertificate {
             certificate: self.preferred(account, certificate).await,
             key: key.serialize_pem(),
@@ -387,14 +381,6 @@ impl Attempt<'_> {
             "the authority has no chain to the preferred root"
         );
         usual
-    }
-
-    /// Waits for the `Retry-After` of the CA's last response. The library honors that header only from its second poll
-    /// of an order onwards.
-    async fn wait_for_retry_after(&self) {
-        if let Some(pause) = self.connection.last().retry_after {
-            sleep(pause.min(SHORT_PAUSE)).await;
-        }
     }
 }
 

@@ -38,6 +38,11 @@ pub(super) struct LastResponse {
 }
 
 impl LastResponse {
+    /// Whether the CA did not answer, or failed by its own fault.
+    pub fn is_outage(&self) -> bool {
+        self.status == 0 || self.status >= 500
+    }
+
     /// Whether the CA is rate-limiting or unavailable, as opposed to rejecting this particular request.
     pub fn is_busy(&self) -> bool {
         matches!(self.status, 429 | 503) || (self.status >= 400 && self.retry_after.is_some())

@@ -8,7 +8,7 @@ mod httpreq;
 mod lookup;
 mod name_server;
 mod placement;
-mod propagation;
+pub(super) mod propagation;
 pub(super) mod provider;
 pub(super) mod published;
 mod rfc2136;

@@ -21,7 +21,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(4);
 const CACHE_WAIT_MAX: Duration = Duration::from_secs(3_600);
 
 /// Exponentially growing delays between polls, up to a deadline.
-pub(super) struct Polling {
+pub(crate) struct Polling {
     until: Instant,
     pause: Duration,
 }
