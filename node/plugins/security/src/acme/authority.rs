@@ -7,7 +7,7 @@ use super::{
     instance::{Instance, KeyType},
     known::Message,
     order_polling,
-    storage::{PLUGIN, Storage, StoredCertificate, account_key, lock_key},
+    storage::{PLUGIN, Storage, StoredCertificate, UnfinishedOrder, account_key, lock_key, order_key},
 };
 use base64::Engine as _;
 use instant_acme::{
@@ -18,7 +18,7 @@ use rcgen::{
     CertificateParams, DistinguishedName, KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256, RsaKeySize,
 };
 use rustls_pki_types::{CertificateDer, pem::PemObject as _};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Duration,
@@ -41,6 +41,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// How long an order waits for its challenge to reach the other nodes through the Raft log, because the CA may contact
 /// any node.
 const CHALLENGE_PROPAGATION_TIME: Duration = Duration::from_millis(500);
+/// How long later attempts continue an order instead of placing a new one. A CA may have lost an order that takes longer.
+const UNFINISHED_TTL: Duration = Duration::from_secs(2 * 24 * 3_600);
 /// How long the creation of an account may take. It needs three calls to the CA.
 const ACCOUNT_TIME: Duration = Duration::from_secs(100);
 /// How often an order polls the store for the account that another order is creating.
@@ -198,6 +200,9 @@ impl Attempt<'_> {
 
     async fn certificate(&self, account: &Account) -> Result<StoredCertificate, OrderError> {
         let name = self.name;
+        if let Some((order, key)) = self.unfinished(account).await? {
+            return self.sign(account, order, key).await;
+        }
         let mut reasons = Vec::new();
         // dns-01 is used only for configured names, because names that are ordered on demand are usually in other
         // people's zones.
@@ -338,13 +343,80 @@ impl Attempt<'_> {
         Ok(order_polling::validation(order, self.connection).await?)
     }
 
-    async fn finish(&self, account: &Account, mut order: Order) -> Result<StoredCertificate, OrderError> {
+    /// Returns the order that an earlier attempt has left after the name was proven, if the CA can still complete it.
+    async fn unfinished(&self, account: &Account) -> Result<Option<(Order, KeyPair)>, OrderError> {
+        let (storage, key) = (
+            Storage(self.records),
+            order_key(self.name, &self.instance.directory),
+        );
+        let Some(UnfinishedOrder { url, key_pair }) = storage.get(&key).await? else {
+            return Ok(None);
+        };
+        match account
+            .order(url)
+            .await
+            .map(|mut order| (order.state().status, order))
+        {
+            Ok((OrderStatus::Ready | OrderStatus::Processing | OrderStatus::Valid, order)) => {
+                Ok(Some((order, KeyPair::from_pem(&key_pair)?)))
+            }
+            Err(error) if self.is_temporary() => Err(error.into()),
+            _ => Ok(storage.remove(&key).await.map(|()| None)?),
+        }
+    }
+
+    /// Returns whether the last call may succeed when it is repeated.
+    fn is_temporary(&self) -> bool {
+        let last = self.connection.last();
+        last.is_outage() || last.is_busy()
+    }
+
+    /// Stores the order with its key before the CA signs, because CAs sign only a few certificates for a name each week.
+    async fn finish(&self, account: &Account, order: Order) -> Result<StoredCertificate, OrderError> {
         let key = new_key(self.instance.key_type).await?;
+        let unfinished = json!(UnfinishedOrder {
+            url: order.url().to_owned(),
+            key_pair: key.serialize_pem()
+        });
+        Storage(self.records)
+            .replace_for(
+                &order_key(self.name, &self.instance.directory),
+                &unfinished,
+                Some(UNFINISHED_TTL),
+            )
+            .await?;
+        self.sign(account, order, key).await
+    }
+
+    /// Completes an order, and forgets it if the CA refuses that for good.
+    async fn sign(
+        &self,
+        account: &Account,
+        order: Order,
+        key: KeyPair,
+    ) -> Result<StoredCertificate, OrderError> {
+        let signed = self.finalize_and_fetch(account, order, key).await;
+        if signed.is_err() && self.connection.last().status >= 400 && !self.is_temporary() {
+            Storage(self.records)
+                .remove(&order_key(self.name, &self.instance.directory))
+                .await?;
+        }
+        signed
+    }
+
+    async fn finalize_and_fetch(
+        &self,
+        account: &Account,
+        mut order: Order,
+        key: KeyPair,
+    ) -> Result<StoredCertificate, OrderError> {
         let mut parameters = CertificateParams::new([self.name.to_owned()])?;
         parameters.distinguished_name = DistinguishedName::new();
         let request = parameters.serialize_request(&key)?;
         self.has_finalized.store(true, Relaxed);
-        order.finalize_csr(request.der()).await?;
+        if order.state().status == OrderStatus::Ready {
+            order.finalize_csr(request.der()).await?;
+        }
         let certificate = order_polling::certificate(&mut order, self.connection).await?;
         Ok(StoredCertificate {
             certificate: self.preferred(account, certificate).await,

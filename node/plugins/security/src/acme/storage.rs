@@ -27,6 +27,13 @@ pub(super) struct StoredCertificate {
     pub directory: Option<String>,
 }
 
+/// An order whose name is proven, with the private key of its certificate in PEM.
+#[derive(Serialize, Deserialize)]
+pub(super) struct UnfinishedOrder {
+    pub url: String,
+    pub key_pair: String,
+}
+
 pub(crate) struct Storage<'a>(pub &'a dyn Records);
 
 impl Storage<'_> {
@@ -123,6 +130,10 @@ impl Storage<'_> {
 
 pub(super) fn certificate_key(name: &str) -> String {
     format!("troop:certificate:{name}")
+}
+
+pub(super) fn order_key(name: &str, directory: &str) -> String {
+    format!("troop:order:{name}:{directory}")
 }
 
 /// The key of the list of all names that have a certificate.

@@ -146,6 +146,39 @@ async fn one_node_orders_a_certificate_and_all_use_it() {
 }
 
 #[tokio::test]
+async fn an_order_goes_on_from_the_step_that_failed() {
+    for (path, asks_for_a_pause, count, needs_next_try) in [
+        ("/certificate", false, 2, false),
+        ("/certificate", true, 2, false),
+        ("/certificate", true, 3, true),
+        ("/finalize", false, 1, true),
+    ] {
+        let cluster = Cluster::start(1);
+        let authority = TestAuthority::start(&cluster.nodes, "http-01").await;
+        authority.lose_responses(vec![(path, asks_for_a_pause); count]);
+        let _handlers = cluster.configure(&authority, json!(["a.test"]));
+        if needs_next_try {
+            cluster
+                .wait_for_record(&storage::failures_key("a.test", &authority.directory()), true)
+                .await;
+            storage::Storage(&cluster)
+                .remove("troop:lock:a.test")
+                .await
+                .unwrap();
+            cluster.nodes[0].known.enqueue(known::Command::Get(
+                "a.test".to_owned(),
+                known::Requester::Operator,
+            ));
+        }
+        cluster.wait_for("a.test").await;
+        assert_eq!(authority.orders(), 1, "{count} of {path}");
+        cluster
+            .wait_for_record(&storage::order_key("a.test", &authority.directory()), false)
+            .await;
+    }
+}
+
+#[tokio::test]
 async fn without_port_80_the_name_is_proven_by_tls() {
     let cluster = Cluster::start(1);
     let authority = TestAuthority::start(&cluster.nodes, "tls-alpn-01").await;

@@ -13,7 +13,7 @@ use super::{
     },
     local_ca,
     on_demand::{OnDemand, Slot},
-    storage::{NAMES_KEY, PLUGIN, Storage, StoredCertificate, certificate_key, pause_key},
+    storage::{NAMES_KEY, PLUGIN, Storage, StoredCertificate, certificate_key, order_key, pause_key},
 };
 use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use serde_json::{Value, json};
@@ -454,6 +454,7 @@ impl Worker {
         storage
             .replace(&certificate_key(name), &json!(certificate))
             .await?;
+        storage.remove(&order_key(name, &instance.directory)).await?;
         self.update_name_list().await?;
         tracing::info!(name, "a new certificate is in use");
         let message = serde_json::to_vec(&Message::Certificate(name.to_owned()));

@@ -24,6 +24,8 @@ pub(super) struct TestAuthority {
 struct Accounts {
     made: usize,
     are_known: bool,
+    /// The responses that are replaced with a 503 after the CA has acted, as the path and whether it has `Retry-After`.
+    lost_responses: Vec<(&'static str, bool)>,
 }
 
 struct Order {
@@ -57,7 +59,7 @@ impl TestAuthority {
             orders: Arc::clone(&orders),
         };
         TestAuthority {
-            server: HttpServer::start(move |request| authority.respond(request)),
+            server: HttpServer::start(move |request| authority.respond_or_fail(request)),
             accounts,
             orders,
         }
@@ -69,6 +71,10 @@ impl TestAuthority {
 
     pub fn orders(&self) -> usize {
         self.orders.lock().expect("orders").len()
+    }
+
+    pub fn lose_responses(&self, responses: Vec<(&'static str, bool)>) {
+        self.accounts.lock().expect("accounts").lost_responses = responses;
     }
 
     /// How many accounts were made.
@@ -83,6 +89,18 @@ impl TestAuthority {
 }
 
 impl Authority {
+    fn respond_or_fail(&self, request: &Received) -> Response<Bytes> {
+        let mut answer = self.respond(request);
+        let lost = &mut self.accounts.lock().expect("accounts").lost_responses;
+        if let Some((_, asks_for_a_pause)) = lost.pop_if(|(path, _)| request.target.starts_with(*path)) {
+            answer = response(503, problem("serverInternal", "try again").to_string());
+            answer
+                .headers_mut()
+                .extend(asks_for_a_pause.then(|| (http::header::RETRY_AFTER, HeaderValue::from(0))));
+        }
+        answer
+    }
+
     fn respond(&self, request: &Received) -> Response<Bytes> {
         let base = format!("http://{}", request.header("host").expect("a host"));
         let payload = if request.body.is_empty() {
