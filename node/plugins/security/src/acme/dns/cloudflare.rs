@@ -44,9 +44,53 @@ impl Cloudflare {
             "ttl": TTL_S, "comment": "ACME challenge of troop",
         });
         let path = format!("/zones/{}/dns_records", self.zone_of(record).await?);
-        self.call("add the record", ("POST", &path), body.to_string())
-            .await
-            .map(drop)
+        let added = self
+            .call("add the record", ("POST", &path), body.to_string())
+            .await?;
+        if self.zone_id.is_some() {
+            self.refuse_other_zone(record, &path, added).await?;
+        }
+        Ok(())
+    }
+
+    /// Fails, and removes the record again, if its name is not in the zone. Cloudflare then appends the name of the zone.
+    /// That name cannot be read beforehand, because `zone_id` exists for tokens that may not read zones.
+    async fn refuse_other_zone(&self, record: &TxtRecord, path: &str, added: Value) -> Result<(), DnsError> {
+        let records = match added {
+            // An attempt whose response was lost has added the record.
+            Value::Null => {
+                let listed = self
+                    .list(
+                        "list the records",
+                        &format!("{path}?type=TXT&name.startswith={}", record.fqdn),
+                    )
+                    .await;
+                listed.map_err(|error| DnsError::Failed(error.to_string()))?
+            }
+            added => vec![added],
+        };
+        for found in records.iter().filter(|found| {
+            found["content"]
+                .as_str()
+                .is_some_and(|text| text.trim_matches('"') == record.value)
+        }) {
+            if let Some(zone) = found["name"]
+                .as_str()
+                .and_then(|name| name.strip_prefix(&record.fqdn.to_ascii_lowercase()))
+            {
+                self.call(
+                    "remove the record",
+                    ("DELETE", &format!("{path}/{}", id_of(found)?)),
+                    String::new(),
+                )
+                .await?;
+                return Err(DnsError::Refused(format!(
+                    "dns_01.zone_id is the zone {zone}, which does not have {}; remove zone_id, and give the token the permission Zone:Read",
+                    record.fqdn
+                )));
+            }
+        }
+        Ok(())
     }
 
     pub async fn remove(&self, record: &TxtRecord) -> Result<(), DnsError> {
@@ -148,4 +192,53 @@ fn id_of(item: &Value) -> Result<&str, DnsError> {
         .as_str()
         .filter(|id| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_alphanumeric()));
     id.ok_or_else(|| DnsError::Refused("Cloudflare sends an item without an id".to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::{Arc, Mutex};
+    use troop_test_kit::http_server::{HttpServer, response};
+
+    #[tokio::test]
+    async fn a_name_outside_the_configured_zone_is_refused_and_leaves_no_record() {
+        for (name, exists, is_refused) in [
+            ("c.a.test", false, false),
+            ("c.a.test.b.test", false, true),
+            ("c.a.test.b.test", true, true),
+        ] {
+            let deleted = Arc::new(Mutex::new(Vec::new()));
+            let (noted, stored) = (
+                Arc::clone(&deleted),
+                json!({"id": "r1", "name": name, "content": "\"v\""}),
+            );
+            let server = HttpServer::start(move |request| match request.method.as_str() {
+                "POST" if exists => response(400, json!({"errors": [{"code": 81_058}]}).to_string()),
+                "POST" => response(200, json!({"success": true, "result": stored}).to_string()),
+                "GET" => response(200, json!({"success": true, "result": [stored]}).to_string()),
+                _ => {
+                    noted.lock().unwrap().push(request.target.clone());
+                    response(200, "{}".to_owned())
+                }
+            });
+            let cloudflare = Cloudflare::new(
+                "token",
+                Some("z".to_owned()),
+                Some(&format!("http://{}", server.address())),
+            )
+            .unwrap();
+            let record = json!({"domain": "a.test", "fqdn": "c.a.test.", "value": "v", "token": "", "authorization": ""});
+            let added = cloudflare.add(&serde_json::from_value(record).unwrap()).await;
+            assert_eq!(
+                added
+                    .err()
+                    .map(|error| error.to_string().contains("is the zone b.test")),
+                is_refused.then_some(true)
+            );
+            assert_eq!(
+                *deleted.lock().unwrap(),
+                Vec::from_iter(is_refused.then_some("/zones/z/dns_records/r1"))
+            );
+        }
+    }
 }
