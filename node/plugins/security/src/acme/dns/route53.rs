@@ -22,9 +22,14 @@ use troop_plugins_shared::aws::{
 
 const VERSION: &str = "2013-04-01";
 /// The Route 53 endpoints of the special AWS partitions, as the region prefix, the API host and the signing region.
-const PARTITIONS: [(&str, &str, &str); 2] = [
+const PARTITIONS: [(&str, &str, &str); 7] = [
     ("cn-", "route53.amazonaws.com.cn", "cn-northwest-1"),
     ("us-gov-", "route53.us-gov.amazonaws.com", "us-gov-west-1"),
+    ("us-iso-", "route53.c2s.ic.gov", "us-iso-east-1"),
+    ("us-isob-", "route53.sc2s.sgov.gov", "us-isob-east-1"),
+    ("us-isof-", "route53.csp.hci.ic.gov", "us-isof-south-1"),
+    ("eu-isoe-", "route53.cloud.adc-e.uk", "eu-isoe-west-1"),
+    ("eusc-", "route53.amazonaws.eu", "eusc-de-east-1"),
 ];
 const USUAL_PARTITION: (&str, &str, &str) = ("", "route53.amazonaws.com", "us-east-1");
 /// The maximum number of pages that are read to find the zones with one name. Those zones are adjacent in the list, and
@@ -64,15 +69,7 @@ impl Route53 {
     ) -> Result<Self, String> {
         let environment = Environment::of_process();
         let node_region = environment.region();
-        let is_node_partition = |(start, ..): &(&str, &str, &str)| {
-            node_region
-                .as_ref()
-                .is_some_and(|node_region_name| node_region_name.starts_with(start))
-        };
-        let (_, host, region) = PARTITIONS
-            .into_iter()
-            .find(is_node_partition)
-            .unwrap_or(USUAL_PARTITION);
+        let (host, region) = endpoint_for(node_region.as_deref().unwrap_or_default());
         let endpoint = access.endpoint.or_else(|| environment.endpoint("route_53"));
         let endpoint = endpoint.unwrap_or_else(|| format!("https://{host}"));
         let role = access.role_arn.map(|arn| Role {
@@ -298,4 +295,33 @@ fn is_throttling(response: &Response<Bytes>) -> bool {
             error_code(&text),
             "Throttling" | "ThrottlingException" | "PriorRequestNotComplete"
         )
+}
+
+/// Returns the API host and the signing region for a node in `region`.
+fn endpoint_for(region: &str) -> (&'static str, &'static str) {
+    let (_, host, signed_for) = PARTITIONS
+        .into_iter()
+        .find(|(start, ..)| region.starts_with(start))
+        .unwrap_or(USUAL_PARTITION);
+    (host, signed_for)
+}
+
+#[cfg(test)]
+mod tests {
+    /// The expected values are from requests of botocore.
+    #[test]
+    fn each_partition_has_its_own_endpoint_and_signing_region() {
+        for (region, host, signed_for) in [
+            ("af-south-1", "route53.amazonaws.com", "us-east-1"),
+            ("cn-north-1", "route53.amazonaws.com.cn", "cn-northwest-1"),
+            ("us-gov-east-1", "route53.us-gov.amazonaws.com", "us-gov-west-1"),
+            ("us-iso-east-1", "route53.c2s.ic.gov", "us-iso-east-1"),
+            ("us-isob-east-1", "route53.sc2s.sgov.gov", "us-isob-east-1"),
+            ("eu-isoe-west-1", "route53.cloud.adc-e.uk", "eu-isoe-west-1"),
+            ("us-isof-east-1", "route53.csp.hci.ic.gov", "us-isof-south-1"),
+            ("eusc-de-east-1", "route53.amazonaws.eu", "eusc-de-east-1"),
+        ] {
+            assert_eq!(super::endpoint_for(region), (host, signed_for));
+        }
+    }
 }
