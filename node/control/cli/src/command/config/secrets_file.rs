@@ -38,7 +38,7 @@ pub(super) fn read(path: &Path) -> Result<SecretsFile, CommandError> {
 }
 
 fn parse(text: &str) -> Result<SecretsFile, String> {
-    let text = text.trim_start_matches('\u{feff}');
+    let text = &*troop_text::clean(text, troop_text::Syntax::Yaml).map_err(|error| error.to_string())?;
     // The text counts as plain YAML only if no key contains `=`, because YAML would parse an assignment that contains a
     // colon as a mapping. YAML is tried first, because a line inside a quoted YAML value may look like an assignment.
     let is_yaml = |value: &Value| {
@@ -123,7 +123,6 @@ fn assigned_value(text: &str) -> Option<(String, &str)> {
     loop {
         match signs.next()? {
             sign if sign == quote => break,
-            '\r' => {}
             '\\' if quote == '"' => match signs.next()? {
                 'n' => value.push('\n'),
                 sign @ ('"' | '\\' | '$') => value.push(sign),
@@ -151,6 +150,9 @@ mod tests {
     fn an_assignment_gives_its_value_unchanged() {
         for (text, expected) in [
             ("DECK_A=010", "010"),
+            ("DECK_A=a\rDECK_B=b\r", "a"),
+            ("# c\rDECK_A='a\rb'\r", "a\nb"),
+            ("DECK_B=b\n\u{feff}DECK_A=a\u{1a}", "a"),
             ("\u{feff}# a=b\r\nexport DECK_A=a=b:#c\r\n", "a=b:#c"),
             ("DECK_A=a: b\n", "a: b"),
             ("DECK_B: b\nDECK_A=$a\\n\nOTHER=\n", "$a\\n"),
