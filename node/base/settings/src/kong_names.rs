@@ -1,7 +1,7 @@
 //! The names of Kong settings that troop does not have, including those of Kong 2 and of Kong Enterprise.
 //!
 //! They are common in a `kong.conf` and in the environment of a Kong container, so they are tolerated. Any other
-//! unknown name in the settings file is an error.
+//! unknown name in troop's own settings file is an error.
 
 /// Name prefixes that identify Kong settings. `nginx_` covers all injected nginx directives.
 const PREFIXES: [&str; 29] = [

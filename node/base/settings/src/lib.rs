@@ -55,6 +55,7 @@ mod tls;
 mod tracing;
 mod trusted_certificates;
 mod trusted_ips;
+mod unknown_names;
 mod value;
 mod value_files;
 mod vaults;

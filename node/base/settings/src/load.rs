@@ -20,6 +20,7 @@ use crate::log_format;
 use crate::names::{self, Variable};
 use crate::sources::{Sources, trimmed};
 use crate::table::{Setting, Settings, table};
+use crate::unknown_names::is_harmless;
 use crate::value::{Value as _, is_unset};
 use crate::value_files::variables;
 use crate::vaults::Vaults;
@@ -134,7 +135,8 @@ impl Layers {
                 continue;
             }
             let Some(index) = names::in_file(&line.name) else {
-                if is_kong_setting(&line.name) {
+                let is_kongs = sources.is_kong_conf || line.origin.is_kongs();
+                if is_kong_setting(&line.name) || (is_kongs && is_harmless(&line.name, &line.value)) {
                     self.kong.insert(line.name, &line.value, line.origin);
                     continue;
                 }

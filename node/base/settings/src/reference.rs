@@ -37,8 +37,9 @@ Giving a setting an empty value, or the value `NONE`, selects its default. For s
 The settings file may be a `kong.conf`. The node ignores the Kong settings that troop lacks, and lists them in one warning. However, it
 refuses to start if one of the ignored settings [may affect security](../kong/settings.md#directives-of-nginx).
 
-An unknown name in the settings file is an error, and so is a `TROOP_*` variable that looks like a misspelled setting. Other unknown
-variables are ignored with a warning. `troop settings` prints the value of every setting and where that value comes from.
+An unknown name in troop's own settings file is an error. In a `kong.conf` it is an error only if it looks like a misspelled setting
+or a security setting. A `TROOP_*` variable that looks like a misspelled setting is an error too. Other unknown
+names and variables are ignored with a warning. `troop settings` prints the value of every setting and where that value comes from.
 
 After you change a setting, restart the node, unless this page marks the setting as [reloaded](../operate/restart.md#reload-settings).
 ";

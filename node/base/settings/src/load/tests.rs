@@ -285,3 +285,33 @@ fn a_file_that_the_data_directory_lacks_is_found_in_the_working_directory() {
     assert_eq!(settings.ssl_cert, [file(std::path::absolute("l.crt").unwrap())]);
     assert_eq!(settings.ssl_cert_key, [file("l.key".into())]);
 }
+
+#[test]
+fn an_unknown_name_in_a_kong_conf_stops_the_node_only_if_it_may_matter() {
+    let starts = |path, text| {
+        let file = Some(ConfFile { path, text });
+        load(&Sources {
+            file,
+            is_kong_conf: path == "kong.conf",
+            ..Sources::default()
+        })
+        .is_ok()
+    };
+    for text in [
+        "ssl = off",
+        "admin_ssl = off",
+        "serf_path = /bin/serf",
+        "team = shop",
+    ] {
+        assert!(starts("kong.conf", text), "{text}");
+    }
+    for text in [
+        "admin_lisen = off",
+        "trusted_ip = 10.0.0.1",
+        "log_levl = warn",
+        "require_client_cert = on",
+    ] {
+        assert!(!starts("kong.conf", text), "{text}");
+    }
+    assert!(!starts("troop.conf", "team = shop"));
+}
