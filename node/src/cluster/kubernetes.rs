@@ -46,10 +46,13 @@ pub fn start(
         return Ok(None);
     }
     let options = options(settings);
-    let (api, namespaces) = (
+    let (api, mut namespaces) = (
         Api::new(&options).context("kubernetes")?,
         options.namespaces.clone(),
     );
+    if !namespaces.is_empty() {
+        namespaces.extend(settings.kubernetes_own_namespace.clone());
+    }
     let webhook_certificate = Arc::new(Certificate::default());
     if let Some(name) = &settings.kubernetes_webhook {
         let address = settings.kubernetes_webhook_listen;

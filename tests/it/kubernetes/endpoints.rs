@@ -298,3 +298,51 @@ fn wait_for_share(node: &Node, origin: &Origin, expected: usize) {
         (seen == (20, expected)).then_some(()).ok_or(format!("{seen:?}"))
     });
 }
+
+#[test]
+#[ignore = "needs Kubernetes"]
+fn a_node_finds_its_zone_in_its_own_namespace_although_the_controller_omits_that() {
+    const OWN_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 245, 0, 78);
+    let settings = [
+        ("kubernetes_namespaces", "shop"),
+        ("kubernetes_own_namespace", "gateway"),
+    ];
+    with_troop(1, &settings, |kubernetes, cluster| {
+        let mut ip = Command::new("ip");
+        ip.args(["address", "replace", &format!("{OWN_ADDRESS}/32"), "dev", "lo"]);
+        program::finish(ip).expecting(0);
+        assert_eq!(cluster.node_mut(1).stop(), Some(0));
+        cluster.start_stopped();
+        let [near, far] = ["near", "far"].map(Origin::on_all_addresses);
+        let place = |slice, address: Ipv4Addr, zone| {
+            kubernetes.patch(
+                "EndpointSlice",
+                slice,
+                &json!({"endpoints": [{"addresses": [address], "zone": zone}]}),
+            );
+        };
+        // An address that the machine gets after the node's start is not the node's own.
+        let mut ip = Command::new("ip");
+        ip.args(["address", "replace", "10.245.0.79/32", "dev", "lo"]);
+        program::finish(ip).expecting(0);
+        kubernetes.expose("shop/web", &[near.address(), far.address()]);
+        place("shop/web-0", Ipv4Addr::new(10, 245, 0, 79), "a");
+        place("shop/web-1", Ipv4Addr::new(10, 245, 0, 79), "b");
+        kubernetes.patch(
+            "Service",
+            "shop/web",
+            &json!({"spec": {"trafficDistribution": "PreferClose"}}),
+        );
+        let node = cluster.node(1);
+        publish(node);
+        assert!(
+            wait_named(node, "zone_missing", Some(node.id()))
+                .to_string()
+                .contains("web.shop.svc")
+        );
+
+        kubernetes.expose("gateway/troop", &[near.address()]);
+        place("gateway/troop-0", OWN_ADDRESS, "a");
+        wait_for_share(node, &near, 20);
+    });
+}

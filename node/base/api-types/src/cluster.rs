@@ -467,8 +467,8 @@ reason_codes! {
     TwoVoters = "two_voters": Warning,
     /// The cluster would lose its quorum if a single [zone](../operate/zones.md) failed.
     QuorumInOneZone = "quorum_in_one_zone": Warning,
-    /// An upstream has `prefer_zone`, but the node has no [zone](../operate/zones.md), so the node balances over the
-    /// targets of all zones.
+    /// An upstream has `prefer_zone` or a Kubernetes Service prefers close pods, but the node has no
+    /// [zone](../operate/zones.md), so the node balances over the targets of all zones.
     ZoneMissing = "zone_missing": Warning,
     /// A Kubernetes Service [keeps requests in their zone](../operate/zones.md#in-kubernetes), and has pods in a zone
     /// without a troop node.

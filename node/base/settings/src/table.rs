@@ -779,6 +779,12 @@ settings! {
         /// Namespaces in which troop's Kubernetes controller watches Ingresses, Gateway API resources and related
         /// objects. By default, it watches all namespaces.
         kubernetes_namespaces: Vec<String> = "";
+        /// The namespace of troop's own pods. Its EndpointSlices are watched even if `kubernetes_namespaces` omits it, because
+        /// they tell each node its zone. The Helm chart sets this.
+        kubernetes_own_namespace: Option<String> = "";
+        /// The name of the Kubernetes node on which this pod runs, for Services with `trafficDistribution: PreferSameNode`.
+        /// The Helm chart sets this.
+        kubernetes_node: Option<String> = "";
         /// Name of troop's Kubernetes controller. The controller serves the GatewayClasses and IngressClasses that
         /// specify this name.
         kubernetes_controller_name: String = "troop.internal/controller";

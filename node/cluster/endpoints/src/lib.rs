@@ -26,5 +26,5 @@ pub use crate::{
     set::{ADDRESSES_MAX, ANY_PORT, EndpointSet, PortEndpoints},
     sets::{EndpointSets, SetChange},
     table::{EndpointState, EndpointTable, Supply},
-    zone::NodeZone,
+    zone::{NodeZone, machine_hint},
 };

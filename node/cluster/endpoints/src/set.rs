@@ -156,7 +156,7 @@ impl PortEndpoints {
     }
 
     /// Returns the endpoints that clients in `zone` should prefer, or `None` if they use all endpoints alike.
-    fn preferred(&self, zone: &str) -> Option<&[SocketAddr]> {
+    pub(crate) fn preferred(&self, zone: &str) -> Option<&[SocketAddr]> {
         let by_zone = if self.prefers_zone && self.hints.is_empty() {
             &self.zones
         } else {

@@ -4,12 +4,18 @@
 //! Kubernetes does not tell every pod its zone, but lists the zone with the pod in the EndpointSlices of its Services.
 //! Once the zone is known, it stays the same for as long as the process runs.
 
-use crate::sets::EndpointSets;
+use crate::{set::PortEndpoints, sets::EndpointSets};
 use std::{net::IpAddr, sync::OnceLock};
+
+/// Returns the name under which the hints for a Kubernetes node stand among those for zones. No zone has a slash.
+pub fn machine_hint(machine: &str) -> Box<str> {
+    format!("node/{machine}").into()
+}
 
 #[derive(Debug, Default)]
 pub struct NodeZone {
     zone: OnceLock<Box<str>>,
+    machine_hint: OnceLock<Box<str>>,
     local_addresses: OnceLock<Vec<IpAddr>>,
 }
 
@@ -22,6 +28,28 @@ impl NodeZone {
     /// arrive.
     pub fn set(&self, zone: &str) {
         self.zone.get_or_init(|| zone.into());
+    }
+
+    /// Sets the name of the Kubernetes node on which this process runs.
+    pub fn set_machine(&self, name: &str) {
+        self.machine_hint.get_or_init(|| machine_hint(name));
+    }
+
+    /// Returns the name by which this node looks up its preferred endpoints of `port`. As in kube-proxy, hints for the
+    /// machine come before the zone.
+    pub fn place_for(&self, port: &PortEndpoints) -> Option<&str> {
+        let machine = self.machine_hint.get().map(|hint| &**hint);
+        machine
+            .filter(|hint| port.preferred(hint).is_some())
+            .or_else(|| self.get())
+    }
+
+    /// Whether `port` asks its clients to stay in one of several zones, and this node cannot tell which.
+    pub fn is_missing_for(&self, port: &PortEndpoints) -> bool {
+        self.place_for(port).is_none()
+            && port
+                .zones()
+                .any(|(zone, _)| port.zones_skipped_from(zone).next().is_some())
     }
 
     /// Sets the addresses of this machine, by which the zone is found among the endpoints. They matter only while no

@@ -120,7 +120,7 @@ const TEXTS: &[(Code, &str, &str)] = &[
     ),
     (
         Code::ZoneMissing,
-        "prefer_zone has no effect, because this node has no zone",
+        "requests cannot stay in their zone, because this node has no zone",
         "Give the node the setting `zone`, and restart it",
     ),
     (

@@ -11,6 +11,9 @@ pub fn start(settings: &Settings, cluster: &Arc<Cluster>, (tasks, shutdown): (&T
     if let Some(zone) = &settings.zone {
         cluster.endpoints().zone.set(zone);
     }
+    if let Some(machine) = &settings.kubernetes_node {
+        cluster.endpoints().zone.set_machine(machine);
+    }
     if !(settings.kubernetes || cluster.is_edge()) {
         return;
     }

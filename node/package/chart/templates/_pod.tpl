@@ -76,6 +76,8 @@ spec:
       env:
         - name: POD_NAME
           valueFrom: { fieldRef: { fieldPath: metadata.name } }
+        - name: TROOP_KUBERNETES_NODE
+          valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
         - name: TROOP_CLUSTER_SECRET
           valueFrom:
             secretKeyRef:

@@ -70,11 +70,14 @@
 {{- end }}
 {{- end -}}
 
-{{/* In its own namespace: the Services of Gateways. */}}
+{{/* In its own namespace: the Services of Gateways, and the EndpointSlices that tell each pod its zone. */}}
 {{- define "troop.ownRules" -}}
 - apiGroups: [""]
   resources: [services]
   verbs: [get, list, watch, create, patch, delete]
+- apiGroups: [discovery.k8s.io]
+  resources: [endpointslices]
+  verbs: [get, list, watch]
 {{- end -}}
 
 {{- define "troop.secretRules" -}}

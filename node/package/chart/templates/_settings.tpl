@@ -49,6 +49,9 @@ kubernetes_ingress_classes: {{ prepend $values.controller.extraIngressClasses $v
 kubernetes_gateway_service_type: {{ $values.controller.gatewayServiceType }}
 {{- with $values.controller.namespaces }}
 kubernetes_namespaces: {{ toJson . }}
+{{- if $values.rbac.create }}
+kubernetes_own_namespace: {{ $.root.Release.Namespace | quote }}
+{{- end }}
 {{- end }}
 {{- if include "troop.hasWebhook" .root }}
 kubernetes_webhook: {{ include "troop.roleName" .root }}

@@ -54,15 +54,36 @@ impl UpstreamProblems {
         // Sort before truncating, so that nodes that see the same failures list the same targets.
         listed.sort_unstable_by(|a, b| (&a.upstream, &a.target).cmp(&(&b.upstream, &b.target)));
         listed.truncate(LISTED_MAX);
+        let hosts = services.chain(targets);
+        let (skipped_zones, unplaced) = match endpoints.zone.get() {
+            Some(_) => (skipped_zones(hosts, endpoints), None),
+            None => (SkippedZones::new(), first_needing_zone(hosts, endpoints)),
+        };
         UpstreamProblems {
             down_targets: DownTargets { listed, total },
-            skipped_zones: skipped_zones(services.chain(targets), endpoints),
-            zone_missing: without_zone.iter().min().map(|first| match without_zone.len() {
-                1 => format!("upstream {first} balances over all zones"),
-                count => format!("{count} upstreams, such as {first}, balance over all zones"),
-            }),
+            skipped_zones,
+            zone_missing: without_zone
+                .iter()
+                .min()
+                .map(|first| match without_zone.len() {
+                    1 => format!("upstream {first} balances over all zones"),
+                    count => format!("{count} upstreams, such as {first}, balance over all zones"),
+                })
+                .or_else(|| unplaced.map(|host| format!("the requests for {host} go to all zones"))),
         }
     }
+}
+
+fn first_needing_zone<'a>(
+    hosts: impl Iterator<Item = (&'a str, u16)>,
+    endpoints: &EndpointTable,
+) -> Option<&'a str> {
+    let sets = endpoints.sets();
+    let needs_zone = |(host, number): &(&str, u16)| {
+        let port = EndpointName::parse(host).and_then(|name| sets.port(name, *number));
+        port.is_some_and(|port| endpoints.zone.is_missing_for(port))
+    };
+    hosts.filter(needs_zone).map(|(host, _)| host).min()
 }
 
 fn skipped_zones<'a>(hosts: impl Iterator<Item = (&'a str, u16)>, endpoints: &EndpointTable) -> SkippedZones {

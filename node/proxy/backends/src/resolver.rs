@@ -47,7 +47,8 @@ impl Resolver {
     fn endpoints_of(&self, name: &str, port: u16) -> Option<Vec<SocketAddr>> {
         let (name, sets) = (EndpointName::parse(name)?, self.endpoints.sets());
         let found = sets.port(name, port);
-        let first = found.and_then(|found| found.next_untried(port, &[], self.endpoints.zone.get()));
+        let first =
+            found.and_then(|found| found.next_untried(port, &[], self.endpoints.zone.place_for(found)));
         let all = found.into_iter().flat_map(|found| found.addresses(port));
         Some(
             first

@@ -176,16 +176,17 @@ impl TargetEntry {
     fn backends_in<'a>(
         &'a self,
         sets: &'a EndpointSets,
-        node_zone: Option<&'a str>,
+        node_zone: &'a troop_endpoints::NodeZone,
         prefers_zone: bool,
     ) -> impl Iterator<Item = Backend> + 'a {
         let number = self.target.port();
         let port = EndpointName::parse(self.target.host()).and_then(|name| sets.port(name, number));
         port.into_iter().flat_map(move |port| {
-            let is_local = move |address, zone: &str| match &self.zone {
-                Some(target_zone) => **target_zone == *zone && (prefers_zone || port.prefers_zone()),
-                None if prefers_zone => port.is_in_zone(address, zone),
-                None => port.is_preferred(address, zone),
+            let (zone, place) = (node_zone.get(), node_zone.place_for(port));
+            let is_local = move |address| match &self.zone {
+                Some(target_zone) => Some(&**target_zone) == zone && (prefers_zone || port.prefers_zone()),
+                None if prefers_zone => zone.is_some_and(|zone| port.is_in_zone(address, zone)),
+                None => place.is_some_and(|place| port.is_preferred(address, place)),
             };
             port.addresses(number).map(move |address| Backend {
                 target: Arc::clone(&self.target),
@@ -193,7 +194,7 @@ impl TargetEntry {
                 weight: self.weight,
                 alias: self.endpoint_set().cloned(),
                 is_failover: self.is_failover,
-                is_local: node_zone.is_some_and(|zone| is_local(address, zone)),
+                is_local: is_local(address),
             })
         })
     }
@@ -288,7 +289,7 @@ impl Upstream {
                 Source::Address(ip) if entry.refuses(ip) => {}
                 Source::Address(ip) => backends.push(entry.address_backend(ip, is_local)),
                 Source::Endpoints(_) => {
-                    backends.extend(entry.backends_in(&sets, node_zone, self.prefers_zone))
+                    backends.extend(entry.backends_in(&sets, &self.endpoints.zone, self.prefers_zone))
                 }
                 Source::Dns => {
                     if let Some(resolution) = resolutions.get(entry.target.host()) {

@@ -34,25 +34,32 @@ pub(super) fn of_service(service: &Service, slices: &[&Slice]) -> (Option<Endpoi
         let addresses = found.iter().map(|(address, _)| *address).collect();
         let endpoints = PortEndpoints::new(&port.name, port.number, addresses);
         ports.push(
-            endpoints
-                .with_zones(zones, service.prefers_zone)
-                .with_hints(hints(&found)),
+            endpoints.with_zones(zones, service.prefers_zone).with_hints(
+                [
+                    hints(&found, |one| &one.for_zones),
+                    hints(&found, |one| &one.for_nodes),
+                ]
+                .concat(),
+            ),
         );
     }
     ((room < ADDRESSES_MAX).then(|| EndpointSet::new(ports)), is_cut)
 }
 
-/// Returns the topology hints as pairs of an address and a zone that it should serve. Like kube-proxy, this ignores all
+/// Returns the topology hints as pairs of an address and a place that it should serve. Like kube-proxy, this ignores all
 /// hints if any endpoint has none (hints are then being added or removed), or if only terminating endpoints are left.
-fn hints<'a>(found: &[(SocketAddr, &'a Endpoint)]) -> Vec<(SocketAddr, &'a str)> {
+fn hints<'a>(
+    found: &[(SocketAddr, &'a Endpoint)],
+    places: fn(&Endpoint) -> &[Box<str>],
+) -> Vec<(SocketAddr, &'a str)> {
     if found
         .iter()
-        .any(|(_, endpoint)| !endpoint.is_ready || endpoint.for_zones.is_empty())
+        .any(|(_, endpoint)| !endpoint.is_ready || places(endpoint).is_empty())
     {
         return Vec::new();
     }
     let of_one = |&(address, endpoint): &(SocketAddr, &'a Endpoint)| {
-        endpoint.for_zones.iter().map(move |zone| (address, &**zone))
+        places(endpoint).iter().map(move |zone| (address, &**zone))
     };
     found.iter().flat_map(of_one).collect()
 }
@@ -164,6 +171,42 @@ mod tests {
                 .iter()
                 .map(|number| SocketAddr::from(([10, 0, 0, *number], 80)));
             assert_eq!(picks, expected.collect(), "{hints:?} {is_ready} {zone}");
+        }
+    }
+
+    #[test]
+    fn a_pod_on_the_same_machine_comes_before_the_zone() {
+        let service = Service::read(
+            &json!({"spec": {"ports": [{"port": 80}], "trafficDistribution": "PreferSameNode"}}),
+        );
+        let endpoints = [(1, "a"), (2, "a"), (3, "b")].map(|(number, zone)| {
+            let hints = json!({"forZones": [{"name": zone}], "forNodes": [{"name": format!("m{number}")}]});
+            json!({"addresses": [format!("10.0.0.{number}")], "zone": zone, "hints": hints})
+        });
+        let slice = json!({"addressType": "IPv4", "ports": [{"port": 80}], "endpoints": endpoints});
+        let set = of_service(&service, &[&Slice::read(&slice)]).0.unwrap();
+        let port = &set.ports()[0];
+        for (machine, zone, expected) in [
+            ("m2", Some("a"), &[2][..]),
+            ("m3", None, &[3]),
+            ("m4", Some("a"), &[1, 2]),
+            ("m4", None, &[1, 2, 3]),
+        ] {
+            let node = troop_endpoints::NodeZone::default();
+            node.set_machine(machine);
+            zone.inspect(|zone| node.set(zone));
+            let picks: HashSet<_> = (0..6)
+                .filter_map(|_| port.next_untried(80, &[], node.place_for(port)))
+                .collect();
+            assert_eq!(
+                picks,
+                expected
+                    .iter()
+                    .map(|number| SocketAddr::from(([10, 0, 0, *number], 80)))
+                    .collect(),
+                "{machine}"
+            );
+            assert_eq!(node.is_missing_for(port), expected.len() == 3, "{machine}");
         }
     }
 }

@@ -51,6 +51,8 @@ pub(super) struct Endpoint {
     pub zone: Option<Box<str>>,
     /// The zones whose clients should use this endpoint, according to its topology hints.
     pub for_zones: Box<[Box<str>]>,
+    /// The same for Kubernetes nodes, each as its [`machine_hint`](troop_endpoints::machine_hint).
+    pub for_nodes: Box<[Box<str>]>,
     /// A hash that identifies the pod, so it is the same for all addresses of one pod.
     pub pod: Option<u64>,
     /// Whether the endpoint is ready. If not, it is terminating but still serving.
@@ -77,8 +79,7 @@ impl Service {
         Service {
             ports: ports(&spec["ports"]),
             prefers_ipv6: spec["ipFamilies"][0] == "IPv6",
-            // `PreferSameNode` is treated as a zone preference. kube-proxy also falls back to the zone if there is no
-            // pod on its node.
+            // `PreferSameNode` falls back to the zone if there is no pod on the client's machine.
             prefers_zone: !needs_hints
                 && matches!(
                     text(&spec["trafficDistribution"]),
@@ -134,6 +135,10 @@ fn endpoint(endpoint: &Value) -> Option<Endpoint> {
         for_zones: list(&endpoint["hints"]["forZones"])
             .iter()
             .map(|zone| text(&zone["name"]).into())
+            .collect(),
+        for_nodes: list(&endpoint["hints"]["forNodes"])
+            .iter()
+            .map(|node| troop_endpoints::machine_hint(text(&node["name"])))
             .collect(),
         pod: pod.map(|pod| xxh3_64(pod.as_bytes())),
         is_ready,

@@ -398,7 +398,8 @@ fn pick_endpoint<'p>(
     let name = EndpointName::parse(host)?;
     let sets = resolver.endpoints.sets();
     let port = sets.port(name, service.port);
-    let address = port.and_then(|port| port.next_untried(service.port, tried, resolver.endpoints.zone.get()));
+    let address =
+        port.and_then(|port| port.next_untried(service.port, tried, resolver.endpoints.zone.place_for(port)));
     let picked = address.map(|address| PickedBackend::plain(address, service));
     Some(picked.ok_or(ProxyError::NoBackend))
 }
