@@ -26,7 +26,7 @@ use troop_plugins_transform as transform;
 use troop_schema::PluginSchema;
 
 pub use ai::{Spending, ai_mcp_proxy::AiMcpProxy, budget_file};
-pub use auth::TokenIssuer;
+pub use auth::{CodeFlow, IssuedTokens, TokenIssuer};
 pub use shared::limits::{
     cluster_counters::{ClusterCounters, earlier_releases::EarlierReleases, recall},
     counter_sync,

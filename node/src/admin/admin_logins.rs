@@ -5,9 +5,9 @@ use anyhow::{Result, anyhow};
 use futures_util::future::BoxFuture;
 use serde_json::{Map, Value};
 use std::{fmt, sync::Arc};
-use troop_admin::{Login, Logins};
+use troop_admin::{Grant, Login, Logins, SignIn};
 use troop_plugin_api::{BackgroundTasks, LookupError};
-use troop_plugins::TokenIssuer;
+use troop_plugins::{CodeFlow, IssuedTokens, TokenIssuer};
 use troop_runtime::{Shutdown, TaskSet};
 use troop_schema::Record;
 use troop_settings::Settings;
@@ -20,6 +20,7 @@ const NAME_MAX_CHARS: usize = 100;
 
 pub struct AdminLogins {
     issuer: TokenIssuer,
+    flow: CodeFlow,
     role_claim: Vec<String>,
 }
 
@@ -44,13 +45,82 @@ impl AdminLogins {
             .split('.')
             .map(str::to_owned)
             .collect();
-        Ok(Some(Arc::new(AdminLogins { issuer, role_claim })))
+        let client_id = settings.admin_openid_client_id.as_ref().unwrap_or(audience);
+        let secret = settings
+            .admin_openid_client_secret
+            .as_ref()
+            .map(|secret| secret.expose().to_owned());
+        let flow = CodeFlow::new(
+            &issuer,
+            client_id.clone(),
+            secret,
+            settings.admin_openid_scopes.clone(),
+        );
+        Ok(Some(Arc::new(AdminLogins {
+            issuer,
+            flow,
+            role_claim,
+        })))
+    }
+
+    /// Chooses the token for the Admin API. Providers differ in which token has the audience and the roles.
+    async fn grant(&self, tokens: IssuedTokens) -> Result<Grant, String> {
+        for token in tokens.id.iter().chain([&tokens.access]) {
+            if let Ok(claims) = self.issuer.claims(token).await
+                && !login(&claims, &self.role_claim).roles.is_empty()
+            {
+                return Ok(Grant {
+                    token: token.clone(),
+                    expires_s: claims.get("exp").and_then(Value::as_f64).unwrap_or_default() as u64,
+                    refresh_token: tokens.refresh,
+                    id_token: tokens.id.clone(),
+                });
+            }
+        }
+        Err(format!(
+            "the provider has sent no token with troop's audience and with a role in the claim {}",
+            self.role_claim.join(".")
+        ))
     }
 }
 
 impl Logins for AdminLogins {
     fn login<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Login, String>> {
         Box::pin(async move { Ok(login(&self.issuer.claims(token).await?, &self.role_claim)) })
+    }
+
+    fn sign_in(&self) -> Option<&dyn SignIn> {
+        Some(self)
+    }
+}
+
+impl SignIn for AdminLogins {
+    fn begin<'a>(
+        &'a self,
+        redirect_uri: String,
+        next: &'a str,
+    ) -> BoxFuture<'a, Result<(String, String), String>> {
+        Box::pin(self.flow.begin(redirect_uri, next))
+    }
+
+    fn finish<'a>(
+        &'a self,
+        secret: &'a str,
+        state: &'a str,
+        code: &'a str,
+    ) -> BoxFuture<'a, Result<(Grant, String), String>> {
+        Box::pin(async move {
+            let (tokens, next) = self.flow.finish(secret, state, code).await?;
+            Ok((self.grant(tokens).await?, next))
+        })
+    }
+
+    fn renew<'a>(&'a self, refresh_token: &'a str) -> BoxFuture<'a, Result<Grant, String>> {
+        Box::pin(async move { self.grant(self.flow.renew(refresh_token).await?).await })
+    }
+
+    fn logout_url(&self, grant: &Grant, then: String) -> Option<String> {
+        self.flow.logout_url(grant.id_token.as_deref(), then)
     }
 }
 

@@ -184,6 +184,14 @@ settings! {
         /// Name of the claim in which tokens from `admin_openid_issuer` carry the user's role or list of roles. Use
         /// dots for nested claims, as in `realm_access.roles`.
         admin_openid_role_claim: String = "roles";
+        /// The client id with which the console signs users in at `admin_openid_issuer`. The default is
+        /// `admin_openid_audience`.
+        admin_openid_client_id: Option<String> = "";
+        /// The secret of `admin_openid_client_id`. A public client needs none.
+        admin_openid_client_secret: Option<Secret> = "", secret true;
+        /// The scopes that the console asks `admin_openid_issuer` for. Some providers need `offline_access` to keep a user
+        /// signed in for longer than one token lasts.
+        admin_openid_scopes: Vec<String> = "openid, profile, email";
         /// Lets the Admin API listen on a non-loopback address even if TLS or authentication is missing. Anyone who can
         /// reach the address can change the whole configuration, unless `admin_auth` is on.
         insecure_admin: bool = "off";

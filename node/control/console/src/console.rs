@@ -10,7 +10,8 @@ use crate::{
     layout,
     page_request::{PageError, PageRequest, Reply},
     pages,
-    sessions::Sessions,
+    sessions::{Sessions, Token},
+    sign_in::Visit,
     traffic::TrafficHistory,
 };
 use bytes::Bytes;
@@ -18,7 +19,7 @@ use futures_util::future::BoxFuture;
 use http::{HeaderValue, Method, Request, StatusCode, Uri, header, request};
 use percent_encoding::percent_decode_str;
 use std::{sync::Arc, time::Instant};
-use troop_admin::{ApiError, ClusterControl, Options, Response, Service};
+use troop_admin::{ApiError, ClusterControl, Options, Response, Service, SignIn};
 
 /// The request header with which the console's JavaScript marks an automatic page refresh.
 const REFRESH: &str = "x-refresh";
@@ -65,7 +66,16 @@ impl Console {
             return error(StatusCode::FORBIDDEN, FOREIGN_PAGE);
         }
         let is_user_action = !head.headers.contains_key(REFRESH) && head.uri.path() != "/changes";
-        let token = self.sessions.token(&head.headers, is_user_action, Instant::now());
+        let mut token = self.sessions.token(&head.headers, is_user_action, Instant::now());
+        let visit = self.provider().map(|provider| Visit {
+            provider,
+            headers: &head.headers,
+            is_https: self.is_https,
+        });
+        let signed_in = visit.as_ref().zip(self.sessions.grant(&head.headers));
+        if let Some((visit, grant)) = signed_in.as_ref().filter(|_| token.is_some()) {
+            token = visit.token(&mut *grant.lock().await).await;
+        }
         let request = PageRequest {
             method,
             address: address(&head.uri),
@@ -77,10 +87,26 @@ impl Console {
         };
         let closed = ClosedBanners::read(&head.headers);
         match request.segments.first().map(String::as_str) {
-            Some("login") => self.log_in(&head, &request).await,
+            Some("login") => match visit.as_ref().filter(|_| request.segments.len() > 1) {
+                Some(visit) => self
+                    .sign_in(visit, &head, &request)
+                    .await
+                    .unwrap_or_else(|reason| {
+                        let problem = format!("The sign-in has failed: {reason}.");
+                        layout::login(
+                            StatusCode::UNAUTHORIZED,
+                            &pages::login::page("/", Some(&problem), &Form::parse(b""), true),
+                        )
+                    }),
+                None => self.log_in(&head, &request).await,
+            },
             Some("logout") if request.method == Method::POST => {
                 let cookie = self.sessions.close(&head.headers);
-                with_cookie(layout::see_other("/login"), cookie)
+                let at_provider = match signed_in {
+                    Some((visit, grant)) => visit.log_out(&*grant.lock().await),
+                    None => None,
+                };
+                with_cookie(at_provider.unwrap_or_else(|| layout::see_other("/login")), cookie)
             }
             Some("close-banner") if request.method == Method::POST => {
                 let cookie = closed.cookie_with(request.form.get("banner").unwrap_or_default());
@@ -104,7 +130,12 @@ impl Console {
             // made, a plain redirect is enough.
             return if request.method == Method::POST && request.api.changed().is_none() {
                 let problem = Some("This needs a login. What you typed is kept.");
-                let page = pages::login::page(&request.address, problem, &request.form);
+                let page = pages::login::page(
+                    &request.address,
+                    problem,
+                    &request.form,
+                    self.provider().is_some(),
+                );
                 layout::login(StatusCode::UNAUTHORIZED, &page)
             } else {
                 layout::see_other(&pages::login::address(&request.address))
@@ -138,14 +169,46 @@ impl Console {
         }
     }
 
+    fn provider(&self) -> Option<&dyn SignIn> {
+        self.api.options().logins.as_ref()?.sign_in()
+    }
+
+    /// Sends the browser to the identity provider, or opens a session when it comes back.
+    async fn sign_in(
+        &self,
+        visit: &Visit<'_>,
+        head: &request::Parts,
+        request: &PageRequest,
+    ) -> Result<Response, String> {
+        if request.segments[1] != "callback" {
+            return visit.begin(&pages::login::next(request)).await;
+        }
+        let (grant, next) = visit.finish(&request.query).await?;
+        let token = Token::new(&grant.token).ok_or("the provider has sent a malformed token")?;
+        let api = AdminApi::new(Arc::clone(&self.api), head, Some(&token));
+        api.get("/endpoints")
+            .await
+            .map_err(|refused| refused.message().to_owned())?;
+        let session = self
+            .sessions
+            .open_with(token, Some(grant), &head.headers, self.is_https);
+        Ok(with_cookie(
+            with_cookie(layout::see_other(&next), session),
+            visit.login_cookie(""),
+        ))
+    }
+
     /// Handles the login page. A session is opened if the Admin API accepts the submitted token.
     async fn log_in(&self, head: &request::Parts, request: &PageRequest) -> Response {
         let next = pages::login::next(request);
         let preserved_form = pages::login::preserved_form(&request.form);
         if request.method == Method::GET {
-            return layout::login(StatusCode::OK, &pages::login::page(&next, None, &preserved_form));
+            return layout::login(
+                StatusCode::OK,
+                &pages::login::page(&next, None, &preserved_form, self.provider().is_some()),
+            );
         }
-        let token = request.form.get("token").and_then(crate::sessions::Token::new);
+        let token = request.form.get("token").and_then(Token::new);
         let problem = match &token {
             None => Some(INVALID_TOKEN.to_owned()),
             Some(token) => {
@@ -173,7 +236,12 @@ impl Console {
                 with_cookie(response, cookie)
             }
             (_, problem) => {
-                let page = pages::login::page(&next, problem.as_deref(), &preserved_form);
+                let page = pages::login::page(
+                    &next,
+                    problem.as_deref(),
+                    &preserved_form,
+                    self.provider().is_some(),
+                );
                 layout::login(StatusCode::UNAUTHORIZED, &page)
             }
         }
@@ -218,7 +286,7 @@ fn segments(path: &str) -> Vec<String> {
 }
 
 fn with_cookie(mut response: Response, cookie: HeaderValue) -> Response {
-    response.headers_mut().insert(header::SET_COOKIE, cookie);
+    response.headers_mut().append(header::SET_COOKIE, cookie);
     response
 }
 

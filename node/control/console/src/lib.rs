@@ -38,6 +38,7 @@ mod saving;
 mod schema;
 mod service_url;
 mod sessions;
+mod sign_in;
 mod titles;
 mod traffic;
 mod typed_record;

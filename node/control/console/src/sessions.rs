@@ -5,9 +5,10 @@ use http::{HeaderMap, HeaderValue, header};
 use std::{
     collections::HashMap,
     fmt,
-    sync::{Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
 };
+use troop_admin::Grant;
 use troop_web::cookie::pairs_lossy;
 
 /// The prefix of the session cookie's name. The port is appended, because browsers send a cookie to all ports of a
@@ -42,8 +43,13 @@ impl fmt::Debug for Token {
     }
 }
 
+/// The mutex lets the requests of one page wait for a single renewal, because a refresh token may be valid only once.
+pub(crate) type SharedGrant = Arc<tokio::sync::Mutex<Grant>>;
+
 struct Session {
     token: Token,
+    /// The current tokens of a user who signed in at the identity provider. They supersede `token`.
+    grant: Option<SharedGrant>,
     used: Instant,
 }
 
@@ -53,6 +59,17 @@ pub(crate) struct Sessions(Mutex<HashMap<String, Session>>);
 impl Sessions {
     /// Opens a session for `token`, and returns the `Set-Cookie` value with its id.
     pub(crate) fn open(&self, token: Token, headers: &HeaderMap, is_https: bool) -> HeaderValue {
+        self.open_with(token, None, headers, is_https)
+    }
+
+    pub(crate) fn open_with(
+        &self,
+        token: Token,
+        grant: Option<Grant>,
+        headers: &HeaderMap,
+        is_https: bool,
+    ) -> HeaderValue {
+        let grant = grant.map(|grant| Arc::new(grant.into()));
         let id = format!("{:032x}", rand::random::<u128>());
         let used = Instant::now();
         let mut sessions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -62,7 +79,7 @@ impl Sessions {
             let oldest = oldest.map(|(id, _)| id.clone());
             oldest.and_then(|id| sessions.remove(&id));
         }
-        sessions.insert(id.clone(), Session { token, used });
+        sessions.insert(id.clone(), Session { token, grant, used });
         cookie(&cookie_name(headers), &id, is_https)
     }
 
@@ -80,6 +97,11 @@ impl Sessions {
         Some(session.token.clone())
     }
 
+    pub(crate) fn grant(&self, headers: &HeaderMap) -> Option<SharedGrant> {
+        let sessions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        sessions.get(&id(headers)?)?.grant.clone()
+    }
+
     /// Ends the session, and returns a `Set-Cookie` value that deletes its cookie.
     pub(crate) fn close(&self, headers: &HeaderMap) -> HeaderValue {
         if let Some(id) = id(headers) {
@@ -94,22 +116,25 @@ impl Sessions {
     }
 }
 
-fn cookie(name: &str, id: &str, is_https: bool) -> HeaderValue {
+pub(crate) fn cookie(name: &str, id: &str, is_https: bool) -> HeaderValue {
     let secure = if is_https { "; Secure" } else { "" };
     // With `SameSite=Strict`, a link from an email or a chat would lead to the login page despite a valid session.
     // `Lax` is safe because GET requests change nothing, and cross-site forms are rejected by their `Origin`.
     let text = format!("{name}={id}; Path=/; HttpOnly; SameSite=Lax{secure}");
-    HeaderValue::from_str(&text).expect("invariant: an id is hexadecimal")
+    HeaderValue::from_str(&text).expect("invariant: an id is hexadecimal or Base64")
 }
 
-fn cookie_name(headers: &HeaderMap) -> String {
+pub(crate) fn cookie_name(headers: &HeaderMap) -> String {
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
     let port = host.and_then(|host| host.rsplit_once(':')?.1.parse::<u16>().ok());
     port.map_or_else(|| COOKIE.to_owned(), |port| format!("{COOKIE}_{port}"))
 }
 
 fn id(headers: &HeaderMap) -> Option<String> {
-    let name = cookie_name(headers);
+    cookie_value(headers, &cookie_name(headers))
+}
+
+pub(crate) fn cookie_value(headers: &HeaderMap, name: &str) -> Option<String> {
     let lines = headers.get_all(header::COOKIE).into_iter();
     let (_, id) = lines
         .flat_map(|line| pairs_lossy(line.as_bytes()))

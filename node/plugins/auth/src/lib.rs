@@ -32,4 +32,8 @@ pub mod tls_handshake_modifier;
 pub mod tls_metadata_headers;
 mod users;
 
-pub use openid::{providers::Providers, token_issuer::TokenIssuer};
+pub use openid::{
+    code_flow::{CodeFlow, IssuedTokens},
+    providers::Providers,
+    token_issuer::TokenIssuer,
+};

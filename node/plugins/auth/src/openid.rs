@@ -10,6 +10,7 @@ pub(crate) mod claims;
 pub(crate) mod client;
 pub(crate) mod client_authentication;
 pub(crate) mod cluster_storage;
+pub(crate) mod code_flow;
 pub(crate) mod config;
 pub(crate) mod cookie_keys;
 pub(crate) mod cookies;

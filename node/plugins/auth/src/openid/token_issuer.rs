@@ -16,8 +16,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const LEEWAY_S: u64 = 30;
 
 pub struct TokenIssuer {
-    provider: Arc<Provider>,
-    rules: TokenRules,
+    pub(super) provider: Arc<Provider>,
+    pub(super) rules: TokenRules,
     audience: String,
 }
 
@@ -56,16 +56,19 @@ impl TokenIssuer {
     pub async fn claims(&self, token: &str) -> Result<Map<String, Value>, String> {
         let claims = self.rules.verify(token, &self.provider, &[]).await;
         let claims = claims.map_err(|error| error.to_string())?;
-        let is_meant = match claims.get("aud") {
-            Some(Value::String(one)) => *one == self.audience,
-            Some(Value::Array(all)) => all.iter().any(|one| *one == self.audience),
-            _ => false,
-        };
-        if is_meant {
+        if is_meant_for(&claims, &self.audience) {
             Ok(claims)
         } else {
             Err(format!("it is not meant for '{}'", self.audience))
         }
+    }
+}
+
+pub(super) fn is_meant_for(claims: &Map<String, Value>, audience: &str) -> bool {
+    match claims.get("aud") {
+        Some(Value::String(one)) => one == audience,
+        Some(Value::Array(all)) => all.iter().any(|one| one == audience),
+        _ => false,
     }
 }
 
