@@ -74,6 +74,7 @@ mod import_order;
 mod internal_redirects;
 mod join_tokens;
 mod judged_changes;
+mod key_rotation;
 mod kong_command;
 mod kong_protections;
 mod kong_settings;

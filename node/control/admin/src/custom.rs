@@ -24,6 +24,7 @@ pub(crate) mod guards;
 mod health;
 mod history;
 mod impact;
+mod key_rotations;
 mod lint;
 mod lists;
 mod log_level;
@@ -85,6 +86,7 @@ pub(crate) fn table() -> impl Iterator<Item = &'static EndpointDef> {
         members::ENDPOINTS,
         metrics::ENDPOINTS,
         plugins::ENDPOINTS,
+        key_rotations::ENDPOINTS,
         quotas::ENDPOINTS,
         rollback::ENDPOINTS,
         root::ENDPOINTS,

@@ -21,6 +21,9 @@ const INLINE_MAX_CHARS: usize = 120;
 /// The fields that the node generates. The diff of a new entity omits them.
 const GENERATED: [&str; 3] = ["id", "created_at", "updated_at"];
 
+/// The member in which the result of a key rotation lists the old keys.
+const REPLACED: &str = "replaced";
+
 pub(super) struct Difference<'a> {
     registry: &'a Registry,
     changes: Vec<EntityChange<'a>>,
@@ -47,12 +50,19 @@ impl<'a> Difference<'a> {
             let sent = operation.body.as_ref().map(|body| (body, response.body(at)));
             EntityChange::of(registry, operation.entity, before, sent, &names)
         });
+        let replaced = batch.operations.iter().zip(&response.results).flat_map(|(operation, result)| {
+            result.body[REPLACED].as_array().into_iter().flatten().filter_map(|key| {
+                let with = |ttl: &str| json!({"id": key["id"], "consumer": result.body["consumer"], TTL: key[ttl]});
+                let (before, after) = (with("previous_ttl"), with(TTL));
+                EntityChange::of(registry, operation.entity, Some(&before), (key[TTL] != 0).then_some((&after, &after)), &names)
+            })
+        });
         let cascaded = batch.cascaded.iter();
         let cascaded = cascaded
             .filter_map(|(entity, record)| EntityChange::of(registry, entity, Some(record), None, &names));
         Difference {
             registry,
-            changes: written.chain(cascaded).collect(),
+            changes: written.chain(replaced).chain(cascaded).collect(),
         }
     }
 
@@ -133,7 +143,7 @@ impl<'a> EntityChange<'a> {
             let mut record = record.clone();
             schema.drop_deprecated(&mut record);
             let mut record = record.as_object().cloned().unwrap_or_default();
-            record.retain(|name, _| !keeps_ttl || name != TTL);
+            record.retain(|name, _| name != REPLACED && (!keeps_ttl || name != TTL));
             record
         };
         let (old, new) = (before.map(comparable), sent.map(|(_, after)| comparable(after)));

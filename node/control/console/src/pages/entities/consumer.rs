@@ -6,7 +6,7 @@ use crate::{
     badges::{time, time_at},
     headings::above,
     json::{name_of, rows, text},
-    page_request::{Page, PageError, PageRequest, PageResult},
+    page_request::{Page, PageRequest, PageResult},
     pages::{
         blocks::{self, Caller},
         traffic::{
@@ -20,7 +20,7 @@ use crate::{
 use http::Method;
 use maud::{Markup, html};
 use serde_json::{Value, json};
-use troop_api_types::{changes::BatchResponse, usage::LastUseReport};
+use troop_api_types::usage::LastUseReport;
 use troop_stdx::clock::now_s;
 
 /// The maximum number of API keys that a consumer's page loads. With more keys there is no Rotate button, and the user
@@ -124,26 +124,15 @@ pub(super) async fn rotate(request: &PageRequest, kind: &Kind, id: &str) -> Page
         .form
         .get("overlap")
         .and_then(|seconds| seconds.parse::<u64>().ok());
-    let (Some(overlap_s), (old, false)) = (overlap, keys(&request.api, kind, id).await?) else {
-        return Err(PageError::NotFound);
-    };
-    let collection = format!("{}/key-auth", kind.record(id));
-    let mut operations = vec![json!({"method": "POST", "path": collection, "body": {}})];
-    for key in &old {
-        let path = format!("{collection}/{}", text(&key["id"]));
-        if overlap_s == 0 {
-            operations.push(json!({"method": "DELETE", "path": path}));
-        } else if key["ttl"].as_u64().is_none_or(|left| left > overlap_s) {
-            // A key that expires sooner is not prolonged.
-            operations.push(json!({"method": "PATCH", "path": path, "body": {"ttl": overlap_s}}));
-        }
-    }
-    let batch = json!({ "operations": operations });
-    let made: BatchResponse = request.api.send_as(Method::POST, "/troop/batch", &batch).await?;
+    let (path, body) = (
+        format!("{}/key-rotations", kind.record(id)),
+        json!({"overlap": overlap}),
+    );
+    let made: Value = request.api.send_as(Method::POST, &path, &body).await?;
     let content = html! {
         (above(&kind.address(id), "The consumer"))
         h1 { "The new key" }
-        div.card.row { code #new-key { (text(&made.body(0)["key"])) } button.quiet.small type="button" data-copy="new-key" { "Copy" } }
+        div.card.row { code #new-key { (text(&made["key"])) } button.quiet.small type="button" data-copy="new-key" { "Copy" } }
     };
     Ok(Page::new("The new key", content).into())
 }
