@@ -132,6 +132,7 @@ const CONSTRUCTORS: &[Constructor] = &[
     |_| Arc::new(auth::jwt::Jwt),
     |node| Arc::new(auth::jwt_keycloak::JwtKeycloak::with(&node.providers)),
     |_| Arc::new(auth::key_auth::KeyAuth),
+    |_| Arc::new(auth::key_self_service::KeySelfService),
     |node| Arc::new(observe::loggly::plugin(&node.scripts)),
     |_| Arc::new(auth::mtls_auth::MtlsAuth::default()),
     |_| Arc::new(security::oas_validation::OasValidation),

@@ -57,6 +57,7 @@ fn page_of(plugin: &dyn Plugin, descriptor: Descriptor) -> String {
             Privilege::WritesFiles => "writes files on the nodes",
             Privilege::CloudIdentity => "can use the cloud identity of the nodes",
             Privilege::SharesTools => "can serve tools that other instances of the plugin define",
+            Privilege::Credentials => "makes API keys for any consumer that its route authenticates",
             other => panic!("{other:?} has no description"),
         };
         page += &format!(

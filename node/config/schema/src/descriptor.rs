@@ -54,6 +54,8 @@ pub enum Privilege {
     WritesFiles,
     CloudIdentity,
     SharesTools,
+    /// The plugin makes credentials for whichever consumer its route has authenticated.
+    Credentials,
 }
 
 /// What the value of a field in a plugin's configuration represents.

@@ -15,6 +15,7 @@ pub mod htpasswd_auth;
 pub mod jwt;
 pub mod jwt_keycloak;
 pub mod key_auth;
+pub mod key_self_service;
 pub mod ldap_auth;
 #[cfg(test)]
 mod memory_shortage_tests;

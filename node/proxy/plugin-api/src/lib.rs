@@ -70,7 +70,7 @@ pub use lookup::{Lookup, LookupError, LookupFuture};
 pub use model_usage::ModelUsage;
 pub use phase::Phases;
 pub use plugin::{BackgroundTasks, Misconfigured, Plugin, Setup};
-pub use records::{NoRecords, RecordError, RecordFuture, Records};
+pub use records::{KeyRotation, NoRecords, RecordError, RecordFuture, Records};
 pub use refused::{Reason, Refused};
 #[doc(hidden)]
 pub use renamed::*;

@@ -21,6 +21,23 @@ pub struct RecordError {
 /// A future for a read or write. The operation continues even if the future is dropped.
 pub type RecordFuture<T> = BoxFuture<'static, Result<T, RecordError>>;
 
+/// A consumer's request to replace its API keys with a new key.
+#[derive(Clone, Debug)]
+pub struct KeyRotation {
+    /// The id of the consumer.
+    pub consumer: Uuid,
+    /// The author that the history shows.
+    pub actor: String,
+    /// The ids of the keys that [`Records::keys_of`] has returned, in that order.
+    pub old_ids: Vec<Uuid>,
+    /// The id of the new key.
+    pub new_id: Uuid,
+    /// The lifetime of the new key, or `None` if it never expires.
+    pub ttl_s: Option<u64>,
+    /// How long the old keys stay valid at most.
+    pub overlap_s: u64,
+}
+
 /// Reads and writes records in the replicated store. When a write returns, this node already serves the change.
 pub trait Records: Send + Sync {
     /// Finds the record whose unique `field` has this value. If this node has none, it first catches up with all
@@ -42,6 +59,17 @@ pub trait Records: Send + Sync {
 
     /// Deletes a record. If several calls race, even on different nodes, only one returns `true`.
     fn delete(&self, entity: &'static str, id: Uuid) -> RecordFuture<bool>;
+
+    /// Returns the valid API keys of a consumer, as this node has them.
+    fn keys_of(&self, _consumer: Uuid) -> RecordFuture<Vec<Record>> {
+        unavailable("keyauth_credentials")
+    }
+
+    /// Makes a rotation atomically, and returns the new key with the additional member `replaced`. Returns `None`, and changes
+    /// nothing, if the consumer's keys are no longer those of the rotation.
+    fn rotate_keys(&self, _rotation: KeyRotation) -> RecordFuture<Option<Record>> {
+        unavailable("keyauth_credentials")
+    }
 
     /// Sends a message to [`Plugin::receive`](crate::Plugin::receive) of the named plugin on every node.
     fn broadcast(&self, plugin: &'static str, message: Bytes) -> RecordFuture<()>;

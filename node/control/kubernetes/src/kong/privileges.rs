@@ -40,6 +40,8 @@ pub fn confine(namespace: &str, plugin: &mut Value, plugins: &Descriptors) -> Re
     let field = |meaning| descriptor.paths(meaning).find(is_set);
     let what = if descriptor.privilege == Some(Privilege::SharesTools) {
         format!("the plugin {name} shares tools among all namespaces")
+    } else if descriptor.privilege == Some(Privilege::Credentials) {
+        format!("the plugin {name} makes keys for the consumers of all namespaces")
     } else if descriptor.is_privileged() {
         format!("the plugin {name} runs code, writes files or uses the cloud identity of the nodes")
     } else if plugin

@@ -1,10 +1,13 @@
 //! Reads and writes records on behalf of plugins, and broadcasts their messages to all nodes.
 
 use bytes::Bytes;
+use serde_json::json;
 use std::{fmt::Display, sync::Arc, time::Duration};
 use tokio::{runtime::Handle, sync::watch, time::timeout};
-use troop_catalog::{Catalog, CatalogError, Conditions, CurrentCatalog, PageQuery, PreparedWrite, Selector};
-use troop_plugin_api::{RecordError, RecordFuture, Records};
+use troop_catalog::{
+    API_KEYS, Catalog, CatalogError, Conditions, CurrentCatalog, PageQuery, PreparedWrite, Selector,
+};
+use troop_plugin_api::{KeyRotation, RecordError, RecordFuture, Records};
 use troop_runtime::DiskReads;
 use troop_schema::{Record, WriteContext};
 use troop_stdx::clock::now_ms;
@@ -86,7 +89,7 @@ impl RecordWriter {
     ) -> RecordFuture<T> {
         let connection = Arc::clone(&self.0);
         self.run(entity, async move {
-            let written = connection.write(Arc::new(prepare)).await;
+            let written = connection.write(Author::troop(ACTOR), Arc::new(prepare)).await;
             written.map(finish)
         })
     }
@@ -106,13 +109,13 @@ impl RecordWriter {
 }
 
 impl Connection {
-    async fn write<F>(self: &Arc<Self>, prepare: Arc<F>) -> Result<Option<Record>, String>
+    async fn write<F>(self: &Arc<Self>, author: Author, prepare: Arc<F>) -> Result<Option<Record>, String>
     where
         F: Fn(&Catalog, &dyn ReadView, &mut WriteContext<'_>) -> Prepared + Send + Sync + 'static,
     {
         let attempt = || {
             let (connection, prepare) = (Arc::clone(self), Arc::clone(&prepare));
-            async move { connection.attempt(prepare).await }
+            connection.attempt(author.clone(), prepare)
         };
         let written = troop_writer::write(&*self.store, WRITE_TIMEOUT, ATTEMPTS_MAX, attempt).await;
         let (record, applied) = written.map_err(|Reason(reason)| reason)?;
@@ -122,7 +125,7 @@ impl Connection {
         Ok(record)
     }
 
-    async fn attempt<F>(self: Arc<Self>, prepare: Arc<F>) -> Attempt
+    async fn attempt<F>(self: Arc<Self>, author: Author, prepare: Arc<F>) -> Attempt
     where
         F: Fn(&Catalog, &dyn ReadView, &mut WriteContext<'_>) -> Prepared + Send + Sync + 'static,
     {
@@ -135,7 +138,7 @@ impl Connection {
                 let Some(mut prepared) = prepare(&writer.catalog, view, &mut context)? else {
                     return Ok::<_, ChangeError>(None);
                 };
-                let plan = writer.plan_write(view, Author::troop(ACTOR), &mut prepared)?;
+                let plan = writer.plan_write(view, author, &mut prepared)?;
                 Ok(Some((plan, prepared.record)))
             })
         });
@@ -273,6 +276,50 @@ impl Records for RecordWriter {
             move |catalog, view, context| catalog.delete(view, entity, &Selector::Id(id), context.now_ms()),
             |record| record.is_some(),
         )
+    }
+
+    fn keys_of(&self, consumer: Uuid) -> RecordFuture<Vec<Record>> {
+        let (connection, store, catalog) = (
+            Arc::clone(&self.0),
+            Arc::clone(&self.0.store),
+            self.0.catalog.clone(),
+        );
+        self.run(API_KEYS, async move {
+            let reading = connection
+                .reads
+                .run(move || read(&*store, |view| catalog.load().keys_of(view, consumer, now_ms())));
+            reading
+                .await
+                .map_err(|error| error.to_string())?
+                .map_err(|error| error.name().to_owned())
+        })
+    }
+
+    fn rotate_keys(&self, rotation: KeyRotation) -> RecordFuture<Option<Record>> {
+        // The consumer is bound by the same rules as an operator. For example, it cannot change what Kubernetes manages.
+        let (connection, author) = (Arc::clone(&self.0), Author::new(rotation.actor.clone(), None));
+        let rotate = move |catalog: &Catalog, view: &dyn ReadView, context: &mut WriteContext<'_>| {
+            let old = catalog.keys_of(view, rotation.consumer, context.now_ms())?;
+            if !old
+                .iter()
+                .map(|key| key["id"].clone())
+                .eq(rotation.old_ids.iter().map(Uuid::to_string))
+            {
+                return Ok(None);
+            }
+            let fields = [
+                ("id", json!(rotation.new_id)),
+                ("consumer", json!({"id": rotation.consumer})),
+                ("ttl", json!(rotation.ttl_s)),
+            ];
+            let new = Record::from_iter(fields.map(|(name, value)| (name.to_owned(), value)));
+            catalog
+                .rotate_keys(view, (&old, new), rotation.overlap_s, context)
+                .map(Some)
+        };
+        self.run(API_KEYS, async move {
+            connection.write(author, Arc::new(rotate)).await
+        })
     }
 
     fn broadcast(&self, plugin: &'static str, message: Bytes) -> RecordFuture<()> {
