@@ -102,7 +102,7 @@ impl Servers {
             "oas-validation" => vec![json!({"api_spec": document("get"), "api_spec_encoded": false})],
             "request-validator" => vec![json!({"version": "draft4", "body_schema": SCHEMAS[0]})],
             "standard-webhooks" => vec![json!({"secret_v1": "a"})],
-            "request-termination" => vec![json!({"status_code": 403}), json!({}), json!({"trigger": "x-tier"})],
+            "request-termination" => vec![json!({"status_code": 403}), json!({}), json!({"trigger": "x-tier"}), json!({"except_addresses": ["10.0.0.1"]})],
             "cors" => vec![json!({"origins": ["https://a.test"]})],
             _ => vec![json!({})],
         };
@@ -114,7 +114,7 @@ impl Servers {
         let texts = |texts: &[&str]| Some(texts.iter().map(|text| json!(text)).collect());
         match (plugin, field) {
             (_, "anonymous" | "default_consumer" | "consumer_name") => texts(&["guest", "guest", "ann"]),
-            ("ip-restriction", "allow" | "deny") => {
+            ("ip-restriction", "allow" | "deny") | (_, "except_addresses") => {
                 texts(&["10.0.0.0/24", "10.0.1.1", "10.0.0.0/8", "192.0.2.1", "0.0.0.0/0"])
             }
             ("bot-detection", _) | (_, "allow_patterns" | "deny_patterns") => texts(&["bad", "good"]),

@@ -120,8 +120,10 @@ impl Plugin {
             traffic: Protocols::of(record.protocols.as_deref()),
             descriptor,
             effect: match descriptor.effect {
-                // With `trigger` set, the plugin terminates only the requests that contain the trigger.
-                Effect::Terminates if is_set("trigger") => Effect::Transforms,
+                // With a trigger or an exception, some requests still reach the service.
+                Effect::Terminates if is_set("trigger") || config["except_addresses"].get(0).is_some() => {
+                    Effect::Transforms
+                }
                 effect => effect,
             },
             has_anonymous: is_set("anonymous"),

@@ -1,7 +1,9 @@
 //! Types, schema fields and validators that the configurations of several plugins share.
 
 use http::HeaderName;
+use ipnet::IpNet;
 use serde::Deserialize;
+use std::net::IpAddr;
 use std::time::{Duration, TryFromFloatSecsError};
 use troop_plugin_api::Misconfigured;
 use troop_schema::{Access, Field, FieldError, Message};
@@ -100,4 +102,17 @@ pub fn is_header_name(name: &str) -> Result<(), FieldError> {
         Ok(_) => Ok(()),
         Err(_) => Err(Message::quoting("'", name, "' is not a valid header").into()),
     }
+}
+
+/// Parses the IP addresses and networks in `field`.
+///
+/// # Errors
+/// An entry is neither.
+pub fn ranges(list: &[String], field: &'static str) -> Result<Vec<IpNet>, Misconfigured> {
+    let read = |text: &String| {
+        let net = text.parse::<IpNet>().ok();
+        net.or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))
+            .ok_or_else(|| wrong(field, "neither an address nor a range"))
+    };
+    list.iter().map(read).collect()
 }

@@ -33,7 +33,7 @@ impl Plugin for RequestTermination {
     }
 }
 
-/// The schema has the same fields, defaults and validation rules as Kong's plugin.
+/// The schema has the same fields, defaults and validation rules as Kong's plugin, and also `except_addresses`.
 fn schema() -> PluginSchema {
     PluginSchema::new(
         "request-termination",
@@ -75,6 +75,13 @@ fn schema() -> PluginSchema {
                     "If set, only requests that have a header or query argument with this name are \
                      terminated.",
                 ),
+            ),
+            (
+                "except_addresses",
+                Field::array(typedef::ip_or_cidr())
+                    .unlisted()
+                    .since(8)
+                    .describe("IP addresses and ranges of clients whose requests are not terminated."),
             ),
         ],
     )

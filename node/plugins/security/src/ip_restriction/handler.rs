@@ -7,7 +7,7 @@ use troop_plugin_api::{
     AccessResult, Action, ClientAddr, Exchange, Handler, Misconfigured, Phases, PluginError, Reason, Reply,
     Session,
 };
-use troop_plugins_shared::config::wrong;
+use troop_plugins_shared::config::ranges;
 
 /// Kong: a client without an address gets this message, whatever is configured.
 const NO_ADDRESS: &str = "Cannot identify the client IP address, unix domain sockets are not supported.";
@@ -57,15 +57,6 @@ impl AddressCheck {
         let within = |list: &[IpNet]| list.iter().any(|range| range.contains(&address));
         !within(&self.deny) && (self.allow.is_empty() || within(&self.allow))
     }
-}
-
-fn ranges(list: &[String], field: &'static str) -> Result<Vec<IpNet>, Misconfigured> {
-    let read = |text: &String| {
-        let net = text.parse::<IpNet>().ok();
-        net.or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))
-            .ok_or_else(|| wrong(field, "neither an address nor a range"))
-    };
-    list.iter().map(read).collect()
 }
 
 impl Handler for AddressCheck {

@@ -2,15 +2,16 @@
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue};
+use ipnet::IpNet;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use troop_plugin_api::{
-    AccessResult, Action, Exchange, Handler, Matched, Misconfigured, Phases, PluginError, Reply, ReplyBody,
-    UriCapture,
+    AccessResult, Action, ClientAddr, Exchange, Handler, Matched, Misconfigured, Phases, PluginError, Reply,
+    ReplyBody, UriCapture,
 };
 use troop_plugins_shared::{
     body::{self, Unreadable},
-    config::wrong,
+    config::{ranges, wrong},
     form::{FormBody, query_object},
     header_names::hyphenated,
     headers_json, stop,
@@ -20,6 +21,7 @@ pub(super) struct TerminationHandler {
     status: u16,
     content: Content,
     trigger: Option<Trigger>,
+    excepted: Vec<IpNet>,
 }
 
 enum Content {
@@ -47,6 +49,7 @@ pub(super) struct Options {
     body: Option<String>,
     echo: bool,
     trigger: Option<String>,
+    except_addresses: Vec<String>,
 }
 
 impl TerminationHandler {
@@ -79,6 +82,7 @@ impl TerminationHandler {
             status,
             content,
             trigger,
+            excepted: ranges(&options.except_addresses, "except_addresses")?,
         })
     }
 
@@ -197,6 +201,14 @@ impl Handler for TerminationHandler {
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
         if self.trigger.as_ref().is_some_and(|t| !t.matches(exchange)) {
+            return AccessResult::CONTINUE;
+        }
+        if let ClientAddr::Ip(address) = exchange.info.client.address
+            && self
+                .excepted
+                .iter()
+                .any(|range| range.contains(&address.to_canonical()))
+        {
             return AccessResult::CONTINUE;
         }
         match &self.content {

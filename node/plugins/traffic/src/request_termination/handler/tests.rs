@@ -95,3 +95,23 @@ fn the_echo_shows_what_the_gateway_saw() {
     assert_eq!(seen["request"]["raw_body"], r#"{"k": "v"}"#);
     assert_eq!(seen.get("message"), None);
 }
+
+#[test]
+fn clients_from_an_excepted_network_pass() {
+    let handler = configured(
+        &RequestTermination,
+        json!({"except_addresses": ["10.1.0.0/16", "2001:db8::1"]}),
+    );
+    for (address, passes) in [
+        ("10.1.2.3", true),
+        ("::ffff:10.1.2.3", true),
+        ("2001:db8::1", true),
+        ("10.2.0.1", false),
+    ] {
+        let exchange = TestExchange {
+            address: Some(address.parse().unwrap()),
+            ..TestExchange::default()
+        };
+        assert_eq!(exchange.run(&*handler).refused().is_none(), passes, "{address}");
+    }
+}
