@@ -246,6 +246,12 @@ fn run_examples(page: &str, text: &str) {
     for directory in [&bin, &outputs, &work] {
         fs::create_dir(directory).expect("a directory can be made");
     }
+    // Readers download this file themselves.
+    fs::write(
+        work.join("GeoLite2-Country.mmdb"),
+        troop_tests::countries::database(&[("192.0.2.0/24", "DE")]),
+    )
+    .expect("a file");
     symlink(program::program(), bin.join("troop")).expect("a link can be made");
 
     let mut script = String::new();

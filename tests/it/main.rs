@@ -34,6 +34,7 @@ mod console;
 mod console_in_a_browser;
 mod consumer_groups;
 mod containers;
+mod countries;
 mod credentials;
 mod cut_links;
 mod damaged_files;

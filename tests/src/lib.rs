@@ -39,6 +39,6 @@ pub mod s3;
 pub mod tls_server;
 
 pub use troop_test_kit::{
-    deadline, http_server, http3, listener, origin, ports, received, redis, redis_groups, response, seeds,
-    tls_files, wire,
+    countries, deadline, http_server, http3, listener, origin, ports, received, redis, redis_groups,
+    response, seeds, tls_files, wire,
 };

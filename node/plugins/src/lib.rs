@@ -120,6 +120,7 @@ const CONSTRUCTORS: &[Constructor] = &[
     |_| Arc::new(traffic::canary::Canary),
     |_| Arc::new(transform::correlation_id::CorrelationId),
     |_| Arc::new(security::cors::Cors),
+    |_| Arc::new(security::country_restriction::CountryRestriction::default()),
     |node| Arc::new(observe::datadog::plugin(&node.scripts)),
     |node| Arc::new(observe::file_log::plugin(&node.scripts)),
     |_| Arc::new(auth::forward_auth::ForwardAuth),

@@ -3,9 +3,11 @@
 
 use rand::{rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
-use troop_tests::{http_server::HttpServer, identity_provider::IdentityProvider, tls_files::TlsFiles};
+use troop_tests::{
+    countries, http_server::HttpServer, identity_provider::IdentityProvider, tls_files::TlsFiles,
+};
 
-pub const NAMES: [&str; 24] = [
+pub const NAMES: [&str; 25] = [
     "key-auth",
     "basic-auth",
     "hmac-auth",
@@ -22,6 +24,7 @@ pub const NAMES: [&str; 24] = [
     "acl",
     "opa",
     "ip-restriction",
+    "country-restriction",
     "bot-detection",
     "ai-prompt-guard",
     "oas-validation",
@@ -58,10 +61,18 @@ impl Servers {
                 }
             })
         };
+        let files = TlsFiles::make();
+        for (name, [first, second]) in DATABASES {
+            std::fs::write(
+                files.path(name),
+                countries::database(&[("10.0.0.0/24", first), ("10.0.1.0/24", second)]),
+            )
+            .expect("a file");
+        }
         Servers {
             backends: [backend(), backend()],
             provider: IdentityProvider::start(3_600),
-            files: TlsFiles::make(),
+            files,
         }
     }
 
@@ -97,6 +108,7 @@ impl Servers {
             "acl" => vec![json!({"allow": ["a"]}), json!({"deny": ["a"]}), json!({"allow": ["team"], "include_consumer_groups": true})],
             "opa" => ["yes", "no"].map(|path| json!({"opa_host": "127.0.0.1", "opa_port": port, "opa_path": format!("/v1/{path}")})).into(),
             "ip-restriction" => vec![json!({"allow": ["10.0.0.0/24"]}), json!({"deny": ["10.0.0.0/16"]}), json!({"allow": ["10.0.0.0/8"], "deny": ["10.0.1.1"]})],
+            "country-restriction" => ["allow", "deny"].map(|list| json!({"database": self.files.path("a.mmdb"), list: ["DE"]})).into(),
             "bot-detection" => vec![json!({"deny": ["bad"]})],
             "ai-prompt-guard" => vec![json!({"deny_patterns": ["bad"]}), json!({"allow_patterns": ["good"]})],
             "oas-validation" => vec![json!({"api_spec": document("get"), "api_spec_encoded": false})],
@@ -118,6 +130,10 @@ impl Servers {
                 texts(&["10.0.0.0/24", "10.0.1.1", "10.0.0.0/8", "192.0.2.1", "0.0.0.0/0"])
             }
             ("bot-detection", _) | (_, "allow_patterns" | "deny_patterns") => texts(&["bad", "good"]),
+            ("country-restriction", "allow" | "deny") => texts(&["DE", "FR", "ZZ"]),
+            ("country-restriction", "database") => {
+                Some(DATABASES.map(|(name, _)| json!(self.files.path(name))).into())
+            }
             ("acl", "allow" | "deny") => texts(&["a", "b", "team"]),
             (_, "origins") => texts(&["https://a.test", "https://b.test", "*"]),
             (_, "key_names") => texts(&["apikey", "x-key"]),
@@ -157,6 +173,7 @@ const HTPASSWD: [&str; 2] = [
     "ann:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=",
     "bob:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=",
 ];
+const DATABASES: [(&str, [&str; 2]); 2] = [("a.mmdb", ["DE", "FR"]), ("b.mmdb", ["FR", "DE"])];
 const SCHEMAS: [&str; 2] = [r#"{"type": "object"}"#, r#"{"type": "array"}"#];
 
 fn document(method: &str) -> String {

@@ -9,6 +9,7 @@
 //! Servers run on threads of their own, so blocking and async tests use the same. A test that needs another program
 //! is marked `#[ignore = "needs NAME"]`; `./ci test --all` provides the program and runs it.
 
+pub mod countries;
 pub mod deadline;
 pub mod http3;
 pub mod http_server;

@@ -58,6 +58,7 @@ mod tests {
             route: Some("r"),
             service: Some("s"),
             trace_id: None,
+            country: None,
             cause: None,
             plugin: None,
             reason: None,

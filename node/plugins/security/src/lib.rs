@@ -3,6 +3,7 @@
 pub mod acme;
 pub mod bot_detection;
 pub mod cors;
+pub mod country_restriction;
 #[cfg(test)]
 mod file_schema_tests;
 pub mod ip_restriction;

@@ -65,6 +65,15 @@ fn example(plugin: &str, server: SocketAddr) -> Value {
             json!({"llm_providers": [{"name": "openai", "limit": [1], "window_size": [3600]}]})
         }
         "bot-detection" => json!({"deny": ["bad"]}),
+        "country-restriction" => {
+            let file = concat!(env!("CARGO_TARGET_TMPDIR"), "/refusals.mmdb");
+            std::fs::write(
+                file,
+                troop_test_kit::countries::database(&[("127.0.0.0/8", "FR")]),
+            )
+            .expect("a file");
+            json!({"database": file, "deny": ["FR"]})
+        }
         "forward-auth" => json!({"url": format!("{url}/forbidden")}),
         "htpasswd-auth" => json!({"htpasswd": "a:{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g="}),
         "ip-restriction" => json!({"deny": ["127.0.0.0/8"]}),

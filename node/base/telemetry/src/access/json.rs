@@ -28,6 +28,7 @@ pub(super) fn write(line: &AccessLine<'_>, out: &mut Vec<u8>) {
         ("service", line.service.map(str::as_bytes)),
         ("peer", upstream.as_deref().map(str::as_bytes)),
         ("trace_id", line.trace_id.map(str::as_bytes)),
+        ("country", line.country.map(str::as_bytes)),
         ("cause", line.cause.map(str::as_bytes)),
         ("plugin", line.plugin.map(str::as_bytes)),
         ("reason", line.reason.map(str::as_bytes)),

@@ -47,6 +47,7 @@ pub struct AccessLine<'a> {
     /// The name of the service, or its id if it has no name.
     pub service: Option<&'a str>,
     pub trace_id: Option<&'a str>,
+    pub country: Option<&'a str>,
     /// The cause of an error response or of a response that the gateway generated. Traffic reports use the same values.
     pub cause: Option<&'a str>,
     /// The plugin that generated the response. `reason` says why it rejected the request.

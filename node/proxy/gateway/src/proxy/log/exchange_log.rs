@@ -200,6 +200,10 @@ impl ExchangeLog {
             route: route.as_deref(),
             service: service.as_deref(),
             trace_id: trace.as_deref(),
+            country: self.log_phase.as_ref().and_then(|phase| {
+                let mut fields = phase.shared.log_fields().iter();
+                fields.find_map(|(name, value)| (*name == "country").then_some(value.as_str()))
+            }),
             cause: cause.map(|kind| kind.cause).or(of_upstream).map(Cause::as_str),
             plugin: cause.and_then(ErrorKind::plugin),
             reason: cause.and_then(|kind| Some(kind.reason?.as_str())),
