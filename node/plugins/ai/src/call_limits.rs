@@ -152,16 +152,9 @@ impl Demand {
             holders.iter().filter_map(of).max().filter(|count| *count > 0)
         };
         let configured = max_tokens.and_then(|tokens| u64::try_from(tokens).ok());
-        let limits = [
-            "max_tokens",
-            "max_completion_tokens",
-            "max_output_tokens",
-            "maxOutputTokens",
-            "maxTokens",
-        ];
         Demand {
             prompt_tokens: tokens_of_bytes(prompt_bytes("", request)),
-            completion_max_tokens: configured.or_else(|| largest(&limits)),
+            completion_max_tokens: configured.or_else(|| crate::token_limits::largest(request)),
             choices: largest(&["n", "best_of", "candidateCount"]).unwrap_or(1),
             is_in_background: request["background"].is_true(),
         }
@@ -360,6 +353,7 @@ mod tests {
             (json!({"image_url": {"url": long}}), None, 2_004, 50),
             (json!({"prompt": [1, 2, 3], "n": 2}), None, 7, 100),
             (json!({"max_tokens": 7, "max_completion_tokens": 9}), None, 13, 9),
+            (json!({"max_tokens": 7, "n_predict": 9}), None, 9, 9),
             (json!({"max_tokens": 7}), Some(20), 5, 20),
             (json!({"max_tokens": 0}), None, 5, 50),
             (json!({"max_tokens": 1_000_000_000}), None, 5, 131_072),

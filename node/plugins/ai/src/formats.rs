@@ -82,6 +82,14 @@ impl Format {
         route_type: RouteType,
         options: &Sampling,
     ) -> Result<Json, String> {
+        // A translation refuses the members that it does not know, or that contradict the configuration.
+        let unchecked = match self {
+            Format::OpenAi => Some(&mut request),
+            _ => request.get_mut("additionalModelRequestFields"),
+        };
+        if let Some((members, limit)) = unchecked.zip(options.max_tokens) {
+            crate::token_limits::replace(members, limit);
+        }
         set_options(&mut request, options);
         if self == Format::OpenAi {
             let messages = request.get_mut("messages").into_iter().flat_map(Json::values_mut);

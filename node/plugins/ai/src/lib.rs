@@ -35,6 +35,7 @@ pub(crate) mod request;
 pub(crate) mod schema;
 pub(crate) mod stream;
 pub(crate) mod threads;
+mod token_limits;
 pub(crate) mod tokens;
 pub(crate) mod unsigned_thoughts;
 

@@ -144,6 +144,9 @@ pub(super) async fn prepare(
 
 fn set_options(request: &mut Json, model: &Model) {
     let sampling = model.options.sampling();
+    if let Some(limit) = sampling.max_tokens {
+        crate::token_limits::replace(request, limit);
+    }
     formats::set_options(request, &sampling);
     if sampling.temperature.or(sampling.top_p).is_some() {
         claude::remove_neutral_top_p(request, "top_p");

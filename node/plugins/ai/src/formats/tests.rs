@@ -377,3 +377,36 @@ fn what_a_provider_cannot_do_is_an_error() {
     assert!(translated(Format::Inputs, streamed).is_err());
     assert!(translated(Format::Ollama, chat_with_tools()).is_err());
 }
+
+#[test]
+fn no_other_spelling_gets_past_the_configured_limit() {
+    let options = Sampling {
+        max_tokens: Some(16),
+        ..Sampling::default()
+    };
+    let names = [
+        "n_predict",
+        "num_predict",
+        "max_new_tokens",
+        "MAX_TOKENS",
+        "max_token\u{17f}",
+        "maxOutputTokens",
+        "max_gen_len",
+    ];
+    for (format, holder) in [
+        (Format::OpenAi, None),
+        (Format::OpenAi, Some("extra_body")),
+        (Format::OpenAi, Some("options")),
+        (Format::Bedrock, Some("additionalModelRequestFields")),
+    ] {
+        for name in names {
+            let mut request = chat();
+            match holder {
+                Some(holder) => request[holder][name] = 7777.into(),
+                None => request[name] = 7777.into(),
+            }
+            let sent = translated_with(format, request, &options).unwrap().to_string();
+            assert!(sent.contains(":16") && !sent.contains("7777"), "{sent}");
+        }
+    }
+}
