@@ -5,6 +5,7 @@ pub mod budgets;
 mod failover;
 pub mod provider;
 mod relayed_limits;
+mod self_hosted;
 mod token_limits;
 mod without_auth;
 

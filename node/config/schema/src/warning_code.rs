@@ -64,6 +64,12 @@ codes! {
     /// have the weight 0; a backend has no service and the `status` 500; an AI model has a cost limit but no prices; or
     /// `ai-prompt-guard` has an invalid regex.
     AlwaysFails "always-fails" "correct the value",
+    /// The `upstream_url` of a model ends in `/v1`, as the base URL of an SDK does. As in Kong, requests go to exactly this
+    /// URL, where most servers answer with 404.
+    BaseUrl "base-url" "write the URL of the endpoint, such as /v1/chat/completions",
+    /// `ai-proxy-advanced` has several targets, some with an `upstream_url`, but tries no other target when one answers with
+    /// 503. Servers such as llama.cpp do so while they load their model.
+    NoFailover "no-failover" "add `http_503` to `balancer.failover_criteria`",
     /// The `secret_v1` of `standard-webhooks` begins with `whsec_`. As in Kong, the plugin uses the whole text as the
     /// key, whereas senders remove the prefix and decode the rest. troop cannot check a secret that comes from a vault.
     EncodedSecret "encoded-secret" "write a text here, and give the sender whsec_ followed by the Base64 of that text",

@@ -106,6 +106,6 @@ pub(crate) fn lint(instance: &Value) -> InstanceLint {
             .filter_map(|model| model["provider"].as_str())
             .map(str::to_owned)
             .collect(),
-        ..InstanceLint::default()
+        ..crate::warnings::of_models(instance)
     }
 }

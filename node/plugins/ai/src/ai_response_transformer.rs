@@ -19,7 +19,8 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Transfo
     .privilege(Privilege::CloudIdentity)
     .properties(&[Property::FailsClosed])
     .fields(&[("transformation_extract_pattern", Meaning::Pattern)])
-    .essential("prompt llm");
+    .essential("prompt llm")
+    .lint(crate::warnings::of_models);
 
 pub struct AiResponseTransformer;
 

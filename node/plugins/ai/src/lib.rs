@@ -38,5 +38,6 @@ pub(crate) mod threads;
 mod token_limits;
 pub(crate) mod tokens;
 pub(crate) mod unsigned_thoughts;
+mod warnings;
 
 pub use budgets::{released_file as budget_file, spending::Spending};
