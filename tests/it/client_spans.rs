@@ -13,23 +13,29 @@ use troop_tests::{
     wire::Request,
 };
 
-struct Traced {
-    node: Node,
-    collector: Collector,
+pub struct Traced {
+    pub node: Node,
+    pub collector: Collector,
 }
 
 /// Runs a check with the node as the exporter, and then with the plugin.
 fn with_each_exporter(check: impl Fn(&Traced)) {
+    with_each_exporter_of("balancer", check);
+}
+
+pub fn with_each_exporter_of(instrumentations: &str, check: impl Fn(&Traced)) {
     for with_plugin in [false, true] {
         let collector = Collector::start();
         let endpoint = collector.endpoint();
         let settings = [
-            ("tracing_instrumentations", "balancer"),
+            ("tracing_instrumentations", instrumentations),
+            ("tracing_sampling_rate", "1"),
             ("tracing_endpoint", &endpoint),
         ];
         let node = Node::single(if with_plugin { &[] } else { &settings });
         if with_plugin {
-            let plugin = json!({"name": "opentelemetry", "config": {"traces_endpoint": endpoint}});
+            let plugin =
+                json!({"name": "opentelemetry", "config": {"traces_endpoint": endpoint, "sampling_rate": 1}});
             node.admin().post("/plugins", &plugin).expecting(201);
         }
         check(&Traced { node, collector });
@@ -37,6 +43,19 @@ fn with_each_exporter(check: impl Fn(&Traced)) {
 }
 
 impl Traced {
+    /// Waits for the spans of so many requests.
+    pub fn requests(&self, count: usize) -> Vec<Span> {
+        eventually(DEADLINE, "the spans arrive", || {
+            let mut spans = self.collector.spans();
+            spans.retain(|span| span.kind() == SpanKind::Server && !span.name.starts_with("admin"));
+            if spans.len() == count {
+                Ok(spans)
+            } else {
+                Err(format!("{spans:?}"))
+            }
+        })
+    }
+
     fn publish(&self, name: &str, service: &Value, mut route: Value) {
         let admin = self.node.admin();
         admin.put(&format!("/services/{name}"), service).expecting(200);

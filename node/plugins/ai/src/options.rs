@@ -12,6 +12,15 @@ pub(crate) enum RouteType {
 }
 
 impl RouteType {
+    /// Returns OpenTelemetry's name for the operation, if the route type tells it.
+    pub fn operation(self) -> Option<&'static str> {
+        match self {
+            RouteType::Chat => Some("chat"),
+            RouteType::Completions => Some("text_completion"),
+            RouteType::Preserve => None,
+        }
+    }
+
     pub fn named(name: Option<&str>) -> Self {
         match name {
             Some("llm/v1/completions") => RouteType::Completions,

@@ -4,6 +4,7 @@ use crate::log_fields;
 use serde_json::json;
 use std::sync::{Mutex, PoisonError};
 use troop_plugin_api::{ModelUsage, Shared, keys};
+use troop_telemetry::trace::AttributeValue;
 use uuid::Uuid;
 
 /// The key of the shared value that holds a request's model calls.
@@ -68,6 +69,34 @@ pub fn record(shared: &Shared, call: ModelCall, instance: Option<(&str, Uuid)>) 
     }
     if let Some(ModelCalls(calls)) = shared.get(NAME) {
         calls.lock().unwrap_or_else(PoisonError::into_inner).push(call);
+    }
+}
+
+/// Adds the call that has answered the request to the request's span. Prompts and answers stay out of traces.
+pub fn trace(shared: &Shared, call: &ModelCall, operation: Option<&str>) {
+    let provider = match &*call.provider {
+        "azure" => "azure.ai.openai",
+        "bedrock" => "aws.bedrock",
+        "gemini" => "gcp.gen_ai",
+        "mistral" => "mistral_ai",
+        "xai" => "x_ai",
+        other => other,
+    };
+    let count = |tokens: u64| AttributeValue::Number(tokens.try_into().unwrap_or(i64::MAX));
+    let mut attributes = vec![
+        ("gen_ai.provider.name", provider.into()),
+        ("gen_ai.request.model", call.request_model.as_str().into()),
+        ("gen_ai.usage.input_tokens", count(call.prompt_tokens)),
+        ("gen_ai.usage.output_tokens", count(call.completion_tokens)),
+    ];
+    attributes.extend(operation.map(|name| ("gen_ai.operation.name", name.into())));
+    attributes.extend(
+        call.response_model
+            .as_deref()
+            .map(|name| ("gen_ai.response.model", name.into())),
+    );
+    if let Some(usage) = shared.value(keys::MODEL_USAGE) {
+        usage.describe(attributes);
     }
 }
 

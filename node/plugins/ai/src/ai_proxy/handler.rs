@@ -253,6 +253,7 @@ impl ModelProxy {
         let logged = model.logs_statistics.then_some((LOG_PART, self.id));
         let ended = model_call(model, &call.name, &progress.meter, took);
         usage::record(record.shared, ended.clone(), logged);
+        usage::trace(record.shared, &ended, model.route_type.operation());
         if model.logs_payloads {
             let payload = std::mem::take(&mut progress.payload);
             let payload = String::from_utf8_lossy(&payload).into_owned();

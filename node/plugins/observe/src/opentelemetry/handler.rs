@@ -15,7 +15,7 @@ use std::{
 use troop_export::Spans;
 use troop_plugin_api::{
     AccessResult, Exchange, FieldCondition, Handler, LogField, LogRecord, Misconfigured, Phases, Plugin,
-    PluginError, Response, Scripts, Setup, Shared,
+    PluginError, Response, Scripts, Setup, Shared, keys,
 };
 use troop_stdx::clock::now_us;
 use troop_telemetry::trace::{AttributeValue, Span, SpanKind};
@@ -113,6 +113,9 @@ fn spans_of(record: &LogRecord<'_>, state: &State) -> Vec<Span> {
     }
     if let Some(identity) = record.identity.filter(|identity| !identity.consumer.id.is_nil()) {
         attributes.push(("kong.consumer.id", identity.consumer.id.to_string().into()));
+    }
+    if let Some(usage) = record.shared.value(keys::MODEL_USAGE) {
+        attributes.extend_from_slice(usage.attributes());
     }
     if record.status >= 500 {
         attributes.push(("error.type", record.status.to_string().into()));

@@ -16,6 +16,7 @@ use crate::{
 };
 use http::Version;
 use std::{borrow::Cow, time::Instant};
+use troop_plugin_api::keys;
 use troop_telemetry::trace::{AttributeValue, Span, SpanKind, is_known_method, method_attributes};
 use troop_traffic::{Cause, ErrorKind};
 
@@ -68,6 +69,13 @@ impl ExchangeTrace {
             .iter()
             .filter(|kind| kind.status >= 400 || kind.reason.is_some());
         attributes.extend(errors.flat_map(error_attributes));
+        if let Some(usage) = exchange_log
+            .log_phase
+            .as_ref()
+            .and_then(|phase| phase.shared.value(keys::MODEL_USAGE))
+        {
+            attributes.extend_from_slice(usage.attributes());
+        }
         let service = exchange_log.service.as_ref().map(MatchedEntity::display_name);
         let consumer = exchange_log
             .identity
