@@ -417,3 +417,24 @@ fn the_plugins_of_the_api_apply_to_calls_and_not_to_their_envelopes() {
     let ping = rpc("/r", "ping", json!({})).header("apikey", "k");
     assert!((0..3).any(|_| node.proxy(&ping).status == 429));
 }
+
+#[test]
+fn a_call_and_its_request_are_one_trace() {
+    let origin = Origin::start("origin");
+    crate::client_spans::with_each_exporter_of("all", |traced| {
+        add_route_with(
+            &traced.node,
+            "r",
+            origin.address(),
+            PLUGIN,
+            serving(json!([{"description": "d"}])),
+        );
+        result(&traced.node, &call("/r", "r-1", json!({})));
+        let mut spans = traced.requests(2);
+        spans.sort_by_key(|span| span.parent_span_id.len());
+        assert_eq!(
+            (&spans[0].trace_id, &spans[0].span_id),
+            (&spans[1].trace_id, &spans[1].parent_span_id)
+        );
+    });
+}

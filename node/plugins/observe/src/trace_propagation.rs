@@ -5,7 +5,7 @@ use http::{HeaderName, HeaderValue};
 use serde::Deserialize;
 use serde_json::json;
 use std::borrow::Cow;
-use troop_plugin_api::{Exchange, Head, LogRecord, Misconfigured};
+use troop_plugin_api::{Exchange, Head, LogRecord, Misconfigured, keys};
 use troop_plugins_shared::{
     config::{named_header, read_part},
     log_fields,
@@ -145,7 +145,11 @@ impl Propagation {
         let request = &exchange.request;
         let read = |name: &str| String::from_utf8(request.header(name)?).ok().map(Cow::Owned);
         let (found, context) = self.extract(&read);
-        let trace = begin(found, context, exchange.trace.as_deref(), new);
+        let mut trace = begin(found, context, exchange.trace.as_deref(), new);
+        // An envelope has no attempt, so its subrequests are children of its own span.
+        if exchange.shared.has(keys::ENVELOPE) {
+            trace.upstream_span = trace.request_span;
+        }
         if let Some(node_trace) = &mut exchange.trace {
             node_trace.trace_id = trace.trace_id;
             node_trace.parent = trace.parent_id;

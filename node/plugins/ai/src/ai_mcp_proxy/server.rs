@@ -344,6 +344,7 @@ impl Server {
             // Forward the headers without the credentials that this route's plugins hide from upstreams.
             (true, false) => forwarded_request::each_header(exchange, &mut forward),
         }
+        caller.continue_trace(exchange);
         caller
     }
 }

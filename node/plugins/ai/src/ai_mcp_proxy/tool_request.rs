@@ -9,8 +9,9 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header};
 use percent_encoding::utf8_percent_encode;
 use serde_json::{Map, Value};
-use troop_plugin_api::Scheme;
+use troop_plugin_api::{Exchange, Scheme};
 use troop_schema::Record;
+use troop_telemetry::trace::TraceContext;
 use troop_web::query::encoded;
 use troop_web::target::NOT_IN_PATH;
 
@@ -38,6 +39,32 @@ pub(super) struct Caller {
 }
 
 impl Caller {
+    /// Makes the tool's request a part of the trace of the MCP request, which a tracing plugin or else the node has begun.
+    pub fn continue_trace(&mut self, exchange: &Exchange<'_>) {
+        let request = &exchange.request;
+        let of_plugin = TraceContext::HEADERS
+            .into_iter()
+            .filter(|name| request.edits().headers.touches(name));
+        let mut headers = Vec::from_iter(of_plugin.filter_map(|name| Some((name, request.header(name)?))));
+        if let Some(trace) = exchange.trace.as_ref().filter(|_| headers.is_empty()) {
+            headers.extend(
+                trace
+                    .trace_context(trace.id)
+                    .write()
+                    .into_iter()
+                    .map(|(name, value)| (name, value.into_bytes())),
+            );
+        }
+        if !headers.is_empty() {
+            for name in TraceContext::HEADERS {
+                self.headers.remove(name);
+            }
+        }
+        for (name, value) in headers {
+            self.forward(name, &value);
+        }
+    }
+
     pub fn forward(&mut self, name: &str, value: &[u8]) {
         let is_mcp_header = name == "accept" || NOT_FORWARDED.iter().any(|start| name.starts_with(start));
         if !is_mcp_header

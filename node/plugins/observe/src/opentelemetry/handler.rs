@@ -75,6 +75,19 @@ impl Tracer {
         })
     }
 
+    fn begin(&self, exchange: &mut Exchange<'_>) {
+        if exchange.shared.get::<State>(STATE).is_some() {
+            return;
+        }
+        let state = State {
+            trace: self.propagation.propagate(exchange, self.new_traces),
+            started_us: exchange.info.started_at_us,
+            version: exchange.info.version,
+        };
+        exchange.shared.put(STATE, state);
+        self.node_id.get_or_init(|| exchange.info.node.id.clone());
+    }
+
     /// Returns the request's trace state, creating it if the `access` phase did not run. Kong: requests without a route
     /// are traced too.
     fn state(&self, record: &LogRecord<'_>) -> State {
@@ -173,7 +186,7 @@ fn version(version: Version) -> &'static str {
 
 impl Handler for Tracer {
     fn phases(&self) -> Phases {
-        let phases = Phases::ACCESS | Phases::LOG;
+        let phases = Phases::BEFORE_ACCESS | Phases::ACCESS | Phases::LOG;
         match self.propagation.response_header {
             Some(_) => phases | Phases::HEADER_FILTER,
             None => phases,
@@ -184,14 +197,15 @@ impl Handler for Tracer {
         self.spans.is_some()
     }
 
+    /// An envelope is answered before this plugin's turn, and its subrequests need its trace.
+    fn before_access(&self, exchange: &mut Exchange<'_>) {
+        if exchange.shared.has(keys::ENVELOPE) {
+            self.begin(exchange);
+        }
+    }
+
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
-        let state = State {
-            trace: self.propagation.propagate(exchange, self.new_traces),
-            started_us: exchange.info.started_at_us,
-            version: exchange.info.version,
-        };
-        exchange.shared.put(STATE, state);
-        self.node_id.get_or_init(|| exchange.info.node.id.clone());
+        self.begin(exchange);
         AccessResult::CONTINUE
     }
 
