@@ -117,6 +117,7 @@ mod plugin_responses;
 mod plugin_schemas;
 mod plugins;
 mod printed_text;
+mod promotion;
 mod proxy_headers;
 mod proxying;
 mod published_applications;

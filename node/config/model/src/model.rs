@@ -213,13 +213,20 @@ impl Model {
         }
     }
 
+    /// Returns what an entity refers to, except for the route and service of a plugin and the upstream of a target.
+    pub fn references(&self, subject: Subject) -> Vec<Reference> {
+        let plugin = self.plugin(subject.1).map(|plugin| plugin.descriptor);
+        self.typed(subject).map_or_else(Vec::new, |typed| {
+            references(subject.0, &typed, plugin.unwrap_or_default())
+        })
+    }
+
     /// Returns the references of an entity that may name something which does not exist.
     pub fn loose_references(&self, subject: Subject) -> Vec<Reference> {
-        let Some(typed @ (Typed::Route(_) | Typed::Plugin(_))) = self.typed(subject) else {
+        if !matches!(subject.0, "routes" | "plugins") {
             return Vec::new();
-        };
-        let plugin = self.plugin(subject.1).map(|plugin| plugin.descriptor);
-        let mut found = references(subject.0, &typed, plugin.unwrap_or_default());
+        }
+        let mut found = self.references(subject);
         found.retain(|reference| reference.may_dangle);
         found
     }

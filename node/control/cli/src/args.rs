@@ -39,7 +39,7 @@ pub(crate) use self::access::{AdminRoleCommand, AdminTokenCommand, AuditCommand}
 pub(crate) use self::block::{BlockArgs, BlockCommand};
 pub(crate) use self::cert::CertCommand;
 pub(crate) use self::change::{ChangeArgs, EDITS};
-pub(crate) use self::config::{ConfigCommand, DocumentArgs, TextFormat};
+pub(crate) use self::config::{ConfigCommand, DocumentArgs, ExcerptArgs, TextFormat};
 pub(crate) use self::credential::{CredentialArgs, CredentialCommand, CredentialValues};
 pub(crate) use self::encryption::EncryptionCommand;
 pub(crate) use self::entity::{EntityCommand, StoredCommand};

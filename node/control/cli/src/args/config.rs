@@ -88,13 +88,16 @@ pub(crate) enum ConfigCommand {
     ///
     /// decK cannot read a file written with --minimal. Nor can it read a file that contains hashed passwords, API
     /// keys with an expiry time, or anything that exists only in troop.
+    #[command(group = clap::ArgGroup::new("sorted").args(["minimal", "route", "service"]).multiple(true))]
     Export {
         /// Write a sorted file that is suitable for git. Default values and unnecessary ids are omitted, and
         /// secrets are replaced by variables.
         #[arg(long, conflicts_with = "run_time")]
         minimal: bool,
+        #[command(flatten)]
+        excerpt: ExcerptArgs,
         /// File in which to save the secrets that --minimal replaces with variables. Keep the file out of git.
-        #[arg(long, value_name = "FILE", requires = "minimal")]
+        #[arg(long, value_name = "FILE", requires = "sorted")]
         secrets_file: Option<PathBuf>,
         /// Export this node's local copy of the data, even if the cluster has no quorum.
         #[arg(long)]
@@ -118,6 +121,29 @@ pub(crate) enum ConfigCommand {
         #[command(flatten)]
         target: Target,
     },
+}
+
+#[derive(Debug, Clone, Args)]
+pub(crate) struct ExcerptArgs {
+    /// Export only this route, with its service, its plugins and what they refer to. This implies --minimal. Apply the file
+    /// with --keep-others.
+    #[arg(long, value_name = "NAME", group = "part", conflicts_with_all = ["select_tags", "run_time"])]
+    pub(crate) route: Option<String>,
+    /// Like --route, for a service with all its routes.
+    #[arg(long, value_name = "NAME", group = "part", conflicts_with_all = ["select_tags", "run_time"])]
+    pub(crate) service: Option<String>,
+    /// The host that the exported routes get instead of their own. You can repeat the flag.
+    #[arg(long = "host", value_name = "HOST", requires = "part")]
+    pub(crate) hosts: Vec<String>,
+    /// The URL that the exported service gets instead of its own.
+    #[arg(long, value_name = "URL", requires = "part")]
+    pub(crate) url: Option<String>,
+}
+
+impl ExcerptArgs {
+    pub(crate) fn is_wanted(&self) -> bool {
+        self.route.is_some() || self.service.is_some()
+    }
 }
 
 #[derive(Debug, Clone, Default, Args)]

@@ -4,6 +4,7 @@
 
 pub(super) mod apply;
 mod compare;
+mod excerpt;
 mod export;
 mod file;
 mod folder;
@@ -122,6 +123,7 @@ pub(super) fn run(
         ConfigCommand::Result { id, target } => result(&id, &target, output),
         ConfigCommand::Export {
             minimal,
+            excerpt,
             secrets_file,
             local,
             select_tags,
@@ -132,6 +134,7 @@ pub(super) fn run(
             target,
         } => {
             let selection = export::Selection {
+                excerpt: excerpt.is_wanted().then_some(&excerpt),
                 local,
                 select_tags: &select_tags,
                 run_time,
@@ -144,7 +147,7 @@ pub(super) fn run(
             let destination = export::Destination {
                 file: file.as_deref(),
                 format,
-                minimal,
+                minimal: minimal || excerpt.is_wanted(),
                 secrets_file: secrets_file.as_deref(),
             };
             export::run(selection, destination, tables, &target, output, errors)?;

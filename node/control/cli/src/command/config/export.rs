@@ -13,12 +13,13 @@ use troop_declarative::limits::DOCUMENT_MAX_BYTES;
 use troop_declarative::{Dialect, Export, Format, Loader, MinimalExport, Outside, environment};
 use troop_schema::{MASK, has_mask};
 
+use super::excerpt;
 use super::file::with_context;
 use super::inventory::{Extent, Inventory};
 use super::left_out;
 use super::messages::{unusable, warn};
 use super::secrets_file;
-use crate::args::{Tables, Target, TextFormat};
+use crate::args::{ExcerptArgs, Tables, Target, TextFormat};
 use crate::error::CommandError;
 
 /// The warning for an export that contains masked secrets. The user may intend the file as a backup, which it cannot
@@ -34,6 +35,7 @@ const FILE_MODE: u32 = 0o600;
 /// The options that select which entities are exported.
 #[derive(Clone, Copy)]
 pub(super) struct Selection<'a> {
+    pub(super) excerpt: Option<&'a ExcerptArgs>,
     pub(super) local: bool,
     pub(super) select_tags: &'a [String],
     pub(super) run_time: bool,
@@ -70,7 +72,12 @@ pub(super) fn run(
             "--file and --secrets-file must name different files".to_owned(),
         ));
     }
-    let inventory = download(selection, tables, target, errors)?;
+    let mut inventory = download(selection, tables, target, errors)?;
+    if let Some(args) = selection.excerpt {
+        let warnings;
+        (inventory.records, warnings) = excerpt::of(args, &inventory.registry, inventory.records)?;
+        warn(&warnings, errors)?;
+    }
     if !selection.select_tags.is_empty() {
         left_out::report(&inventory, selection.select_tags, errors)?;
     }
