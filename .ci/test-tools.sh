@@ -7,6 +7,7 @@ caddy_version=2.11.2
 cargo_deb_version=3.8.0
 coredns_version=1.8.4
 crane_version=0.21.6
+keycloak_version=26.7.3
 kubernetes_version=1.34.3
 minio_version=2025.01.20.14.49.07
 moto_version=5.2.7
@@ -59,6 +60,7 @@ provide() { # NAME
         Traefik) install_from_conda_forge TRAEFIK traefik traefik "$traefik_version" ;;
         MinIO) install_from_conda_forge MINIO minio minio-server "$minio_version" ;;
         Vault) install_from_conda_forge VAULT vault vault "$vault_version" ;;
+        'Keycloak and Chromium') provide Chromium && fetch_keycloak ;;
         moto) install_moto ;;
         OPA) install_from_conda_forge OPA opa opa "$opa_version" ;;
         'the Python clients') install_clients ;;
@@ -188,6 +190,15 @@ install_node_modules() { # DIRECTORY TARGET
 # A certified identity provider.
 install_openid() {
     install_node_modules openid "$cache/openid" && export TROOP_NODE_MODULES=$cache/openid/node_modules
+}
+
+# Keycloak's makers publish its distribution as a Maven artifact.
+fetch_keycloak() {
+    local folder=$cache/keycloak-$keycloak_version
+    export KEYCLOAK=$folder/keycloak-quarkus-dist-$keycloak_version.tar.gz
+    need_command mvn maven || return
+    [ -f "$KEYCLOAK" ] || mvn --quiet --batch-mode dependency:copy -DoutputDirectory="$folder" \
+        -Dartifact="org.keycloak:keycloak-quarkus-dist:$keycloak_version:tar.gz" >&2
 }
 
 # The libraries of OpenAI and Anthropic for JavaScript.

@@ -32,6 +32,7 @@ mod connection_ends;
 mod consistency;
 mod console;
 mod console_in_a_browser;
+mod console_sign_in;
 mod consumer_groups;
 mod containers;
 mod countries;
