@@ -9,6 +9,7 @@ coredns_version=1.8.4
 crane_version=0.21.6
 keycloak_version=26.7.3
 kubernetes_version=1.34.3
+llama_version=9222
 minio_version=2025.01.20.14.49.07
 moto_version=5.2.7
 opa_version=1.17.0
@@ -61,6 +62,7 @@ provide() { # NAME
         MinIO) install_from_conda_forge MINIO minio minio-server "$minio_version" ;;
         Vault) install_from_conda_forge VAULT vault vault "$vault_version" ;;
         'Keycloak and Chromium') provide Chromium && fetch_keycloak ;;
+        llama.cpp) install_model_libraries && install_llama ;;
         moto) install_moto ;;
         OPA) install_from_conda_forge OPA opa opa "$opa_version" ;;
         'the Python clients') install_clients ;;
@@ -199,6 +201,17 @@ fetch_keycloak() {
     need_command mvn maven || return
     [ -f "$KEYCLOAK" ] || mvn --quiet --batch-mode dependency:copy -DoutputDirectory="$folder" \
         -Dartifact="org.keycloak:keycloak-quarkus-dist:$keycloak_version:tar.gz" >&2
+}
+
+# llama.cpp's server, and a small model that is converted for it once.
+install_llama() {
+    local venv=$cache/llama-converter
+    install_from_conda_forge LLAMA llama-server llama.cpp "$llama_version" || return
+    export LLAMA_MODEL=$cache/smollm2-135m-instruct.gguf
+    [ ! -f "$LLAMA_MODEL" ] || return 0
+    install_venv "$venv" --no-compile -r tests/clients/llama/requirements.txt &&
+        HF_HOME=$venv/downloads "$venv/bin/python" tests/clients/llama/convert.py "$venv/model.gguf" >&2 &&
+        mv "$venv/model.gguf" "$LLAMA_MODEL" && rm -rf "$venv"
 }
 
 # The libraries of OpenAI and Anthropic for JavaScript.

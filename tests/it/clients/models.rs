@@ -72,3 +72,9 @@ fn the_sdk_of_mcp_works_as_client_and_as_server() {
 fn failures_and_enums_of_a_grpc_server_are_transcoded() {
     passes("test_transcoding");
 }
+
+#[test]
+#[ignore = "needs llama.cpp"]
+fn the_libraries_get_the_answers_of_a_real_model() {
+    passes("test_real_server");
+}
