@@ -6,6 +6,7 @@ mod callers;
 mod forms;
 mod incidents;
 mod pages;
+mod phones;
 mod shop;
 mod usage;
 

@@ -47,7 +47,7 @@ pub(crate) fn banners(frame: &Frame<'_>, api: &AdminApi) -> Markup {
     html! {
         div #guards data-live data-every=[every] {
             @for guard in shown.iter().take(BANNERS_MAX) { (banner(guard, api, Some(frame.path))) }
-            @if shown.len() > BANNERS_MAX { p.hint.ended { a href="/guards" { "All guarded changes" } } }
+            @if !shown.is_empty() { p.hint.ended.on-phones[shown.len() <= BANNERS_MAX] { a href="/guards" { "All guarded changes" } } }
         }
     }
 }

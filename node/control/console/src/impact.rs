@@ -24,7 +24,7 @@ pub(crate) fn shown(impact: Option<&Impact>) -> Markup {
         Verdict::Unknown => ("info", Icon::Alert),
     };
     html! {
-        section #impact class={ "impact " (class) } role="status" {
+        section #impact class={ "impact " (class) } role="status" tabindex="-1" {
             h2 { (icon) "What this would do to access and to recent requests" }
             p { (capitalized(&impact.summary)) "." }
             @if !impact.findings.is_empty() { ul { @for finding in &impact.findings { li {

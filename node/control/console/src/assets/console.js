@@ -367,6 +367,9 @@
     form.closest(".notice").remove();
   }
 
+  // The warning may be below the fold of a long form, and the next Enter must not confirm it unread.
+  document.querySelector("#impact.bad")?.focus();
+
   // A second click would send a form again, and the page after it would tell only what became of the second one.
   const sending = new Set();
   addEventListener("pageshow", () => sending.clear());
