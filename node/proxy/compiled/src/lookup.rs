@@ -31,7 +31,7 @@ use troop_plugin_api::{
 use troop_runtime::DiskReads;
 use troop_schema::Record;
 use troop_stdx::clock::now_ms;
-use troop_store::{Event, EventsError, ReadView, Revision, Store, read};
+use troop_store::{Event, ReadView, Revision, Store, read};
 use uuid::Uuid;
 
 /// The timeout for a read from the local store. Reads take microseconds to milliseconds, so a longer one means that the
@@ -127,22 +127,20 @@ impl ConsumerLookup {
 
     /// Finds the keys that expired before this process started in the history. A failure only costs a precise reason for a refusal.
     pub async fn recall_expired_keys(self) {
-        let mut after = Some(Revision::ZERO);
-        while let Some(revision) = after {
+        let mut next = Some((Revision::ZERO, 0));
+        while let Some(position) = next {
             let cache = Arc::clone(&self.cache);
             let reading = StoreReader::run(Arc::clone(&self.store_reader), move |reader| {
-                Ok(match reader.store.events(revision, EVENTS_PER_PAGE) {
-                    Ok(page) => {
-                        page.events
-                            .iter()
-                            .for_each(|event| cache.remember_expiry(&event.body));
-                        Some(page.upto)
-                    }
-                    Err(EventsError::Compacted { floor, .. }) => Some(floor),
-                    Err(EventsError::View(_)) => None,
-                })
+                // `Store::events` reads whole revisions, and one revision may have a million events.
+                let events = troop_store::read(&*reader.store, |view| {
+                    let (revision, ordinal) = position.max((view.history().floor()?, 0));
+                    view.history().from(revision, ordinal, EVENTS_PER_PAGE)
+                });
+                let events = events.unwrap_or_default();
+                events.iter().for_each(|event| cache.remember_expiry(&event.body));
+                Ok(events.last().map(|last| (last.revision, last.ordinal + 1)))
             });
-            after = reading.await.ok().flatten().filter(|next| *next > revision);
+            next = reading.await.ok().flatten();
         }
     }
 
