@@ -27,7 +27,7 @@ use serde_json::Value;
 use siphasher::sip::SipHasher13;
 use std::{borrow::Borrow, fmt, hash::Hasher, io::Write as _, ops::Deref, sync::Arc};
 use troop_ledger::quotas::{QuotaCount, Rule};
-use troop_plugin_api::{Edits, Exchange, Misconfigured, Scope};
+use troop_plugin_api::{Edits, Exchange, Misconfigured, Scope, Setup};
 use troop_schema::{Field, Hazard, typedef};
 use troop_stdx::Network;
 use uuid::Uuid;
@@ -54,6 +54,12 @@ pub struct Clients {
 }
 
 impl Clients {
+    /// Reads the field without the schema. The field is usually absent, and building the schema for its default takes
+    /// longer than all the rest of configuring an instance.
+    pub fn of(setup: &Setup<'_>) -> Result<Self, Misconfigured> {
+        crate::config::read_part(setup.config)
+    }
+
     pub fn field() -> (&'static str, Field) {
         let field = Field::integer().between(16, 128).unlisted().since(8).describe(
             "If set, IPv6 addresses that agree in this many leading bits share one counter. A client usually gets a \
@@ -215,11 +221,12 @@ impl Quota {
                 tag: Tag::new(owner.plugin, owner.instance).with_limit(limit, unit),
             })
         };
-        let allowances: Vec<_> = Period::ALL
+        let mut allowances: Vec<_> = Period::ALL
             .into_iter()
             .zip(limits)
             .filter_map(allowance)
             .collect();
+        allowances.shrink_to_fit();
         let rules = allowances.iter().cloned().filter_map(|allowance| {
             let about = QuotaCount {
                 plugin: owner.plugin.to_owned(),

@@ -35,13 +35,24 @@ fn record_bytes(entity: &str, record: &[u8], flavor: Flavor, plugins: &Descripto
     let text = record.len() as u64 / 1_024 * 1_024;
     text + match entity {
         "routes" => MODEL_BYTES + text + 2_048 + expanded(),
-        "plugins" => MODEL_BYTES + text + 512 + expanded(),
+        "plugins" if has_patterns(record, plugins) => MODEL_BYTES + text + 512 + expanded(),
+        "plugins" => MODEL_BYTES + text + 512,
         "services" | "upstreams" | "listeners" => MODEL_BYTES + text + 1_024,
         "snis" | "targets" => MODEL_BYTES / 2 + 256,
         "caller_blocks" => 256,
         // The model does not store the records of the other entities.
         _ => MODEL_BYTES / 2 + 1_024,
     }
+}
+
+/// Most plugins have no patterns, which their name tells without their configuration being parsed.
+fn has_patterns(instance: &[u8], plugins: &Descriptors) -> bool {
+    #[derive(serde::Deserialize)]
+    struct Named<'a> {
+        name: &'a str,
+    }
+    let named = serde_json::from_slice::<Named<'_>>(instance).ok();
+    named.is_none_or(|named| plugins.get(named.name).paths(Meaning::Pattern).next().is_some())
 }
 
 fn route_bytes(route: &RouteRecord, flavor: Flavor) -> u64 {

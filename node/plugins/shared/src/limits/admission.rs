@@ -85,7 +85,7 @@ impl CounterSets {
 pub struct Admission {
     pub counters: Arc<Counters>,
     /// The counters in Redis, if the policy is `redis`.
-    pub redis: Option<RedisCounts>,
+    pub redis: Option<Box<RedisCounts>>,
     policy: Policy,
     cluster_counters: Arc<ClusterCounters>,
     fault_tolerant: bool,
@@ -116,7 +116,7 @@ impl Admission {
             .transpose()?;
         Ok(Admission {
             counters,
-            redis,
+            redis: redis.map(Box::new),
             policy,
             cluster_counters: Arc::clone(counter_sets.cluster_counters()),
             fault_tolerant: options.fault_tolerant,

@@ -79,7 +79,7 @@ impl Limiter {
                 Some(group) => LimitBy::Group(group.to_string()),
                 None => LimitBy::new(Some(by), options.header_name.as_deref(), options.path.as_deref())?,
             },
-            clients: setup.read(plugin)?,
+            clients: Clients::of(setup)?,
             hides: options.hide_client_headers,
             // Kong accepts any number as `error_code`. A value that is not an error status falls back to 429.
             status: if (400.0..600.0).contains(&status) {
