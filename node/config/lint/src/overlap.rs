@@ -109,10 +109,13 @@ fn is_open(host: &str) -> bool {
 /// Returns the prefixes of `path` that are the path of at least one route.
 fn starts<'p>(model: &Model, path: &'p str) -> impl Iterator<Item = &'p str> {
     let all = (0..=path.len()).filter_map(move |end| path.get(..end));
+    // The prefixes ascend, so one lookup answers for all of them up to the path that it has found.
+    let first_from = move |start| model.routes_from(start, "").next().map(|(path, ..)| path);
+    let mut next = first_from("");
     all.filter(move |start| {
-        model
-            .routes_from(start, "")
-            .next()
-            .is_some_and(|(path, ..)| path == *start)
+        if next.is_some_and(|next| next < *start) {
+            next = first_from(start);
+        }
+        next == Some(*start)
     })
 }

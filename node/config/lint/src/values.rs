@@ -65,7 +65,7 @@ pub(crate) fn of_entity(
         }
         Some(Typed::Plugin(plugin)) => {
             let descriptor = registry.descriptors().get(&plugin.name);
-            patterns(descriptor, &plugin.config.get(), &mut warn);
+            patterns(descriptor, plugin, &mut warn);
             if let Some((code, field, message)) = linted(descriptor, plugin).warning {
                 warn(code, field, message);
             }
@@ -86,10 +86,16 @@ pub(crate) fn of_entity(
 
 /// Asks the plugin what it has to say about one of its instances.
 pub(crate) fn linted(descriptor: Descriptor, instance: &PluginRecord) -> InstanceLint {
-    match descriptor.has_lint() {
-        true => descriptor.linted(&serde_json::json!(instance)),
-        false => InstanceLint::default(),
+    if !descriptor.has_lint() {
+        return InstanceLint::default();
     }
+    // Serializing the configuration would parse it and then copy it.
+    let mut record = serde_json::json!(PluginRecord {
+        config: Default::default(),
+        ..instance.clone()
+    });
+    record["config"] = instance.config.get().into_owned();
+    descriptor.linted(&record)
 }
 
 fn paths(route: &RouteRecord, warn: Warn<'_>) {
@@ -301,7 +307,7 @@ fn health_checks(upstream: &UpstreamRecord, warn: Warn<'_>) {
     }
 }
 
-fn patterns(plugin: Descriptor, config: &Value, warn: Warn<'_>) {
+fn patterns(plugin: Descriptor, instance: &PluginRecord, warn: Warn<'_>) {
     for &(field, meaning) in plugin.fields {
         let (code, about) = match meaning {
             Meaning::Origins => (Code::CorsOrigin, about_origin as fn(&str) -> Option<String>),
@@ -312,6 +318,7 @@ fn patterns(plugin: Descriptor, config: &Value, warn: Warn<'_>) {
             Meaning::UncheckedPattern => (Code::AlwaysFails, about_pattern as fn(&str) -> Option<String>),
             _ => continue,
         };
+        let config = &*instance.config.get();
         let is_single = config[field].is_string();
         for (at, value) in troop_schema::values_at(config, field).into_iter().enumerate() {
             if let Some(message) = value.as_str().and_then(about) {
