@@ -178,7 +178,7 @@ impl Target {
             .map_err(|error| self.unexpected(&format!("the body is not JSON ({error})")))
     }
 
-    fn document(&self, request: Request<'_>) -> Result<Value, CommandError> {
+    pub(crate) fn document(&self, request: Request<'_>) -> Result<Value, CommandError> {
         self.read(&self.successful(request)?.body)
     }
 

@@ -7,14 +7,17 @@ use std::sync::mpsc::RecvTimeoutError;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use serde::Serialize;
 use serde_json::{Value, json};
 use troop_api_types::changes::{ChangeSetState, CommittedChangeSet, OpenedChangeSet, Selection};
 use troop_api_types::impact::Impact;
 use troop_declarative::{Change, ChangeSet, ChangeStep};
+use troop_schema::Record;
 
 use crate::args::Target;
 use crate::command::impact;
 use crate::error::CommandError;
+use crate::http::Request;
 use crate::progress::{Progress, Ticker};
 
 /// The maximum number of changes per request. Together with the approximate byte limit below, it keeps requests well
@@ -51,7 +54,7 @@ pub(super) fn send(
 ) -> Result<CommittedChangeSet, CommandError> {
     let id = open(target, envelope, envelope.query)?;
     let path = format!("/troop/changes/{id}");
-    fill(target, &path, changes.changes().iter().map(line))?;
+    fill(target, &path, changes.changes().iter().map(Line::of))?;
     commit(target, &id, &path)
 }
 
@@ -62,7 +65,7 @@ pub(super) fn dry_run(
     envelope: Envelope<'_>,
     changes: &ChangeSet,
 ) -> Result<Option<Value>, CommandError> {
-    dry_run_lines(target, envelope, changes.changes().iter().map(line))
+    dry_run_lines(target, envelope, changes.changes().iter().map(Line::of))
 }
 
 /// Returns the impact of changes of the form `{"entity", "id", "after"}`. If one request cannot hold them, they are sent as
@@ -91,7 +94,7 @@ pub(crate) fn impact_of(
 fn dry_run_lines(
     target: &Target,
     envelope: Envelope<'_>,
-    lines: impl ExactSizeIterator<Item = Value>,
+    lines: impl ExactSizeIterator<Item = impl Serialize>,
 ) -> Result<Option<Value>, CommandError> {
     let separator = if envelope.query.is_empty() { '?' } else { '&' };
     let id = match open(
@@ -136,7 +139,7 @@ fn open(target: &Target, envelope: Envelope<'_>, query: &str) -> Result<String, 
 fn fill(
     target: &Target,
     path: &str,
-    lines: impl ExactSizeIterator<Item = Value>,
+    lines: impl ExactSizeIterator<Item = impl Serialize>,
 ) -> Result<(), CommandError> {
     copy(target, path, lines).inspect_err(|_| {
         // Best effort: the node drops abandoned change sets by itself.
@@ -208,15 +211,22 @@ fn is_unknown(error: &CommandError) -> bool {
 fn copy(
     target: &Target,
     path: &str,
-    lines: impl ExactSizeIterator<Item = Value>,
+    lines: impl ExactSizeIterator<Item = impl Serialize>,
 ) -> Result<(), CommandError> {
     let mut progress = Progress::start();
     let (mut batch, mut bytes, count) = (Vec::new(), 0, lines.len());
     for (at, line) in lines.enumerate() {
-        bytes += line.to_string().len();
-        batch.push(line);
+        let text = serde_json::to_string(&line).expect("invariant: a change can be written as JSON");
+        bytes += text.len();
+        batch.push(text);
         if batch.len() == BATCH_MAX_CHANGES || bytes >= BATCH_MAX_BYTES || at + 1 == count {
-            target.post(path, &json!({"changes": std::mem::take(&mut batch)}))?;
+            let body = format!(r#"{{"changes":[{}]}}"#, std::mem::take(&mut batch).join(","));
+            target.document(Request {
+                method: "POST",
+                path,
+                body: Some(&body),
+                comment: None,
+            })?;
             bytes = 0;
             progress.count("sending changes", at + 1, count);
         }
@@ -224,10 +234,28 @@ fn copy(
     Ok(())
 }
 
+/// A change as the node takes it.
+#[derive(Serialize)]
+struct Line<'a> {
+    after: Option<&'a Record>,
+    entity: &'a str,
+    id: String,
+}
+
+impl<'a> Line<'a> {
+    fn of(change: &'a Change) -> Self {
+        let after = match &change.step {
+            ChangeStep::Create { after } | ChangeStep::Update { after, .. } => Some(after),
+            ChangeStep::Delete { .. } => None,
+        };
+        Line {
+            entity: change.entity,
+            id: change.id.to_string(),
+            after,
+        }
+    }
+}
+
 pub(super) fn line(change: &Change) -> Value {
-    let after = match &change.step {
-        ChangeStep::Create { after } | ChangeStep::Update { after, .. } => Value::Object(after.clone()),
-        ChangeStep::Delete { .. } => Value::Null,
-    };
-    json!({"entity": change.entity, "id": change.id.to_string(), "after": after})
+    json!(Line::of(change))
 }
