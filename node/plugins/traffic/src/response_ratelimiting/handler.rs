@@ -1,5 +1,5 @@
-//! Checks the counters before a request goes to the upstream, and adds the costs from the response when the
-//! request has ended.
+//! Checks the counters before a request goes to the upstream, and adds the costs from the response before the
+//! client gets it.
 //! The upstream reports the costs in a header such as `sms=1, video=2`. They are unknown until it responds,
 //! so concurrent requests can exceed the limit.
 
@@ -7,8 +7,8 @@ use http::HeaderName;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use troop_plugin_api::{
-    AccessResult, Action, Exchange, Handler, LogRecord, Misconfigured, Phases, PluginError, Reason, Reply,
-    Response, Setup, Shared, keys,
+    AccessResult, Action, Exchange, Handler, Misconfigured, Phases, PluginError, Reason, Reply, Response,
+    Setup, Shared, keys,
 };
 use troop_plugins_shared::{
     config::{named_header, wrong},
@@ -26,10 +26,8 @@ use troop_stdx::clock::now_s;
 
 pub(super) const PLUGIN: &str = "response-ratelimiting";
 
-/// `USAGE` and `COSTS` are the keys of the shared values for the counters at the start of the request and for the costs
-/// from the response.
+/// The key of the shared value with the counters at the start of the request.
 const USAGE: &str = PLUGIN;
-const COSTS: &str = "response-ratelimiting costs";
 
 pub(super) struct Limiter {
     admission: Admission,
@@ -65,15 +63,6 @@ struct Used {
     left: f64,
     limit_field: HeaderName,
     left_field: HeaderName,
-}
-
-/// The amount that a response adds to one counter.
-#[derive(Clone)]
-struct Cost {
-    key: Key,
-    /// The counter's Redis key, if the policy is `redis`.
-    name: Option<Vec<u8>>,
-    by: u64,
 }
 
 #[derive(Deserialize)]
@@ -251,7 +240,7 @@ fn read_costs(text: &str) -> impl Iterator<Item = (&str, u64)> {
 
 impl Handler for Limiter {
     fn phases(&self) -> Phases {
-        Phases::ACCESS | Phases::HEADER_FILTER | Phases::LOG
+        Phases::ACCESS | Phases::HEADER_FILTER
     }
 
     fn identity_headers(&self) -> &[HeaderName] {
@@ -297,26 +286,18 @@ impl Handler for Limiter {
         response.remove_header(self.header.clone());
         if exceeded {
             response.replace_with(429);
-        } else {
-            let due = usage.into_iter().flat_map(|Usage { at, periods }| {
-                let by = costs[at];
-                periods
-                    .into_iter()
-                    .map(move |Used { key, name, .. }| Cost { key, name, by })
-            });
-            let due = due.filter(|cost| cost.by > 0);
-            shared.put(COSTS, due.collect::<Vec<Cost>>());
+            return Ok(());
         }
-        Ok(())
-    }
-
-    fn log(&self, record: &LogRecord<'_>) {
-        for Cost { key, name, by } in record.shared.get::<Vec<Cost>>(COSTS).into_iter().flatten() {
-            match (&self.admission.redis, name) {
-                (Some(redis), Some(name)) => redis.send(name.clone(), PendingCount { key: *key, by: *by }),
-                _ => _ = self.admission.counters.add(*key, *by),
+        for Usage { at, periods } in usage.into_iter().filter(|usage| costs[usage.at] > 0) {
+            let by = costs[at];
+            for Used { key, name, .. } in periods {
+                match (&self.admission.redis, name) {
+                    (Some(redis), Some(name)) => redis.send(name, PendingCount { key, by }),
+                    _ => _ = self.admission.counters.add(key, by),
+                }
             }
         }
+        Ok(())
     }
 }
 
