@@ -176,8 +176,23 @@ fn unrouted(counts: &Counts, is_wanted: impl Fn(&Failure) -> bool) -> Sides<Outc
     })
 }
 
+/// A handshake has no route yet, so a script on a route or service takes no part in it.
+fn handshake_risks(change: &Change) -> Risks {
+    let mut unknown = change
+        .suspects
+        .iter()
+        .filter(|suspect| suspect.risks.contains(&Risk::Unknown));
+    let is_on_routes = !change.global_risks.contains(&Risk::Unknown)
+        && unknown.all(|suspect| suspect.risks.iter().any(|risk| matches!(risk, Risk::Plugin(_))));
+    let mut risks = &change.all_risks & &Risks::from([Risk::Certificates, Risk::Unknown]);
+    if is_on_routes {
+        risks.remove(&Risk::Unknown);
+    }
+    risks
+}
+
 fn handshakes(change: &Change, counts: &Counts) -> impl Iterator<Item = Group> {
-    let risks = &change.all_risks & &Risks::from([Risk::Certificates, Risk::Unknown]);
+    let risks = handshake_risks(change);
     let names = if risks.is_empty() { 0 } else { NAME_GROUPS };
     (0..names).map(move |name| {
         let sides = counts.routes.map(|report| {
@@ -248,4 +263,25 @@ pub(crate) fn usual_count(counts: &Counts, sides: &Sides<u64>) -> f64 {
         ),
     };
     pace * counts.age_s as f64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn only_a_global_script_is_blamed_for_handshakes() {
+        let (registry, id) = (
+            troop_schema::Registry::new(Vec::new()).unwrap(),
+            uuid::Uuid::max(),
+        );
+        for (route, is_blamed) in [(json!(null), true), (json!({"id": id}), false)] {
+            let plugin = json!({"id": id, "name": "script", "enabled": true, "route": route});
+            let record = ("plugins", id, [None, plugin.as_object().cloned()]);
+            let change = Change::of(&registry, &troop_model::Model::default(), &[&record], None);
+            assert!(change.all_risks.contains(&Risk::Unknown));
+            assert_eq!(!handshake_risks(&change).is_empty(), is_blamed);
+        }
+    }
 }
