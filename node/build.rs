@@ -21,6 +21,7 @@ const SOURCES: [&str; 7] = [
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     export_lua_interface();
+    place_hot_functions();
     refuse_unoptimised_rocksdb();
     note_missing_jemalloc();
     println!(
@@ -35,6 +36,22 @@ fn export_lua_interface() {
         for prefix in ["lua_", "luaL_", "luaJIT_"] {
             println!("cargo::rustc-link-arg-bins=-Wl,--export-dynamic-symbol={prefix}*");
         }
+    }
+}
+
+/// The functions of a request would otherwise be spread over hundreds of pages. The list is that of the build of
+/// `./ci install`, and needs the target's default linker, because gold and mold do not know `INSERT`.
+fn place_hot_functions() {
+    println!("cargo::rerun-if-changed=hot-functions.ld");
+    let variable = |name| env::var(name).unwrap_or_default();
+    let has_default_linker =
+        variable("RUSTC_LINKER").is_empty() && variable("CARGO_ENCODED_RUSTFLAGS").is_empty();
+    if variable("OPT_LEVEL") == "s" && variable("TARGET") == "x86_64-unknown-linux-gnu" && has_default_linker
+    {
+        println!(
+            "cargo::rustc-link-arg-bins=-T{}/hot-functions.ld",
+            variable("CARGO_MANIFEST_DIR")
+        );
     }
 }
 
