@@ -12,9 +12,10 @@ short_fault_test() {
 
 # One fault of each family: processes, members, and in CI also the network and the disks.
 sampled_fault_test() {
-    local faults=kill-majority,pause-leader,replace,fsync-fails
-    [ "${CI:-}" != true ] || faults+=,halves,power-all,disk-full,edge-alone
-    fault_test --minutes 1 --faults "$faults"
+    # With these four and overlaps, the one lasting fault would stop all nodes, and none could name it.
+    local faults=kill-majority,pause-leader,replace,fsync-fails at_once=1
+    [ "${CI:-}" != true ] || faults+=,halves,power-all,disk-full,edge-alone at_once=2
+    fault_test --minutes 1 --at-once "$at_once" --faults "$faults"
 }
 
 # Without arguments, each kind of fault happens once, which takes a quarter of an hour. Root can inject more kinds.
