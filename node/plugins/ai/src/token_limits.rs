@@ -54,17 +54,42 @@ pub(crate) fn replace(request: &mut Json, limit: i64) {
     }
 }
 
-/// Returns the largest of the client's limits. Returns `None` if there is none, or if one lifts the limit, as -1 does.
+/// Returns the largest of the client's limits, or `None` if it has set none. A value such as -1 beside a real limit may
+/// override that limit, so the result is then higher than any model's output.
 pub(crate) fn largest(request: &Json) -> Option<u64> {
-    fn within(holder: &Json) -> Option<u64> {
-        holder.members().filter(|(_, value)| !value.is_null()).try_fold(
-            0,
-            |largest, (name, value)| match name {
-                _ if is_among(&LIMITS, name) => Some(value.as_count()?.max(largest)),
-                _ if is_among(&HOLDERS, name) => Some(within(value)?.max(largest)),
-                _ => Some(largest),
-            },
-        )
+    fn within(holder: &Json) -> Vec<Option<u64>> {
+        let members = holder.members().filter(|(_, value)| !value.is_null());
+        let limits = members.flat_map(|(name, value)| match name {
+            _ if is_among(&LIMITS, name) => vec![value.as_count()],
+            _ if is_among(&HOLDERS, name) => within(value),
+            _ => Vec::new(),
+        });
+        limits.collect()
     }
-    within(request).filter(|limit| *limit > 0)
+    let limits = within(request);
+    let largest = limits
+        .iter()
+        .flatten()
+        .copied()
+        .max()
+        .filter(|limit| *limit > 0)?;
+    Some(if limits.contains(&None) {
+        u32::MAX.into()
+    } else {
+        largest
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_second_limit_never_lowers_the_estimate() {
+        for other in [json!(-1), json!(0), json!(1), json!("a"), json!(null)] {
+            let request = json!({"max_tokens": 90_000, "n_predict": other});
+            assert!(largest(&request.into()) >= Some(90_000), "{other}");
+        }
+    }
 }
