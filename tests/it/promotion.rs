@@ -70,6 +70,14 @@ fn a_route_arrives_with_what_it_needs_and_with_another_host_and_url() {
     assert_eq!((old.hits(), new.hits()), (0, 1));
     assert_eq!(promote("--service shop"), [2, 3, 3, 1, 1, 0]);
     assert_eq!((old.hits(), new.hits()), (1, 1));
+    let mirror = json!({"filters": {"mirrors": [{"service": "other"}]}});
+    staging.admin().patch("/routes/cart", &mirror).expecting(200);
+    let exported = run(&staging, "config export --route cart --url http://b.test").expecting(0);
+    assert!(
+        exported.stderr.contains("the service other gets requests"),
+        "{}",
+        exported.stderr
+    );
     for wrong in [
         "--route absent",
         "--route cart --host a/b",

@@ -91,12 +91,23 @@ pub(super) fn of(
             due.extend(plugins.filter(|plugin| !seen.contains(plugin)));
         }
     }
+    for other in seen
+        .iter()
+        .filter(|(name, id)| args.url.is_some() && *name == "services" && Some(*id) != service)
+    {
+        let name = model
+            .name(*other)
+            .map_or_else(|| other.1.to_string(), str::to_owned);
+        warnings.insert(format!(
+            "the service {name} gets requests of these routes too, and --url has not changed it"
+        ));
+    }
     let global = model
         .plugins_in(Scope::default())
         .filter(|plugin| plugin.likely_effect().protects());
     warnings.extend(global.map(|plugin| {
         format!(
-            "the global plugin {} protects this here, and is not in the file",
+            "the global plugin {} protects these routes in this cluster, and is not in the file",
             plugin.name
         )
     }));
