@@ -77,7 +77,7 @@ impl Visit<'_> {
         Token::new(&grant.token)
     }
 
-    /// Returns a page that leads on to the provider's logout. The security policy lets no form be redirected there.
+    /// Returns a page that leads on to the provider's logout. A redirect would violate the CSP's `form-action`.
     pub(crate) fn log_out(&self, grant: &Grant) -> Option<Response> {
         let url = self.provider.logout_url(grant, self.url("/login"))?;
         let content = html! { h1 { "You are logged out" } p { a href=(url) { "Log out at your identity provider too" } } };

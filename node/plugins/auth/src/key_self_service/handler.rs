@@ -119,7 +119,7 @@ impl OwnKeys {
     }
 
     async fn overlap_s(&self, exchange: &mut Exchange<'_>) -> Result<u64, String> {
-        // A form on another site could otherwise use the session cookie of a consumer. It cannot send this type.
+        // This prevents CSRF with a consumer's session cookie, because an HTML form cannot send `application/json`.
         let is_json = exchange
             .request
             .first_header("content-type")

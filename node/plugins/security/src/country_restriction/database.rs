@@ -20,7 +20,7 @@ pub(super) const UNKNOWN: Country = *b"ZZ";
 /// A country database has about 10 MB, and a city database up to 130 MB.
 const SIZE_MAX_BYTES: u64 = 256 << 20;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// So many networks are searched for a country. A database of another kind has none, and would deny nobody.
+/// A file must have a country among its first so many networks. An ASN database has none, and would deny nobody.
 const PROBED_NETWORKS: usize = 10_000;
 
 pub(super) type Country = [u8; 2];

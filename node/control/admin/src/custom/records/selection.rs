@@ -36,7 +36,7 @@ pub(super) struct Selector<'a> {
 #[derive(Default)]
 struct Found {
     reasons: BTreeMap<Subject, Reason>,
-    /// The entities whose relatives have not been added yet.
+    /// The selected entities whose parents and children still have to be looked up.
     due: Vec<(Subject, Reason)>,
 }
 

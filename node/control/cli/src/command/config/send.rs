@@ -234,7 +234,7 @@ fn copy(
     Ok(())
 }
 
-/// A change as the node takes it.
+/// One element of `changes` in the body of `POST /troop/changes/{id}`.
 #[derive(Serialize)]
 struct Line<'a> {
     after: Option<&'a Record>,
