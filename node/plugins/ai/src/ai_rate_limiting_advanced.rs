@@ -19,6 +19,14 @@ use troop_schema::{
 use troop_telemetry::Exposition;
 use uuid::Uuid;
 
+const ABOUT_HIDE_CLIENT_HEADERS: &str = "\
+    Whether the rate limit headers are omitted from responses. `X-AI-RateLimit-Limit-WINDOW-NAME` and \
+    `X-AI-RateLimit-Remaining-WINDOW-NAME` describe each window. `WINDOW` is a name such as `minute` or \
+    `hour`, or else the length in seconds. `NAME` is the provider in `llm_providers`, or `policy-1` for the \
+    first entry of `policies`, and so on. A refused request also gets the seconds to wait in \
+    `X-AI-RateLimit-Reset` and `X-AI-RateLimit-Retry-After`, and in the same headers with `-WINDOW-NAME` \
+    for each window that is used up. It always gets `Retry-After`.";
+
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Limits)
     .summary("Limits tokens or costs per minute or hour.")
     .level(4)
@@ -83,7 +91,7 @@ impl Plugin for AiRateLimitingAdvanced {
             .leaving_out("disable_penalty", None)
             .leaving_out("request_prompt_count_function", Some(Value::Null))
             .leaving_out("custom_cost_count_function", Some(Value::Null));
-        window_fields::schema(handler::PLUGIN, shape)
+        window_fields::schema(handler::PLUGIN, shape, ABOUT_HIDE_CLIENT_HEADERS)
             .config_rule(has_limits)
             .described(DESCRIPTOR)
     }

@@ -44,28 +44,38 @@ fn schema() -> PluginSchema {
             ("hide_credentials", hide_credentials()),
             (
                 "clock_skew",
-                Field::number().default(300).gt(0).access(Access::MAXIMUM).describe(
-                    "Maximum difference between the date of a request and the clock of the node, in seconds.",
-                ),
+                Field::number()
+                    .default(300)
+                    .gt(0)
+                    .access(Access::MAXIMUM)
+                    .describe(
+                        "Maximum difference between the date of a request and the clock of the node, in \
+                         seconds. The client sends the date in the header `X-Date` or `Date`, and one of \
+                         the two must be within this limit.",
+                    ),
             ),
             ("anonymous", anonymous()),
             (
                 "validate_request_body",
-                flag(false).access(Access::CHECKS).describe("Whether the body must match the header `Digest`."),
+                flag(false)
+                    .access(Access::CHECKS)
+                    .describe("Whether the body must match the header `Digest`."),
             ),
             (
                 "enforce_headers",
                 Field::array(Field::string())
                     .default(json!([]))
                     .masked(Masking::AfterName)
-                    .access(Access::Requirement).describe("Headers that signatures must cover."),
+                    .access(Access::Requirement)
+                    .describe("Headers that signatures must cover."),
             ),
             (
                 "algorithms",
                 Field::array(Field::string().one_of(ALGORITHMS).or_unlisted(["hmac-sha224"]))
                     .values_since(4, ["hmac-sha224"])
                     .default(json!(ALGORITHMS))
-                    .access(Access::Accepts).describe("Signature algorithms that are accepted."),
+                    .access(Access::Accepts)
+                    .describe("Signature algorithms that are accepted."),
             ),
             ("realm", realm()),
         ],

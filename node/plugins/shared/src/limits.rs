@@ -344,8 +344,9 @@ pub fn fault_tolerant() -> Field {
     )
 }
 
-pub fn hide_client_headers() -> Field {
-    flag(false).describe("Whether the rate limit headers are omitted from responses.")
+/// `description` names the headers, which differ between the plugins.
+pub fn hide_client_headers(description: &'static str) -> Field {
+    flag(false).describe(description)
 }
 
 /// One schema field per period.

@@ -17,6 +17,13 @@ use troop_schema::{
 use troop_telemetry::{Exposition, Kind};
 use uuid::Uuid;
 
+const ABOUT_HIDE_CLIENT_HEADERS: &str = "\
+    Whether the rate limit headers are omitted from responses. `X-RateLimit-Limit-PERIOD` and \
+    `X-RateLimit-Remaining-PERIOD` describe each period, such as `Minute`. `RateLimit-Limit`, \
+    `RateLimit-Remaining` and `RateLimit-Reset` describe the period with the fewest requests left; \
+    `RateLimit-Reset` is the number of seconds until that period ends. A refused request also gets \
+    `Retry-After`, unless this field is true.";
+
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Limits)
     .summary("Limits requests per second, minute or hour.")
     .properties(&[Property::KeepsStateByCaller])
@@ -145,7 +152,10 @@ fn schema() -> PluginSchema {
         ),
         ("fault_tolerant", limits::fault_tolerant()),
         ("redis", redis_fields::field()),
-        ("hide_client_headers", limits::hide_client_headers()),
+        (
+            "hide_client_headers",
+            limits::hide_client_headers(ABOUT_HIDE_CLIENT_HEADERS),
+        ),
         (
             "error_code",
             Field::number()

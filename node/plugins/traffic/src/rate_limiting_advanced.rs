@@ -15,6 +15,14 @@ use troop_schema::{Category, Descriptor, Effect, Field, FieldError, Meaning, Plu
 use troop_telemetry::Exposition;
 use uuid::Uuid;
 
+const ABOUT_HIDE_CLIENT_HEADERS: &str = "\
+    Whether the rate limit headers are omitted from responses. `X-RateLimit-Limit-WINDOW` and \
+    `X-RateLimit-Remaining-WINDOW` describe each window. `WINDOW` is `Second`, `Minute`, `Hour`, `Day`, \
+    `Month` (30 days), `Year` (365 days), or else the length in seconds. `RateLimit-Limit`, \
+    `RateLimit-Remaining` and `RateLimit-Reset` describe the window with the fewest requests left. \
+    `RateLimit-Reset` is the number of seconds until that window ends or, if the request is refused, until \
+    a request would be admitted. A refused request always gets `Retry-After`.";
+
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Limits)
     .summary("Limits requests in sliding windows.")
     .level(4)
@@ -60,7 +68,7 @@ impl Plugin for RateLimitingAdvanced {
             "Maximum numbers of requests, one for each entry of `window_size`, in the same order.",
         );
         let shape = Shape::new(lists.into_iter().chain(fields()).collect());
-        window_fields::schema(handler::PLUGIN, shape)
+        window_fields::schema(handler::PLUGIN, shape, ABOUT_HIDE_CLIENT_HEADERS)
             .config_rule(fits_together)
             .described(DESCRIPTOR)
     }

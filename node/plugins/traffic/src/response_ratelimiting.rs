@@ -16,6 +16,12 @@ use troop_schema::{
 };
 use troop_telemetry::Exposition;
 
+const ABOUT_HIDE_CLIENT_HEADERS: &str = "\
+    Whether the rate limit headers are omitted from responses. `X-RateLimit-Limit-NAME-PERIOD` and \
+    `X-RateLimit-Remaining-NAME-PERIOD` describe each period of the limit `NAME`. \
+    `X-RateLimit-Remaining-NAME` describes the period with the least left, and the service always gets it \
+    as a request header.";
+
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Limits)
     .summary("Limits by a cost that the service reports in a header.")
     .properties(&[Property::KeepsStateByCaller]);
@@ -99,7 +105,10 @@ fn schema() -> PluginSchema {
                      specifies.",
                 ),
             ),
-            ("hide_client_headers", limits::hide_client_headers()),
+            (
+                "hide_client_headers",
+                limits::hide_client_headers(ABOUT_HIDE_CLIENT_HEADERS),
+            ),
             (
                 "limits",
                 Field::map(Field::string(), limit())

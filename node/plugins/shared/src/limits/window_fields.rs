@@ -93,11 +93,11 @@ pub fn window_type() -> Field {
 }
 
 /// Builds a plugin schema from `shape` plus the common fields for the counter key, the counter storage and the error
-/// response.
-pub fn schema(name: &'static str, shape: Shape) -> PluginSchema {
+/// response. `about_headers` is the description of the field `hide_client_headers`.
+pub fn schema(name: &'static str, shape: Shape, about_headers: &'static str) -> PluginSchema {
     let fields = counting()
         .into_iter()
-        .chain(refusing())
+        .chain(refusing(about_headers))
         .chain([super::Clients::field()]);
     let shape = fields.fold(shape, |shape, (name, field)| shape.and_field(name, field));
     // These fields name nginx shared memory zones, so they are accepted and ignored.
@@ -180,9 +180,12 @@ fn counting() -> [(&'static str, Field); 8] {
     ]
 }
 
-fn refusing() -> [(&'static str, Field); 3] {
+fn refusing(about_headers: &'static str) -> [(&'static str, Field); 3] {
     [
-        ("hide_client_headers", super::hide_client_headers().nullable()),
+        (
+            "hide_client_headers",
+            super::hide_client_headers(about_headers).nullable(),
+        ),
         (
             "retry_after_jitter_max",
             Field::number()

@@ -26,7 +26,8 @@ pub(crate) fn field() -> Field {
     .since(6)
     .describe(
         "Enables and configures the DNS-01 challenge. With DNS-01, an entry of `domains` that starts with \
-         `*.` gets a wildcard certificate.",
+         `*.` gets a wildcard certificate. If this field is null, the plugin tries the challenge `http-01` \
+         on port 80, and then `tls-alpn-01` on port 443.",
     )
 }
 
