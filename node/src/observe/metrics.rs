@@ -4,6 +4,7 @@
 //! Label values never come from clients, so the number of series is bounded.
 
 use std::sync::Arc;
+use tokio::runtime::Handle;
 use troop_api_types::cluster::{Check, MemberStatus, ReasonCode, Verdict};
 use troop_backup::Backups;
 use troop_cluster::{cluster::Cluster, observe::ClusterHealth};
@@ -26,6 +27,8 @@ pub struct Metrics {
     pub cluster: Arc<Cluster>,
     pub store: StoreHandle,
     pub tasks: TaskSet,
+    /// The control runtime and that of Raft. Tokio does not count the tasks of workers, which are local to a thread.
+    pub runtimes: [Handle; 2],
     pub exporter: Option<Arc<Exporter>>,
     pub ledger: Option<Arc<troop_ledger::Ledger>>,
     pub backups: Arc<Backups>,
@@ -62,6 +65,9 @@ impl Metrics {
         text.number(metric::BODY_MEMORY_MAX_BYTES, bodies.max_bytes() as u64);
         text.number(metric::BODIES_WAITING, bodies.waiters() as u64);
         write_response_times(&self.gateway.response_times(), &mut text);
+        let runtimes = self.runtimes.iter();
+        let tasks = runtimes.map(|runtime| runtime.metrics().num_alive_tasks() as u64);
+        text.number(metric::TASKS, tasks.sum::<u64>());
         text.number(metric::TASK_PANICS_TOTAL, self.tasks.panics());
         if let Some(exporter) = &self.exporter {
             exporter.report(&mut text);

@@ -157,6 +157,7 @@ impl Control<'_> {
             cluster: Arc::clone(&self.replica.cluster),
             store: self.replica.store.clone(),
             tasks: self.process.tasks.clone(),
+            runtimes: [tokio::runtime::Handle::current(), self.process.raft.clone()],
             exporter: self.proxy.exporter.clone(),
             ledger: self.replica.ledger().map(|open| Arc::clone(&open.ledger)),
             backups: Arc::clone(&self.backups),

@@ -205,6 +205,8 @@ metrics! {
     SPANS_EXPORTED_TOTAL: Counter = "troop_spans_exported_total";
     /// Trace spans that were dropped because the export queue was full or the collector did not accept them.
     SPANS_LOST_TOTAL: Counter = "troop_spans_lost_total" ["reason": "`queue_full`, `undelivered`"];
+    /// Asynchronous tasks outside the workers, such as those for Raft, the Admin API and DNS lookups.
+    TASKS: Gauge = "troop_tasks";
     /// Background tasks that panicked.
     TASK_PANICS_TOTAL: Counter = "troop_task_panics_total";
 
