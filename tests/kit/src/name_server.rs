@@ -42,7 +42,7 @@ pub struct NameServer {
 }
 
 impl NameServer {
-    /// Starts a name server for which only the names in `replies` exist.
+    /// Starts a name server for which only the names in `replies` exist. The name `*` stands for all other names.
     pub async fn start(replies: &[(&'static str, Reply)]) -> NameServer {
         let socket = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
         let server = NameServer {
@@ -64,11 +64,11 @@ async fn serve(socket: UdpSocket, replies: Arc<Mutex<HashMap<&'static str, Reply
     while let Ok((size, from)) = socket.recv_from(&mut packet).await {
         let question = Message::from_vec(&packet[..size]).expect("a question");
         let name = question.queries[0].name().to_utf8();
-        let reply = replies
-            .lock()
-            .expect("no panic")
-            .get(name.trim_end_matches('.'))
-            .cloned();
+        let reply = {
+            let replies = replies.lock().expect("no panic");
+            let reply = replies.get(name.trim_end_matches('.'));
+            reply.or_else(|| replies.get("*")).cloned()
+        };
         if let Some(resolution) = answer(&question, reply) {
             let resolution = resolution.to_vec().expect("an answer");
             socket.send_to(&resolution, from).await.expect("a way back");
