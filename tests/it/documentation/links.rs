@@ -3,9 +3,6 @@
 use super::markdown::{BOOK, INTERNALS, anchors, link_targets, pages, read, root};
 use std::{fs, path::Path};
 
-/// Written when the book is built.
-const GENERATED: &str = "openapi.json";
-
 #[test]
 fn every_relative_link_and_anchor_resolves() {
     let mut broken = Vec::new();
@@ -97,8 +94,6 @@ fn a_missing_file_or_heading_and_a_link_out_of_the_book_are_reported() {
     assert_eq!(resolve(page, "../introduction.md#introduction"), Ok(()));
     assert_eq!(resolve(page, "#install"), Ok(()));
     assert_eq!(resolve(page, "introduction.md"), Err("no such file"));
-    assert_eq!(resolve(page, "../reference/openapi.json"), Ok(()));
-    assert_eq!(resolve(page, "openapi.json"), Err("no such file"));
     assert_eq!(resolve(page, "#introduction"), Err("no such heading"));
     assert_eq!(resolve(page, "../../../README.md"), Err("outside of the book"));
 }
@@ -114,11 +109,6 @@ fn resolve(page: &str, target: &str) -> Result<(), &'static str> {
     } else {
         Path::new(page).with_file_name(file).display().to_string()
     };
-    if Path::new(&linked).ends_with(GENERATED) {
-        let folder = root().join(&linked).with_file_name("").canonicalize().ok();
-        let is_there = folder == root().join(BOOK).join("reference").canonicalize().ok();
-        return is_there.then_some(()).ok_or("no such file");
-    }
     let path = root().join(&linked).canonicalize().or(Err("no such file"))?;
     // mdBook copies only its sources, so such a link would work in the repository and not on the website.
     let book = root().join(BOOK).canonicalize().expect("the book is there");

@@ -8,7 +8,7 @@ use troop_schema::{Entity, Registry, page};
 const ENTITIES: &str = "# Entities
 
 This page lists the fields of each entity. `GET /schemas/{entity}` returns a schema as JSON, and
-[openapi.json](openapi.json) describes every request. A field that is not marked as required may be null. Each field of a
+`GET /openapi.json` describes every request. A field that is not marked as required may be null. Each field of a
 nested object (a record) has its own row; `[]` stands for the items of a list. In addition to the rules listed here,
 troop validates formats, such as host names, and some combinations of fields.
 ";
