@@ -6,6 +6,7 @@
 
 mod links;
 mod markdown;
+mod named_files;
 mod readme;
 mod size;
 

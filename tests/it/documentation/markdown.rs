@@ -84,6 +84,15 @@ pub fn link_targets(page: &str) -> Vec<String> {
     targets
 }
 
+/// The texts between backticks, except those in fenced blocks.
+pub fn code_spans(page: &str) -> Vec<String> {
+    let prose = split(page).0;
+    let spans = prose
+        .split("\n\n")
+        .flat_map(|paragraph| paragraph.split('`').skip(1).step_by(2));
+    spans.map(str::to_owned).collect()
+}
+
 /// Separates the prose from the fenced blocks.
 fn split(page: &str) -> (String, Vec<Block>) {
     let mut prose = String::new();
