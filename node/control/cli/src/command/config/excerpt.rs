@@ -54,6 +54,46 @@ pub(super) fn of(
     }
     due.push((entity, id));
 
+    let Collected {
+        excerpt,
+        seen,
+        mut warnings,
+    } = collect(registry, (&all, &model), due);
+    for other in seen
+        .iter()
+        .filter(|(name, id)| args.url.is_some() && *name == "services" && Some(*id) != service)
+    {
+        let name = model
+            .name(*other)
+            .map_or_else(|| other.1.to_string(), str::to_owned);
+        warnings.insert(format!(
+            "the service {name} gets requests of these routes too, and --url has not changed it"
+        ));
+    }
+    let global = model
+        .plugins_in(Scope::default())
+        .filter(|plugin| plugin.likely_effect().protects());
+    warnings.extend(global.map(|plugin| {
+        format!(
+            "the global plugin {} protects these routes in this cluster, and is not in the file",
+            plugin.name
+        )
+    }));
+    Ok((
+        excerpt,
+        warnings.into_iter().chain([KEEP_OTHERS.to_owned()]).collect(),
+    ))
+}
+
+struct Collected {
+    excerpt: Records,
+    /// The entities that are in `excerpt`.
+    seen: BTreeSet<Subject>,
+    warnings: BTreeSet<String>,
+}
+
+/// Collects the entities in `due`, everything that they refer to, and the plugins that are bound to them.
+fn collect(registry: &Registry, (all, model): (&Records, &Model), mut due: Vec<Subject>) -> Collected {
     let (mut excerpt, mut seen, mut warnings) = (Records::new(), BTreeSet::new(), BTreeSet::new());
     while let Some(subject @ (name, id)) = due.pop() {
         if let Some((entity, record)) = registry
@@ -63,7 +103,7 @@ pub(super) fn of(
         {
             _ = excerpt.insert(entity, record);
             for reference in model.references(subject) {
-                match find(&model, &all, reference.entity, &reference.name) {
+                match find(model, all, reference.entity, &reference.name) {
                     // A vault says where one environment keeps its secrets.
                     Some(_) if reference.entity == "vaults" => {
                         warnings.insert(format!(
@@ -91,30 +131,11 @@ pub(super) fn of(
             due.extend(plugins.filter(|plugin| !seen.contains(plugin)));
         }
     }
-    for other in seen
-        .iter()
-        .filter(|(name, id)| args.url.is_some() && *name == "services" && Some(*id) != service)
-    {
-        let name = model
-            .name(*other)
-            .map_or_else(|| other.1.to_string(), str::to_owned);
-        warnings.insert(format!(
-            "the service {name} gets requests of these routes too, and --url has not changed it"
-        ));
-    }
-    let global = model
-        .plugins_in(Scope::default())
-        .filter(|plugin| plugin.likely_effect().protects());
-    warnings.extend(global.map(|plugin| {
-        format!(
-            "the global plugin {} protects these routes in this cluster, and is not in the file",
-            plugin.name
-        )
-    }));
-    Ok((
+    Collected {
         excerpt,
-        warnings.into_iter().chain([KEEP_OTHERS.to_owned()]).collect(),
-    ))
+        seen,
+        warnings,
+    }
 }
 
 /// The model has no consumers, so they are looked up among the records.
