@@ -50,10 +50,11 @@ pub struct RouteRecord {
     pub https_redirect_status_code: Option<u16>,
     pub https_redirect_port: Option<u16>,
     pub tags: Option<Vec<String>>,
-    pub r#match: Option<MatchFields>,
+    /// This field and `timeouts` are boxed, because most routes have neither.
+    pub r#match: Option<Box<MatchFields>>,
     pub backends: Option<Vec<BackendRecord>>,
     pub filters: Option<Arc<FiltersRecord>>,
-    pub timeouts: Option<RouteTimeouts>,
+    pub timeouts: Option<Box<RouteTimeouts>>,
     pub retry: Option<Arc<Retry>>,
 }
 
@@ -86,7 +87,7 @@ impl RouteRecord {
 
     /// Returns `match` as the router takes it.
     pub fn matching(&self) -> Option<Cow<'_, MatchFields>> {
-        let mut matching = Cow::Borrowed(self.r#match.as_ref()?);
+        let mut matching = Cow::Borrowed(self.r#match.as_deref()?);
         if self.is_ingress() {
             matching.to_mut().is_ingress = true;
         }

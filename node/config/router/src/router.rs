@@ -34,14 +34,15 @@ pub struct Router<T> {
 }
 
 struct Installed<T> {
-    spec: RouteSpec,
+    /// The spec is behind a pointer, because half of the slots in the nodes of the map are empty.
+    spec: Arc<RouteSpec>,
     payload: Arc<T>,
 }
 
 impl<T> Clone for Installed<T> {
     fn clone(&self) -> Self {
         Installed {
-            spec: self.spec.clone(),
+            spec: Arc::clone(&self.spec),
             payload: Arc::clone(&self.payload),
         }
     }
@@ -107,11 +108,12 @@ impl<T> Router<T> {
     }
 
     pub(crate) fn installed(&self) -> impl Iterator<Item = (&RouteSpec, &Arc<T>)> {
-        self.routes.values().map(|one| (&one.spec, &one.payload))
+        self.routes.values().map(|one| (&*one.spec, &one.payload))
     }
 
     /// Adds a route, or replaces the route with the same id.
-    pub fn insert(&mut self, spec: RouteSpec, payload: Arc<T>) {
+    pub fn insert(&mut self, spec: impl Into<Arc<RouteSpec>>, payload: Arc<T>) {
+        let spec: Arc<RouteSpec> = spec.into();
         self.remove(spec.id);
         for indexed in split(&spec, &payload) {
             for rule in host_rules(&spec.hosts) {
@@ -122,7 +124,8 @@ impl<T> Router<T> {
     }
 
     /// Adds a route. If a route with the same id exists, only its payload is replaced, so no index entry has to move.
-    pub fn insert_or_set_payload(&mut self, spec: RouteSpec, payload: Arc<T>) {
+    pub fn insert_or_set_payload(&mut self, spec: impl Into<Arc<RouteSpec>>, payload: Arc<T>) {
+        let spec: Arc<RouteSpec> = spec.into();
         let Some(installed) = self.routes.get_mut(&spec.id) else {
             return self.insert(spec, payload);
         };

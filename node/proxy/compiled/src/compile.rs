@@ -222,7 +222,7 @@ impl RouteProtocols {
 
 /// A compiled route without its service. It is stored so that the [`Route`] can be rebuilt when the service changes.
 pub struct RouteEntry {
-    pub spec: RouteSpec,
+    pub spec: Arc<RouteSpec>,
     pub settings: RouteSettings,
     pub service: Option<Uuid>,
     /// Whether the route's protocols include `ws` or `wss`.
@@ -257,7 +257,7 @@ impl Forwarding {
         Ok(Some(Box::new(Forwarding {
             backends: backends.collect::<Result<_, _>>()?,
             filters: Filters::compile(record.filters.as_deref())?,
-            timeouts: record.timeouts.unwrap_or_default(),
+            timeouts: record.timeouts.as_deref().copied().unwrap_or_default(),
             retry: record.retry.clone(),
         })))
     }
@@ -302,7 +302,7 @@ impl RouteEntry {
             (Some(_), _) => return Ok(None),
         };
         Ok(Some(RouteEntry {
-            spec,
+            spec: Arc::new(spec),
             forwarding: Forwarding::compile(record)?,
             snis: snis.unwrap_or_default().into(),
             service: record.service,

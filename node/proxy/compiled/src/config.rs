@@ -132,11 +132,11 @@ impl CompiledConfig {
     /// already has the route keeps its old match conditions, so a changed route must be withdrawn first.
     pub(crate) fn insert_route(&mut self, entry: &RouteEntry, route: Arc<Route>) {
         let Some(listeners) = &entry.listeners else {
-            return self.router.insert_or_set_payload(entry.spec.clone(), route);
+            return self.router.insert_or_set_payload(Arc::clone(&entry.spec), route);
         };
         for name in listeners {
             self.listeners
-                .insert_route(name, entry.spec.clone(), Arc::clone(&route));
+                .insert_route(name, Arc::clone(&entry.spec), Arc::clone(&route));
         }
     }
 

@@ -49,7 +49,7 @@ impl Listeners {
         self.routers.get(&listener.record.name)
     }
 
-    pub fn insert_route(&mut self, listener: &Arc<str>, spec: RouteSpec, route: Arc<Route>) {
+    pub fn insert_route(&mut self, listener: &Arc<str>, spec: Arc<RouteSpec>, route: Arc<Route>) {
         let router = self.routers.entry(Arc::clone(listener)).or_default();
         self.are_names_changed |= router.is_empty();
         router.insert_or_set_payload(spec, route);

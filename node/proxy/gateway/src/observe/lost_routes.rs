@@ -123,7 +123,7 @@ fn add_losses(losses: &mut Vec<Loss>, config: &CompiledConfig, recent: &RecentRe
         else {
             continue;
         };
-        let former: Router<()> = Router::from_iter([(route.spec.clone(), Arc::new(()))]);
+        let former: Router<()> = Router::from_iter([((*route.spec).clone(), Arc::new(()))]);
         let count = requests.len();
         requests.retain(|request| !may_match(&former, request));
         let is_same = |entry: &Loss| entry.revision == change.revision && Arc::ptr_eq(&entry.route, route);
