@@ -6,7 +6,7 @@
 use crate::{
     entities::{Kept, Listener, Plugin, Route},
     places::Places,
-    references::{Link, Reference, Subject, references},
+    references::{Kind, Link, Reference, Subject, may_have_loose_references, references},
 };
 use imbl::{OrdMap, OrdSet};
 use std::{
@@ -43,8 +43,8 @@ struct Tables {
     /// One map for each collection, in the order of [`ENTITIES`].
     entries: [OrdMap<Uuid, Arc<Entry>>; ENTITIES.len()],
     names: OrdSet<(Link, Uuid)>,
-    /// The reverse index of references: pairs of a referenced name or id and the entity that refers to it.
-    referrers: OrdSet<(Link, Subject)>,
+    /// The reverse index of references: a referenced name or id, and the type and id of the entity that refers to it.
+    referrers: OrdSet<(Link, Kind, Uuid)>,
     plugins: OrdSet<(Scope, Uuid)>,
     /// Pairs of an upstream and one of its targets.
     targets: OrdSet<(Uuid, Uuid)>,
@@ -124,15 +124,16 @@ impl Model {
         };
         let typed = read.as_ref().unwrap_or_else(|unreadable| &unreadable.salvaged);
         let name = match typed {
-            Typed::Other(vault) if entity == "vaults" => vault["prefix"].as_str(),
-            _ => typed.name(),
+            Typed::Other(vault) if entity == "vaults" => vault["prefix"].as_str().map(Arc::from),
+            _ if entity == "plugins" => None,
+            _ => typed.shared_name(),
         };
-        let plugin = tables.descriptors.get(name.unwrap_or_default());
+        let plugin = tables.descriptors.get(typed.name().unwrap_or_default());
         let references = references(entity, typed, plugin).into_iter();
         let entry = Entry {
             kept: Kept::of(entity, typed, plugin),
             is_whole: read.is_ok(),
-            name: name.filter(|_| entity != "plugins").map(Arc::from),
+            name,
             links: references
                 .map(|reference| Link::to(reference.entity, &reference.name))
                 .collect(),
@@ -223,7 +224,14 @@ impl Model {
 
     /// Returns the references of an entity that may name something which does not exist.
     pub fn loose_references(&self, subject: Subject) -> Vec<Reference> {
-        if !matches!(subject.0, "routes" | "plugins") {
+        let may_have_any = match subject {
+            ("routes", _) => true,
+            ("plugins", id) => self
+                .plugin(id)
+                .is_some_and(|plugin| may_have_loose_references(plugin.descriptor)),
+            _ => false,
+        };
+        if !may_have_any {
             return Vec::new();
         }
         let mut found = self.references(subject);
@@ -239,9 +247,10 @@ impl Model {
     /// Returns the entities that refer to `subject`, by its id or by its name.
     pub fn referrers_of(&self, subject: Subject) -> impl Iterator<Item = Subject> {
         let name = self.entry(subject).and_then(|entry| entry.name.clone());
-        let links = name.map(|name| Link::Name(name, subject.0)).into_iter();
+        let kind = Kind::of(subject.0);
+        let links = name.map(|name| Link::Name(name, kind)).into_iter();
         links
-            .chain([Link::Id(subject.1, subject.0)])
+            .chain([Link::Id(subject.1, kind)])
             .flat_map(|link| self.linked_to(link))
     }
 
@@ -385,9 +394,12 @@ impl Model {
     }
 
     fn linked_to(&self, link: Link) -> impl Iterator<Item = Subject> {
-        let from = self.0.referrers.range((link.clone(), ("", Uuid::nil()))..);
-        from.take_while(move |(target, _)| *target == link)
-            .map(|(_, referrer)| *referrer)
+        let from = self
+            .0
+            .referrers
+            .range((link.clone(), Kind::default(), Uuid::nil())..);
+        from.take_while(move |(target, ..)| *target == link)
+            .map(|(_, kind, id)| (kind.name(), *id))
     }
 
     fn table(&self, entity: &str) -> Option<&OrdMap<Uuid, Arc<Entry>>> {
@@ -417,12 +429,12 @@ impl Tables {
             true => *number += usize::from(counts),
             false => *number -= usize::from(counts),
         };
-        let (entity, id) = subject;
+        let (kind, id) = (Kind::of(subject.0), subject.1);
         if let Some(name) = &entry.name {
-            set(&mut self.names, (Link::Name(Arc::clone(name), entity), id), is_in);
+            set(&mut self.names, (Link::Name(Arc::clone(name), kind), id), is_in);
         }
         for link in &entry.links {
-            set(&mut self.referrers, (link.clone(), subject), is_in);
+            set(&mut self.referrers, (link.clone(), kind, id), is_in);
         }
         match &entry.kept {
             Kept::Plugin(plugin) => {

@@ -28,8 +28,40 @@ pub struct Reference {
 /// The target of a reference, by id or by name, in the form of an index key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Link {
-    Id(Uuid, &'static str),
-    Name(Arc<str>, &'static str),
+    Id(Uuid, Kind),
+    Name(Arc<str>, Kind),
+}
+
+/// An entity type in one byte, which keeps the keys of the indexes small. Kinds sort like their names.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Kind(u8);
+
+/// The entity types that are in a model or that its entities refer to, sorted by name.
+const KINDS: [&str; 12] = [
+    "ca_certificates",
+    "certificates",
+    "consumer_groups",
+    "consumers",
+    "listeners",
+    "plugins",
+    "routes",
+    "services",
+    "snis",
+    "targets",
+    "upstreams",
+    "vaults",
+];
+
+impl Kind {
+    /// Any other entity type gets a kind that no index contains.
+    pub(crate) fn of(entity: &str) -> Kind {
+        let known = (0..).zip(KINDS).find(|(_, known)| *known == entity);
+        Kind(known.map_or(u8::MAX, |(at, _)| at))
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        KINDS.get(usize::from(self.0)).copied().unwrap_or_default()
+    }
 }
 
 impl Link {
@@ -37,8 +69,10 @@ impl Link {
     /// vaults are always referenced by name.
     pub(crate) fn to(entity: &'static str, name: &str) -> Link {
         match name.parse() {
-            Ok(id) if name.len() == 36 && !matches!(entity, "upstreams" | "vaults") => Link::Id(id, entity),
-            _ => Link::Name(name.into(), entity),
+            Ok(id) if name.len() == 36 && !matches!(entity, "upstreams" | "vaults") => {
+                Link::Id(id, Kind::of(entity))
+            }
+            _ => Link::Name(name.into(), Kind::of(entity)),
         }
     }
 }
@@ -165,6 +199,12 @@ fn of_instance(instance: &PluginRecord, plugin: Descriptor, found: &mut Found) {
     found.vaults(&config);
 }
 
+/// Returns whether [`of_config`] can find a reference that may dangle in an instance of this plugin.
+pub(crate) fn may_have_loose_references(plugin: Descriptor) -> bool {
+    let has = |meaning| plugin.paths(meaning).next().is_some();
+    plugin.effect == Effect::Authenticates || has(Meaning::Authority) || has(Meaning::Upstream)
+}
+
 fn of_config(plugin: Descriptor, config: &Value, found: &mut Found) {
     if plugin.effect == Effect::Authenticates {
         found.name(
@@ -190,5 +230,18 @@ fn of_config(plugin: Descriptor, config: &Value, found: &mut Found) {
     }
     if may_choose_any {
         found.name("config", "upstreams", ANY_UPSTREAM, false);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_entity_type_of_a_model_has_a_kind_and_kinds_sort_like_their_names() {
+        assert!(KINDS.is_sorted());
+        for entity in crate::ENTITIES {
+            assert_eq!(Kind::of(entity).name(), entity);
+        }
     }
 }
