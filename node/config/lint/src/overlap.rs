@@ -22,6 +22,7 @@ pub(crate) fn competing_routes(model: &Model, id: Uuid, route: &Route) -> Vec<Uu
     let mut found = Vec::new();
     for (path, host) in &route.prefixes {
         let mut patterns = vec![String::new(), host.to_string()];
+        patterns.dedup();
         for (at, _) in host.match_indices('.') {
             patterns.extend([format!("*{}", &host[at..]), format!("{}*", &host[..=at])]);
         }

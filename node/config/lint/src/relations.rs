@@ -17,7 +17,7 @@ use std::{
 };
 use troop_entities::Typed;
 use troop_model::{Model, Plugin, Route, Subject, Traffic};
-use troop_schema::{Code, Effect, Meaning, Record, Registry};
+use troop_schema::{Code, Effect, InstanceLint, Meaning, Record, Registry};
 use uuid::Uuid;
 
 /// The entity types that are linted as part of a configuration model.
@@ -104,7 +104,8 @@ impl<'a> Check<'a> {
             {
                 let hidden = self.hidden(other, &[id]);
                 if hidden.is_empty() {
-                    found.extend(self.partly_hidden(other).filter(|warning| warning.causes == [id]));
+                    let warning = self.partly_hidden(other, |route| competing_routes(model, other, route));
+                    found.extend(warning.filter(|warning| warning.causes == [id]));
                 }
                 found.extend(hidden);
             }
@@ -138,7 +139,7 @@ impl<'a> Check<'a> {
         let name = typed.as_ref().map_or(model.name(subject), Typed::name);
         let tree = model.json_with_vault(subject);
         let tree: Option<Record> = tree.and_then(|json| serde_json::from_slice(json).ok());
-        let mut found = of_entity(self.registry, subject, name, typed.as_ref(), tree.as_ref());
+        let (mut found, lint) = of_entity(self.registry, subject, name, typed.as_ref(), tree.as_ref());
         let mut about = Vec::new();
         if entity == "routes"
             && let Some(route) = model.route(id)
@@ -155,7 +156,7 @@ impl<'a> Check<'a> {
         } else if entity == "plugins"
             && let Some(plugin) = model.plugin(id).filter(|plugin| plugin.enabled)
         {
-            about = self.about_plugin(plugin);
+            about = self.about_plugin(plugin, lint);
         } else if entity == "targets" {
             found.extend(about_target(model, id));
         }
@@ -202,8 +203,8 @@ impl<'a> Check<'a> {
         limits.filter_map(about).collect()
     }
 
-    fn about_plugin(&self, plugin: &Plugin) -> Vec<Finding> {
-        let (model, lint) = (self.model, linted(plugin.descriptor, plugin));
+    fn about_plugin(&self, plugin: &Plugin, lint: InstanceLint) -> Vec<Finding> {
+        let model = self.model;
         let needs_preflight = plugin.descriptor.paths(Meaning::Origins).next().is_some();
         let about = self.plugins.about(plugin, &lint).or_else(|| {
             let route = plugin.scope.route.filter(|_| needs_preflight)?;
@@ -230,13 +231,12 @@ impl<'a> Check<'a> {
 
     /// Returns the warnings about requests of this route that other routes take.
     fn shadows(&mut self, id: Uuid) -> Vec<Warning> {
-        let competing_routes = self
-            .model
-            .route(id)
-            .map(|route| competing_routes(self.model, id, route));
-        let mut found = self.hidden(id, &competing_routes.unwrap_or_default());
+        let model = self.model;
+        let competing_routes = model.route(id).map(|route| competing_routes(model, id, route));
+        let competing_routes = competing_routes.unwrap_or_default();
+        let mut found = self.hidden(id, &competing_routes);
         if found.is_empty() {
-            found.extend(self.partly_hidden(id));
+            found.extend(self.partly_hidden(id, |_| competing_routes));
         }
         found
     }
@@ -296,13 +296,18 @@ impl<'a> Check<'a> {
         vec![whole.warning(model, id, route, "")]
     }
 
-    fn partly_hidden(&mut self, id: Uuid) -> Option<Warning> {
+    /// `competing_routes` is called only if the route has a protection.
+    fn partly_hidden(
+        &mut self,
+        id: Uuid,
+        competing_routes: impl FnOnce(&Route) -> Vec<Uuid>,
+    ) -> Option<Warning> {
         let model = self.model;
         let route = model.route(id)?;
         protections(model, id, route).first()?;
         let ids: BTreeSet<Uuid> = [id]
             .into_iter()
-            .chain(competing_routes(model, id, route))
+            .chain(competing_routes(route))
             .chain(siblings(model, route))
             .collect();
         if ids.len() == 1 {

@@ -24,24 +24,20 @@ pub fn of_record(registry: &Registry, subject: Subject, record: &Value) -> Vec<W
     let (entity, id) = subject;
     let is_typed = ["routes", "services", "upstreams", "plugins"].contains(&entity);
     let typed = is_typed.then(|| Typed::of_tree(entity, id, record).unwrap_or_else(Unreadable::salvaged));
-    of_entity(
-        registry,
-        subject,
-        record["name"].as_str(),
-        typed.as_ref(),
-        record.as_object(),
-    )
+    let name = record["name"].as_str();
+    of_entity(registry, subject, name, typed.as_ref(), record.as_object()).0
 }
 
-/// Lints an entity by its typed form. `tree` is needed only if some text of the entity may mention a vault.
+/// Lints an entity by its typed form. `tree` is needed only if some text of the entity may mention a vault. For a
+/// plugin instance, it also returns the result of [`linted`], which is costly to compute again.
 pub(crate) fn of_entity(
     registry: &Registry,
     subject: Subject,
     name: Option<&str>,
     typed: Option<&Typed>,
     tree: Option<&Record>,
-) -> Vec<Warning> {
-    let mut found = Vec::new();
+) -> (Vec<Warning>, InstanceLint) {
+    let (mut found, mut lint) = (Vec::new(), InstanceLint::default());
     let mut warn = |code: Code, field: &str, message: &str| {
         found.push(Warning::new(code, subject, &label(subject, name), field, message));
     };
@@ -66,7 +62,8 @@ pub(crate) fn of_entity(
         Some(Typed::Plugin(plugin)) => {
             let descriptor = registry.descriptors().get(&plugin.name);
             patterns(descriptor, plugin, &mut warn);
-            if let Some((code, field, message)) = linted(descriptor, plugin).warning {
+            lint = linted(descriptor, plugin);
+            if let Some((code, field, message)) = lint.warning {
                 warn(code, field, message);
             }
         }
@@ -81,7 +78,7 @@ pub(crate) fn of_entity(
             "is not looked up in a vault: only some fields accept a reference, and only as the whole value";
         warn(Code::LiteralReference, &field, message);
     }
-    found
+    (found, lint)
 }
 
 /// Asks the plugin what it has to say about one of its instances.
