@@ -58,9 +58,6 @@ pub struct Edits {
 /// The size of the prefix before each line, which holds the kind of edit and the lengths of the name and the value.
 const PREFIX_BYTES: usize = 8;
 
-/// Header names up to this length, which are nearly all of them, are copied through a stack buffer.
-const SHORT_NAME_BYTES: usize = 38;
-
 const COLON: &[u8; 2] = b": ";
 
 const LINE_END: &[u8; 2] = b"\r\n";
@@ -87,6 +84,7 @@ impl<'a> EditLine<'a> {
     }
 
     /// Returns the name of the edited header, in lower case.
+    #[inline]
     pub fn name(&self) -> &'a [u8] {
         &self.line[..self.name_length]
     }
@@ -182,9 +180,9 @@ impl Edits {
         self.push(EditKind::Remove, name.borrow(), b"");
     }
 
-    /// Appends one edit to the buffer. It is inlined because most names are constants, which can then be copied with a
-    /// few instructions instead of a call.
-    #[inline(always)]
+    /// Appends one edit to the buffer. It is not inlined, because the plugins are optimised for size, and each copy of
+    /// a few bytes would be a call there.
+    #[inline(never)]
     fn push(&mut self, kind: EditKind, name: &HeaderName, value: &[u8]) {
         let name = name.as_str().as_bytes();
         let bit = bit_of(name);
@@ -205,19 +203,9 @@ impl Edits {
         let prefix = kind as u64 | (name.len() as u64) << 8 | (value.len() as u64) << 32;
         self.bytes
             .reserve(PREFIX_BYTES + name.len() + COLON.len() + value.len() + LINE_END.len());
-        // Assemble the prefix and name on the stack, so that a constant name becomes a single copy of known length.
-        let mut start = [0; PREFIX_BYTES + SHORT_NAME_BYTES + COLON.len()];
-        if name.len() <= SHORT_NAME_BYTES {
-            let name_end = PREFIX_BYTES + name.len();
-            start[..PREFIX_BYTES].copy_from_slice(&prefix.to_le_bytes());
-            start[PREFIX_BYTES..name_end].copy_from_slice(name);
-            start[name_end..name_end + COLON.len()].copy_from_slice(COLON);
-            self.bytes.extend_from_slice(&start[..name_end + COLON.len()]);
-        } else {
-            self.bytes.extend_from_slice(&prefix.to_le_bytes());
-            self.bytes.extend_from_slice(name);
-            self.bytes.extend_from_slice(COLON);
-        }
+        self.bytes.extend_from_slice(&prefix.to_le_bytes());
+        self.bytes.extend_from_slice(name);
+        self.bytes.extend_from_slice(COLON);
         self.bytes.extend_from_slice(value);
         self.bytes.extend_from_slice(LINE_END);
     }
