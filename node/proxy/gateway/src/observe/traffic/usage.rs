@@ -2,7 +2,7 @@
 //! the tallies of traffic, these counts are kept until the ledger has taken them.
 
 use std::{cell::RefCell, sync::Arc};
-use troop_ledger::usage::{COST_SCALE, Column, Counted, Intake, Subject};
+use troop_ledger::usage::{COST_SCALE, Column, Counted, Intake, Subject, Usage};
 use troop_plugin_api::{Identity, Shared, keys};
 use troop_stdx::clock::now_ms;
 use troop_traffic::{Tally, columns};
@@ -30,7 +30,11 @@ impl UsageTable {
         service_name: impl FnOnce() -> Option<Arc<str>>,
     ) {
         let counted = &mut *self.counted.borrow_mut();
-        let usage = counted.usage.entry(subject).or_default();
+        // Nearly every request finds its subject, and `get_mut` needs half of the instructions of `entry`.
+        let usage = match counted.usage.get_mut(&subject) {
+            Some(usage) => usage,
+            None => insert(counted, subject),
+        };
         usage.add(Column::Requests, 1);
         usage.add(Column::BytesReceived, received_bytes);
         if usage.get(Column::Requests) == 1 {
@@ -46,12 +50,11 @@ impl UsageTable {
     #[inline]
     pub fn add(&self, subject: Subject, column: Column, count: u64) {
         if count > 0 {
-            self.counted
-                .borrow_mut()
-                .usage
-                .entry(subject)
-                .or_default()
-                .add(column, count);
+            let counted = &mut *self.counted.borrow_mut();
+            match counted.usage.get_mut(&subject) {
+                Some(usage) => usage.add(column, count),
+                None => insert(counted, subject).add(column, count),
+            }
         }
     }
 
@@ -91,6 +94,11 @@ impl UsageTable {
     pub(super) fn finish(&self) {
         self.intake.add(&mut self.counted.borrow_mut(), now_ms());
     }
+}
+
+#[cold]
+fn insert(counted: &mut Counted, subject: Subject) -> &mut Usage {
+    counted.usage.entry(subject).or_default()
 }
 
 #[cold]
