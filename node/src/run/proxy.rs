@@ -55,7 +55,13 @@ impl Proxy {
         options.session_log_format = request_logs.session_line;
         options.limits.memory_max_bytes = process.memory_limit_bytes;
         open_files::divide(&mut options.limits, options.workers);
-        troop_runtime::freed_memory::watch(options.limits.memory_max_bytes, || _ = allocator::purge());
+        // The endurance test sets this variable, so that it need not wait an hour for the histories to fill. With no
+        // memory to spare, caches and histories keep their smallest size, and freed memory is returned at once.
+        let spare_bytes = match std::env::var_os("SHORT_HISTORIES") {
+            Some(_) => 0,
+            None => options.limits.memory_max_bytes,
+        };
+        troop_runtime::freed_memory::watch(spare_bytes, || _ = allocator::purge());
         let gateway = Gateway::start(options, Arc::clone(records), Arc::clone(&plugins.all)).await?;
         plugins.lua.set_names(gateway.host_names());
         let status = gateway.status();
