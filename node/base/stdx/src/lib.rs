@@ -12,6 +12,7 @@
 //! | `escape.rs` | [`escaped`]: any text, made safe to print |
 //! | `large_change.rs` | [`LargeChange`]: when freed memory is returned at once |
 //! | `masked_urls.rs` | [`masked_url`]: a URL with asterisks for its secrets |
+//! | `memory.rs` | [`memory`]: the size of each cache, history and buffer, and what it holds |
 //! | `network.rs` | [`Network`]: an IP address or a range of addresses |
 //! | `pem.rs` | [`PemSource`]: a certificate or key, as a file or as text |
 //! | `plural.rs` | [`counted`]: a number with its noun |
@@ -27,6 +28,7 @@ pub mod descriptors;
 mod escape;
 mod large_change;
 mod masked_urls;
+pub mod memory;
 mod network;
 mod pem;
 mod plural;
