@@ -18,6 +18,7 @@
 //! the vote.
 
 pub mod copy_mark;
+mod database_memory;
 pub mod flusher;
 pub mod layout;
 mod library;

@@ -8,7 +8,7 @@ use crate::{
     disk::log::LogReader,
     log_holds::LogHolds,
     network::{convert, transfer::entries},
-    options::{FEED_BATCH_BYTES, FEED_DISK_READS, FEED_MEMORY_BYTES, FEED_PAUSE_MAX, FEED_PAUSE_PER_EDGE},
+    options::{FEED_BATCH_BYTES, FEED_DISK_READS, FEED_PAUSE_MAX, FEED_PAUSE_PER_EDGE},
     types::LogId,
 };
 use bytes::{Bytes, BytesMut};
@@ -30,6 +30,7 @@ use tokio::{
 };
 use troop_proto::peer as wire;
 use troop_runtime::blocking;
+use troop_stdx::memory::{self, Part, Usage};
 
 #[derive(Debug, Error)]
 pub enum FeedError {
@@ -56,11 +57,12 @@ pub struct LogFeed {
     followers: AtomicU32,
 }
 
-/// The latest entries in contiguous batches, up to [`FEED_MEMORY_BYTES`].
-#[derive(Default)]
+/// The latest entries in contiguous batches, up to the size of [`Part::EdgeFeed`]. Old batches are dropped when a new
+/// one is added.
 struct Recent {
     batches: VecDeque<Batch>,
     bytes: usize,
+    usage: Usage,
 }
 
 #[derive(Clone)]
@@ -205,6 +207,16 @@ impl LogFeed {
     }
 }
 
+impl Default for Recent {
+    fn default() -> Self {
+        Recent {
+            batches: VecDeque::new(),
+            bytes: 0,
+            usage: Usage::new(Part::EdgeFeed),
+        }
+    }
+}
+
 impl Recent {
     fn end(&self) -> Option<u64> {
         self.batches.back().map(|batch| batch.indexes.end)
@@ -213,11 +225,14 @@ impl Recent {
     fn push(&mut self, batch: Batch) {
         self.bytes += batch.encoded.len();
         self.batches.push_back(batch);
-        while self.bytes > FEED_MEMORY_BYTES
+        // The newest batch always stays, because the other edges are about to ask for it.
+        while self.bytes > memory::max_bytes(Part::EdgeFeed)
+            && self.batches.len() > 1
             && let Some(oldest) = self.batches.pop_front()
         {
             self.bytes -= oldest.encoded.len();
         }
+        self.usage.set(self.bytes);
     }
 
     fn clear(&mut self) {
@@ -341,7 +356,7 @@ mod tests {
         for index in 0..100 {
             recent.push(batch(index..index + 1, FEED_BATCH_BYTES / 2));
         }
-        assert!(recent.bytes <= FEED_MEMORY_BYTES && recent.batches.len() == 16);
+        assert!(recent.bytes <= Part::EdgeFeed.full_bytes() && recent.batches.len() == 16);
         assert_eq!(recent.end(), Some(100));
         // The entries do not all fit into one message.
         assert_eq!(recent.batches_from(90).unwrap().indexes, 90..92);

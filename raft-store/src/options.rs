@@ -1,4 +1,4 @@
-//! Options of one store, and all its limits.
+//! Options of one store, and its limits. The sizes of its caches and write buffers are in [`troop_stdx::memory`].
 
 use crate::{simulated_disk::SimulatedDisk, timing::PinnedTiming};
 use std::{path::PathBuf, sync::Arc, time::Duration};
@@ -43,9 +43,6 @@ pub const APPLY_MAX_ENTRIES: usize = 512;
 /// The most bytes of entries that are applied in one write batch; [`APPLY_MAX_ENTRIES`] also applies. The resulting
 /// rows, their events and the replaced values take a few times as much memory.
 pub const APPLY_MAX_BYTES: usize = 4 << 20;
-/// The size of the in-memory cache of recent events. It holds about a thousand changes of usual size, far more than a
-/// healthy reader lags behind.
-pub const RECENT_EVENTS_BYTES: usize = 1 << 20;
 /// The target size of the rows in one block of a snapshot stream.
 pub const SNAPSHOT_BLOCK_BYTES: usize = 256 << 10;
 /// The most bytes of entries or of a snapshot block in one message, and so the most that a broken connection loses.
@@ -91,9 +88,6 @@ pub const BATCH_WAIT_PER_PROPOSAL: Duration = Duration::from_micros(250);
 pub const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most bytes of entries that an edge gets in one batch.
 pub const FEED_BATCH_BYTES: usize = 1 << 20;
-/// The size of the in-memory cache of encoded entries that all edges share. It covers a few seconds at the highest
-/// write rate. An edge that is further behind is served from disk.
-pub const FEED_MEMORY_BYTES: usize = 8 << 20;
 /// The most edges that are served from disk at once, so that they do not starve the log's writes.
 pub const FEED_DISK_READS: usize = 2;
 /// The pause between two messages to one edge is this time multiplied by the number of edges that follow this node. All

@@ -19,7 +19,7 @@ use crate::{
     },
     failpoints::{Failpoint, Timing},
     log_holds::LogHolds,
-    options::{APPLY_MAX_BYTES, APPLY_MAX_ENTRIES, RECENT_EVENTS_BYTES},
+    options::{APPLY_MAX_BYTES, APPLY_MAX_ENTRIES},
     panics,
     types::{ApplyResponse, LogId, Membership, Payload, SnapshotMeta, StoredMembership, Types},
 };
@@ -35,6 +35,7 @@ use std::{
     sync::{Arc, Mutex, OnceLock},
 };
 use tokio::sync::watch::{self, error::RecvError};
+use troop_stdx::memory::{self, Part};
 use troop_store::{
     Event, LargeCommit, Op, Overlay, RecentEvents, Revision, StateError, StateView, Table, Txn, codec,
     event::event_key,
@@ -106,6 +107,8 @@ impl StateMachine {
     /// state whose feature level this version does not know.
     pub fn open(state: StateDb) -> Result<Self, DiskError> {
         check_feature_level(&state.current())?;
+        let recent_events = Arc::new(RecentEvents::new(memory::max_bytes(Part::RecentChanges)));
+        memory::track(Part::RecentChanges, &recent_events, RecentEvents::held_bytes);
         let progress = Progress {
             revision: watch::Sender::new(Revision::ZERO),
             applied: watch::Sender::new(None),
@@ -114,7 +117,7 @@ impl StateMachine {
             large_commits: watch::Sender::default(),
             apply_times: Arc::default(),
             content_marks: Arc::default(),
-            recent_events: Arc::new(RecentEvents::new(RECENT_EVENTS_BYTES)),
+            recent_events,
             generation: Arc::default(),
             state_machines: watch::Sender::new(()),
         };

@@ -6,6 +6,7 @@
 //! failure could lose entries that the log no longer has.
 
 use super::{
+    database_memory::DatabaseMemory,
     flusher::{Flusher, LogSync},
     layout::{self, DiskError, Layout, database},
     log_sizes::LogSizes,
@@ -38,23 +39,15 @@ use std::{
     path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
+use troop_stdx::memory::{self, Part};
 use troop_store::{codec, frame::Kind};
 
 const VOTE: &[u8] = b"vote";
 const PURGED: &[u8] = b"purged";
 
-/// The size of RocksDB's write buffer for log entries. A larger buffer means fewer, larger SST files to drop when
-/// entries are purged. Reads for a follower that keeps up are served from this buffer.
-const LOG_BUFFER_BYTES: usize = 16 << 20;
 /// The size of RocksDB's write buffer for the vote and the committed and purged log ids. It can be small: `committed`
 /// is written with each append, but only its last value matters.
 const META_BUFFER_BYTES: usize = 1 << 20;
-/// The size of the block cache of the log. It can be small: each entry is read twice, to replicate and to apply it, and
-/// usually while it is still in the write buffer.
-const BLOCK_CACHE_BYTES: usize = 4 << 20;
-/// The size limit of RocksDB's write-ahead log: two write buffers of entries. Without it, the metadata column family,
-/// which rarely fills its buffer, would keep old log files alive.
-const WAL_MAX_BYTES: u64 = 2 * LOG_BUFFER_BYTES as u64;
 
 #[derive(Clone)]
 pub struct LogStore {
@@ -67,6 +60,7 @@ pub struct LogStore {
     flusher: Flusher,
     syncer: Arc<Syncer>,
     state: StateDb,
+    _memory: DatabaseMemory,
 }
 
 impl LogStore {
@@ -86,13 +80,17 @@ impl LogStore {
         let mut options = rocksdb::Options::default();
         options.create_if_missing(true);
         options.create_missing_column_families(true);
-        options.set_max_total_wal_size(WAL_MAX_BYTES);
+        // Limit the write-ahead log to two write buffers of entries. Otherwise the metadata column family, which rarely
+        // fills its buffer, would keep old log files alive.
+        options.set_max_total_wal_size(2 * buffer_bytes() as u64);
+        let mut memory = DatabaseMemory::with_cache(Part::RaftLogCache);
+        memory.track_buffers(Part::RaftLogBuffers, &mut options);
         layout::limit_info_log(&mut options);
         // A torn record at the very end is an append that was never acknowledged. Any other damage is an
         // error.
         options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
-        let db =
-            DB::open_cf_descriptors(&options, &path, families()).map_err(database("open the log", &path))?;
+        let db = DB::open_cf_descriptors(&options, &path, families(&memory.cache))
+            .map_err(database("open the log", &path))?;
         let db = Arc::new(db);
         let syncer = Arc::new(Syncer::open(Arc::clone(&db), &layout.synced_file())?);
         // RocksDB syncs the entries of its own directory, but not the parent directory that names it.
@@ -116,6 +114,7 @@ impl LogStore {
             flusher,
             syncer,
             state,
+            _memory: memory,
         };
         store.check()?;
         Ok(store)
@@ -412,11 +411,15 @@ impl LogStore {
     }
 }
 
-fn families() -> Vec<ColumnFamilyDescriptor> {
-    let cache = Cache::new_lru_cache(BLOCK_CACHE_BYTES);
+/// Returns the size of one write buffer for log entries. Reads for a follower that keeps up are served from it.
+fn buffer_bytes() -> usize {
+    memory::max_bytes(Part::RaftLogBuffers) / 2
+}
+
+fn families(cache: &Cache) -> Vec<ColumnFamilyDescriptor> {
     let describe = |(name, buffer)| {
         let mut blocks = BlockBasedOptions::default();
-        blocks.set_block_cache(&cache);
+        blocks.set_block_cache(cache);
         let mut options = rocksdb::Options::default();
         options.set_block_based_table_factory(&blocks);
         options.set_write_buffer_size(buffer);
@@ -425,7 +428,7 @@ fn families() -> Vec<ColumnFamilyDescriptor> {
         options.set_compression_type(rocksdb::DBCompressionType::Lz4);
         ColumnFamilyDescriptor::new(name, options)
     };
-    let used = [(LOG, LOG_BUFFER_BYTES), (META, META_BUFFER_BYTES)];
+    let used = [(LOG, buffer_bytes()), (META, META_BUFFER_BYTES)];
     layout::with_default_family(used.map(describe).into())
 }
 

@@ -8,6 +8,7 @@
 mod compaction;
 
 use super::{
+    database_memory::DatabaseMemory,
     layout::{DiskError, Layout, database, file, limit_info_log, with_default_family},
     library,
     snapshot::SnapshotDir,
@@ -16,8 +17,8 @@ use super::{
 use crate::failpoints::{self, Failpoint, Timing};
 use bytes::Bytes;
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, Direction, IteratorMode, LruCacheOptions,
-    ReadOptions, WriteBatch, checkpoint::Checkpoint,
+    BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, Direction, IteratorMode, ReadOptions, WriteBatch,
+    checkpoint::Checkpoint,
 };
 use std::{
     collections::BTreeMap,
@@ -25,21 +26,13 @@ use std::{
     path::{Path, PathBuf},
     sync::{Arc, PoisonError, RwLock},
 };
+use troop_stdx::memory::{self, Part};
 use troop_store::{
     StateError, StateView, Table,
     state::{Changes, Pair},
     state_machine::chunked,
 };
 
-/// The size of the block cache that the column families share. A gateway's frequently read entities take a few
-/// megabytes; the rest is left to the operating system's page cache.
-const BLOCK_CACHE_BYTES: usize = 16 << 20;
-/// Splits the block cache into four shards of 4 MiB. A block that is larger than its shard is never cached, and a block
-/// can hold a 1 MiB row, such as a staged chunk. With smaller shards, every scan that ends next to such a block would
-/// decompress it again.
-const BLOCK_CACHE_SHARD_BITS: i32 = 2;
-/// The size of RocksDB's write buffer (memtable) for each column family.
-const WRITE_BUFFER_BYTES: usize = 8 << 20;
 /// The size limit of RocksDB's write-ahead log, which bounds what a start after a crash has to replay.
 const WAL_MAX_BYTES: u64 = 64 << 20;
 /// Bits per key in the Bloom filters, which rule out a missing key without reading a block. Ten bits give 1 % false
@@ -79,6 +72,7 @@ pub struct OpenState {
     last_removed_event: RwLock<Option<Bytes>>,
     /// The values of the table `Meta` as they were last written. It has a few keys, and each entry reads several of them.
     meta: RwLock<BTreeMap<Bytes, Bytes>>,
+    _memory: DatabaseMemory,
 }
 
 impl StateDb {
@@ -230,7 +224,9 @@ impl OpenState {
         options.create_missing_column_families(true);
         options.set_max_total_wal_size(WAL_MAX_BYTES);
         limit_info_log(&mut options);
-        let db = DB::open_cf_descriptors(&options, dir.path(), families())
+        let mut memory = DatabaseMemory::with_cache(Part::StateCache);
+        memory.track_buffers(Part::StateBuffers, &mut options);
+        let db = DB::open_cf_descriptors(&options, dir.path(), families(&memory.cache))
             .map_err(database("open the state", dir.path()))?;
         Ok(OpenState {
             db,
@@ -238,6 +234,7 @@ impl OpenState {
             is_read_only: false,
             last_removed_event: RwLock::default(),
             meta: RwLock::default(),
+            _memory: memory,
         })
     }
 
@@ -245,7 +242,8 @@ impl OpenState {
     pub fn open_read_only(dir: &SnapshotDir) -> Result<Self, DiskError> {
         library::check()?;
         let options = rocksdb::Options::default();
-        let db = DB::open_cf_descriptors_read_only(&options, dir.path(), families(), false)
+        let memory = DatabaseMemory::with_cache(Part::StateCache);
+        let db = DB::open_cf_descriptors_read_only(&options, dir.path(), families(&memory.cache), false)
             .map_err(database("open the snapshot", dir.path()))?;
         Ok(OpenState {
             db,
@@ -253,6 +251,7 @@ impl OpenState {
             is_read_only: true,
             last_removed_event: RwLock::default(),
             meta: RwLock::default(),
+            _memory: memory,
         })
     }
 
@@ -491,14 +490,12 @@ fn unreadable(error: rocksdb::Error) -> StateError {
     StateError::Read(error.to_string())
 }
 
-fn families() -> Vec<ColumnFamilyDescriptor> {
-    let mut cache_options = LruCacheOptions::default();
-    cache_options.set_capacity(BLOCK_CACHE_BYTES);
-    cache_options.set_num_shard_bits(BLOCK_CACHE_SHARD_BITS);
-    let cache = Cache::new_lru_cache_opts(&cache_options);
+fn families(cache: &Cache) -> Vec<ColumnFamilyDescriptor> {
+    // A column family fills one write buffer while it flushes another.
+    let buffer_bytes = memory::max_bytes(Part::StateBuffers) / (2 * Table::ALL.len());
     let describe = |table| {
         let mut blocks = BlockBasedOptions::default();
-        blocks.set_block_cache(&cache);
+        blocks.set_block_cache(cache);
         blocks.set_bloom_filter(BLOOM_BITS, false);
         let mut named = format!("bottommost_file_compaction_delay={CLEANUP_DELAY_S}");
         // Each entry writes next to its predecessor's keys in these tables, but alternates between kinds of keys. With a
@@ -510,7 +507,7 @@ fn families() -> Vec<ColumnFamilyDescriptor> {
             .get_options_from_string(named)
             .expect("invariant: RocksDB has these options");
         options.set_block_based_table_factory(&blocks);
-        options.set_write_buffer_size(WRITE_BUFFER_BYTES);
+        options.set_write_buffer_size(buffer_bytes);
         // Creating an entity looks up keys that do not exist: its id, its unique values and its request id. A Bloom
         // filter on the write buffer speeds that up.
         if matches!(table, Table::Rows | Table::Sessions) {

@@ -63,6 +63,12 @@ impl ConfigBudget {
         total
     }
 
+    /// Returns the estimate for the latest revision whose total has been computed.
+    pub fn known_bytes(&self) -> u64 {
+        let known = *self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        known.map_or(0, |(_, total)| total)
+    }
+
     pub fn remember(&self, revision: Revision, total: u64) {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         *known = Option::max(*known, Some((revision, total)));

@@ -78,6 +78,10 @@ impl RecentEvents {
         Ok(())
     }
 
+    pub fn held_bytes(&self) -> usize {
+        self.window().as_ref().map_or(0, |window| window.bytes)
+    }
+
     /// Empties the cache. This must be called before any change to the state that does not go through
     /// [`RecentEvents::record`].
     pub fn clear(&self) {

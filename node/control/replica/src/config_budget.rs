@@ -7,6 +7,7 @@ use std::{
 };
 use troop_cluster::{cluster::Cluster, memory_limits::lowest_memory_limit};
 use troop_schema::Descriptors;
+use troop_stdx::memory::{self, Part};
 use troop_store::ConfigBudget;
 
 /// How often the budget is updated. Nodes send their reports at the same interval.
@@ -19,6 +20,9 @@ pub fn start(process: &Process<'_>, cluster: &Arc<Cluster>, plugins: Descriptors
         process.settings.router_flavor,
         plugins,
     ));
+    memory::track(Part::Configuration, &budget, |budget| {
+        budget.known_bytes() as usize
+    });
     let following = follow(Arc::clone(cluster), Arc::clone(&budget), local_limit);
     process.spawn("memory of the smallest node", following);
     budget

@@ -11,16 +11,12 @@ use troop_ledger::{Host, Ledger, Options, accounts::Table, quotas::Quotas};
 use troop_ledger_store::{Database, FOLDER, Sealed};
 use troop_raft_store::RaftStore;
 use troop_runtime::blocking;
+use troop_stdx::memory::{self, Part};
 use troop_store::Store as _;
 use troop_topics::Channel;
 
 /// The ledger stops writing while less than this many times `disk_reserve` is free. A leader steps down at twice the reserve.
 const RESERVES_LEFT: u64 = 2;
-
-/// A node holds one quota in memory for each of so many bytes of `memory_limit`, and as many rows of each kind that wait
-/// for the disk. A quota takes less than a kilobyte.
-const MEMORY_BYTES_PER_ROW: u64 = 8 << 10;
-const ROWS_MAX: u64 = 250_000;
 
 /// The pause after a step of a rewrite, in which the ledger's own writes get their turn.
 const REWRITE_PAUSE: Duration = Duration::from_millis(5);
@@ -54,11 +50,11 @@ impl OpenLedger {
         quotas: Arc<Quotas>,
         tables: Vec<Arc<dyn Table>>,
     ) -> Result<OpenLedger> {
-        let (settings, rows_max) = (
-            process.settings,
-            ROWS_MAX.min(process.memory_limit_bytes / MEMORY_BYTES_PER_ROW) as usize,
-        );
+        let (settings, rows_max) = (process.settings, memory::max_entries(Part::Quotas));
         quotas.accounts.set_accounts_max(rows_max);
+        memory::track(Part::Quotas, &quotas, |quotas| {
+            quotas.accounts.occupancy().0 * Part::Quotas.entry_bytes()
+        });
         let options = Options {
             node_name: process.node_name(),
             retention: Some(settings.usage_retention).filter(|retention| !retention.is_zero()),

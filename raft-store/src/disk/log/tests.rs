@@ -103,7 +103,7 @@ fn the_first_write_preallocates_about_one_buffer() {
     let files = fs::read_dir(&log.path).unwrap().flatten();
     let files = files.filter_map(|file| file.metadata().ok());
     let bytes: u64 = files.map(|file| file.blocks() * 512).sum();
-    assert!(bytes < 2 * LOG_BUFFER_BYTES as u64, "{bytes}");
+    assert!(bytes < 2 * buffer_bytes() as u64, "{bytes}");
 }
 
 #[test]
