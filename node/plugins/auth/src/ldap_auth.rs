@@ -22,9 +22,15 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authe
 
 /// The `ldap-auth` plugin. It holds the bind results that all its instances share, so that the cache survives
 /// configuration changes.
-#[derive(Default)]
 pub struct LdapAuth {
     results: Arc<ResultCache>,
+}
+
+impl Default for LdapAuth {
+    fn default() -> Self {
+        let results = ResultCache::in_budget();
+        LdapAuth { results }
+    }
 }
 
 impl Plugin for LdapAuth {

@@ -26,6 +26,7 @@ use troop_schema::{
     Access, Category, Check, Descriptor, Effect, Entries, Field, Masking, Meaning, PluginSchema, Property,
     pki::attribute_id, typedef,
 };
+use troop_stdx::memory::Part;
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .summary("Clients show a TLS certificate.")
@@ -37,8 +38,8 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authe
     .essential("ca_certificates consumer_by skip_consumer_lookup anonymous")
     .properties(&[Property::AffectsHandshakes]);
 
-/// The capacity of each certificate cache, which all instances of the plugin share. An entry takes a few kilobytes.
-const CERTIFICATES_MAX: usize = 16 * 1024;
+/// The number of recent CRL downloads that all instances of the plugin remember together. An entry holds only a hash.
+const DOWNLOADS_MAX: usize = 16 * 1024;
 
 /// The upper limit for the cache TTL settings: thirty days.
 const CACHE_MAX_S: u32 = 30 * 86_400;
@@ -86,10 +87,10 @@ impl Plugin for MtlsAuth {
         refuse_foreign(setup.config, self)?;
         let caches = self.caches.get_or_init(|| {
             Arc::new(handler::Caches {
-                chains: SecretCache::new(CERTIFICATES_MAX),
+                chains: SecretCache::in_budget(Part::ClientCertificates),
                 revocation: Arc::new(revocation::Caches {
-                    statuses: SecretCache::new(CERTIFICATES_MAX),
-                    downloads: SecretCache::new(CERTIFICATES_MAX),
+                    statuses: SecretCache::in_budget(Part::ClientCertificates),
+                    downloads: SecretCache::new(DOWNLOADS_MAX),
                     memory: memory::RevocationStore::default(),
                 }),
             })

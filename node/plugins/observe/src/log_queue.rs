@@ -20,20 +20,25 @@ pub(crate) use troop_export::{BoundedQueue, Delivery, DroppedRecords, QueueOptio
 
 use entry::Entry;
 use records::Records;
-use std::sync::{Arc, LazyLock, atomic::AtomicUsize};
+use std::sync::{
+    Arc, LazyLock,
+    atomic::{AtomicUsize, Ordering::Relaxed},
+};
 use troop_export::QueueMemory;
 use troop_plugin_api::{
     BackgroundTasks, Handler, LogField, LogRecord, Misconfigured, Node, Phases, Plugin, Scripts,
     SessionRecord, Setup,
 };
 use troop_schema::PluginSchema;
+use troop_stdx::memory::{self, Part, Sizes};
 use troop_telemetry::Exposition;
 
-/// The percentage of `memory_limit` that the queues of all plugins may use together. Configuration, bodies and cache
-/// may use 85 %.
-const MEMORY_PERCENT: u64 = 10;
-
-static QUEUED_BYTES: LazyLock<Arc<AtomicUsize>> = LazyLock::new(Arc::default);
+/// The bytes that the queues of all plugins hold together.
+static QUEUED_BYTES: LazyLock<Arc<AtomicUsize>> = LazyLock::new(|| {
+    let bytes = Arc::new(AtomicUsize::new(0));
+    memory::track(Part::LogQueues, &bytes, |bytes| bytes.load(Relaxed));
+    bytes
+});
 
 /// A function that builds a part of a log plugin, such as its sink, from the configuration of a plugin instance.
 pub(crate) type Read<T> = fn(&Setup<'_>, &dyn Plugin) -> Result<T, Misconfigured>;
@@ -115,7 +120,7 @@ pub(crate) fn start_queue<D: Delivery>(
 ) -> BoundedQueue<D::Entry> {
     options.memory = QueueMemory {
         used_bytes: Arc::clone(&*QUEUED_BYTES),
-        max_bytes: usize::try_from(tasks.memory_max_bytes() / 100 * MEMORY_PERCENT).unwrap_or(usize::MAX),
+        max_bytes: Sizes::within(tasks.memory_max_bytes()).max_bytes(Part::LogQueues),
     };
     let (queue, sending) = BoundedQueue::new(tasks.closing(), options, delivery, dropped_records);
     tasks.spawn("send log records", sending);

@@ -5,7 +5,10 @@
 use arc_swap::ArcSwapOption;
 use aws_lc_rs::digest::{Context, SHA256};
 use std::sync::Arc;
-use troop_stdx::clock::now_s;
+use troop_stdx::{
+    clock::now_s,
+    memory::{self, Part},
+};
 
 /// The number of entries in a set. Each key maps to exactly one set.
 const GROUP: usize = 4;
@@ -16,7 +19,14 @@ pub struct SecretHash([u8; 32]);
 
 pub struct SecretCache<T> {
     salt: [u8; 32],
-    entries: Box<[ArcSwapOption<Entry<T>>]>,
+    entries: Arc<[ArcSwapOption<Entry<T>>]>,
+    /// The cache's place in the memory budget, which it leaves when it is dropped.
+    share: Option<Arc<Share<T>>>,
+}
+
+struct Share<T> {
+    part: Part,
+    entries: Arc<[ArcSwapOption<Entry<T>>]>,
 }
 
 pub struct Entry<T> {
@@ -33,7 +43,20 @@ impl<T> SecretCache<T> {
         SecretCache {
             salt: rand::random(),
             entries: (0..GROUP << groups).map(|_| ArcSwapOption::empty()).collect(),
+            share: None,
         }
+    }
+
+    /// Creates a cache whose size follows the node's memory budget.
+    pub fn in_budget(part: Part) -> Self
+    where
+        T: Send + Sync + 'static,
+    {
+        let mut cache = SecretCache::new(memory::usual_bytes(part) / part.entry_bytes());
+        let entries = Arc::clone(&cache.entries);
+        let share = cache.share.insert(Arc::new(Share { part, entries }));
+        memory::track_resizable(part, share, Share::held_bytes, Share::evict_beyond);
+        cache
     }
 
     /// Computes the cache key for `parts`. `kind` is a namespace, so that equal texts with different meanings get
@@ -90,6 +113,21 @@ impl<T> SecretCache<T> {
     }
 }
 
+impl<T> Share<T> {
+    fn used(&self) -> impl Iterator<Item = &ArcSwapOption<Entry<T>>> {
+        self.entries.iter().filter(|entry| entry.load().is_some())
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.used().count() * self.part.entry_bytes()
+    }
+
+    fn evict_beyond(&self, max_bytes: usize) {
+        let excess = self.used().skip(max_bytes / self.part.entry_bytes());
+        excess.for_each(|entry| entry.store(None));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -106,6 +144,18 @@ mod tests {
         assert_eq!(cache.get(key).map(|entry| entry.value), Some(2));
         cache.put(other, 3, now_s());
         assert!(cache.get(other).is_none());
+    }
+
+    #[test]
+    fn a_cache_in_the_budget_evicts_what_exceeds_its_size() {
+        let cache = SecretCache::in_budget(Part::OpenidResults);
+        for number in 0..100 {
+            cache.put(cache.hash("token", &[&number.to_string()]), number, now_s() + 60);
+        }
+        let (share, max_bytes) = (cache.share.unwrap(), 10 * Part::OpenidResults.entry_bytes());
+        assert!(share.held_bytes() > max_bytes);
+        share.evict_beyond(max_bytes);
+        assert_eq!(share.held_bytes(), max_bytes);
     }
 
     #[test]

@@ -80,8 +80,7 @@ impl Plugin for ProxyCache {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        let new_cache = || Arc::new(ResponseCache::within(setup.background_tasks.memory_max_bytes()));
-        let cache = Arc::clone(self.state.cache.get_or_init(new_cache));
+        let cache = Arc::clone(self.state.cache.get_or_init(ResponseCache::in_budget));
         self.state
             .records
             .get_or_init(|| setup.background_tasks.records());

@@ -70,7 +70,7 @@ impl Plugin for RateLimiting {
         let mut tables = self.counter_sets.report(handler::PLUGIN, out);
         tables.extend(self.counter_sets.cluster_counters().report(out));
         let used: u64 = tables.iter().sum();
-        let total = tables.len().max(1) as u64 * limits::counters::TOTAL_BYTES;
+        let total = tables.len().max(1) as u64 * limits::counters::total_bytes();
         for (name, help, bytes) in [
             (
                 "kong_memory_lua_shared_dict_bytes",

@@ -10,9 +10,8 @@ use std::{
     sync::{Arc, Weak},
 };
 use troop_plugin_api::{Credential, Exchange, Subject, keys};
+use troop_stdx::memory::{self, Part, Usage};
 
-/// The size of each worker's cache, which is enough for about 2,000 typical tokens.
-const CACHE_MAX_BYTES: u64 = 4 << 20;
 /// The estimated size of a cache entry, not counting its strings.
 const ENTRY_BYTES: usize = 1 << 10;
 
@@ -61,7 +60,8 @@ impl Weighter<u128, Arc<VerifiedToken>> for Bytes {
 
 thread_local! {
     static TOKENS: RefCell<Cache<u128, Arc<VerifiedToken>, Bytes>> =
-        RefCell::new(Cache::with_weighter(CACHE_MAX_BYTES, Bytes));
+        RefCell::new(Cache::with_weighter(max_bytes(), Bytes));
+    static USAGE: Usage = Usage::new(Part::VerifiedTokens);
 }
 
 pub(super) fn get(text: &str) -> Option<Arc<VerifiedToken>> {
@@ -70,7 +70,18 @@ pub(super) fn get(text: &str) -> Option<Arc<VerifiedToken>> {
 }
 
 pub(super) fn insert(token: &Arc<VerifiedToken>) {
-    TOKENS.with_borrow_mut(|tokens| tokens.insert(key_of(&token.text), Arc::clone(token)));
+    TOKENS.with_borrow_mut(|tokens| {
+        let max_bytes = max_bytes();
+        if tokens.capacity() != max_bytes {
+            tokens.set_capacity(max_bytes);
+        }
+        tokens.insert(key_of(&token.text), Arc::clone(token));
+        USAGE.with(|usage| usage.set(tokens.weight() as usize));
+    });
+}
+
+fn max_bytes() -> u64 {
+    memory::max_bytes(Part::VerifiedTokens) as u64
 }
 
 /// The cache key is the last 16 bytes of the signature, which avoids hashing a long token in full. Tokens with the same

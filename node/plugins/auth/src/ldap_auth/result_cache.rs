@@ -6,11 +6,12 @@ use aws_lc_rs::hmac;
 use quick_cache::sync::Cache;
 use std::{
     fmt,
+    sync::Arc,
     time::{Duration, Instant},
 };
+use troop_stdx::memory::{self, Part};
 
-/// The capacity of the cache, which amounts to a few megabytes. Most gateways have fewer active users than this.
-const RESULTS_MAX: usize = 50_000;
+const ENTRY_BYTES: usize = Part::LdapResults.entry_bytes();
 
 type ResultKey = [u8; 32];
 
@@ -28,7 +29,7 @@ pub(super) struct ResultCache {
 impl Default for ResultCache {
     fn default() -> Self {
         ResultCache {
-            results: Cache::new(RESULTS_MAX),
+            results: Cache::new(memory::max_entries(Part::LdapResults)),
             secret: hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<[u8; 32]>()),
         }
     }
@@ -41,6 +42,18 @@ impl fmt::Debug for ResultCache {
 }
 
 impl ResultCache {
+    /// Creates a cache that shrinks when the node is short of memory.
+    pub fn in_budget() -> Arc<Self> {
+        let cache = Arc::new(ResultCache::default());
+        memory::track_resizable(
+            Part::LdapResults,
+            &cache,
+            |cache| cache.results.len() * ENTRY_BYTES,
+            |cache, max_bytes| cache.results.set_capacity((max_bytes / ENTRY_BYTES) as u64),
+        );
+        cache
+    }
+
     /// Returns whether the credentials are valid, from the cache or else by awaiting `ask`. Errors are not cached.
     pub async fn get<E>(
         &self,

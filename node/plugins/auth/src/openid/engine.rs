@@ -31,11 +31,10 @@ use troop_plugins_shared::{
     secret_cache::{SecretCache, SecretHash},
     shared_calls::SharedCalls,
 };
-use troop_stdx::clock::now_s;
+use troop_stdx::{clock::now_s, memory::Part};
 
-/// The number of authentication results, and of sessions, that each plugin instance caches on a node. An entry takes a
-/// few KiB.
-const SUBJECTS_MAX: usize = 4_096;
+/// The number of renewed sessions that each plugin instance remembers on a node. This cache does not shrink, because a
+/// provider may accept a refresh token only once.
 const RENEWALS_MAX: usize = 1_024;
 /// How long a refusal is cached before the provider is asked about the same credential again.
 const REFUSED_TIME: Duration = Duration::from_secs(5);
@@ -116,8 +115,8 @@ impl Engine {
             providers,
             cookie_keys: resources.cookie_keys,
             options,
-            subjects: SecretCache::new(SUBJECTS_MAX),
-            sessions: SecretCache::new(SUBJECTS_MAX),
+            subjects: SecretCache::in_budget(Part::OpenidResults),
+            sessions: SecretCache::in_budget(Part::OpenidResults),
             session_storage: resources.session_storage,
             renewed: SecretCache::new(RENEWALS_MAX),
             renewals: SharedCalls::new(tasks),

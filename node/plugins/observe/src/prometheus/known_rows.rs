@@ -1,6 +1,6 @@
 //! A per-worker cache of the metric rows (time series) in which requests were counted. Looking up a row by its labels
 //! costs several times as much as incrementing it, and a request touches up to six rows. An entry is valid for one
-//! version of the metric store and one set of entity names. The cache is cleared when it reaches [`ENTRIES_MAX`].
+//! version of the metric store and one set of entity names. The cache is cleared when it is full.
 
 use super::metric_store::{Entities, Latency};
 use std::{
@@ -9,10 +9,8 @@ use std::{
     sync::{Arc, atomic::AtomicU64},
 };
 use troop_plugin_api::Source;
+use troop_stdx::memory::{self, Part, Usage};
 use uuid::Uuid;
-
-/// The maximum number of cache entries per worker, which take about 2 MiB.
-const ENTRIES_MAX: usize = 7_000;
 
 /// Everything that determines a request's metric rows, apart from the entity names.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -43,6 +41,7 @@ struct Entry {
 
 thread_local! {
     static ENTRIES: RefCell<HashMap<u64, Entry>> = RefCell::default();
+    static USAGE: Usage = Usage::new(Part::MetricLookups);
 }
 
 /// Calls `count` with the cached rows for `subject`. `names` holds the names of the service, the route and the
@@ -80,11 +79,12 @@ fn count_in(
     }
     let mut rows = KnownRows::default();
     count(&mut rows);
-    if entries.len() >= ENTRIES_MAX {
-        entries.clear();
+    if entries.len() >= memory::max_entries(Part::MetricLookups) {
+        *entries = HashMap::new();
     }
     let names = names.map(Box::<str>::from);
     entries.insert(key, Entry { subject, names, rows });
+    let _ = USAGE.try_with(|usage| usage.set(entries.len() * Part::MetricLookups.entry_bytes()));
 }
 
 /// Compares two names, skipping the `memcmp` call if they are empty, as the consumer name usually is.

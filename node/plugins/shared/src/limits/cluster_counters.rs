@@ -11,7 +11,7 @@ pub mod earlier_releases;
 pub mod recall;
 mod remote_counters;
 
-use super::counters::{Counted, Counters, ROW, SLOTS};
+use super::counters::{Counted, Counters, ROW, slots};
 use change_log::ChangeLog;
 use counter_update::{Ack, COUNTS_MAX, CounterUpdate, Progress};
 use remote_counters::RemoteCounters;
@@ -93,7 +93,7 @@ impl ClusterCounters {
             ledger: OnceLock::new(),
             awaits_earlier_releases: AtomicBool::new(false),
             awaits_recall: AtomicBool::new(false),
-            slots: SLOTS,
+            slots: slots(),
             has_cluster: true,
             counters: OnceLock::new(),
             needed: Notify::new(),

@@ -25,20 +25,23 @@ use std::{
     },
 };
 use troop_ledger::quotas::Quotas;
-use troop_stdx::clock::now_s;
+use troop_stdx::{
+    clock::now_s,
+    memory::{self, Part, Usage},
+};
 use troop_telemetry::{Exposition, metric};
 
-/// The number of counters that the manual guarantees to fit into a table.
+/// The number of counters that the manual guarantees to fit into a table of the full size.
 const CAPACITY: usize = 1 << 18;
 
-/// The number of slots in a table, at 32 bytes each. With [`CAPACITY`] counters in use, a fifth of the rows are full.
+/// The number of slots in a full-size table, at 32 bytes each. With [`CAPACITY`] counters in use, a fifth of the rows are full.
 pub(super) const SLOTS: usize = CAPACITY / 2 * 3;
 
 /// The number of rows that are probed for a counter. At [`CAPACITY`], the chance that all of them are full is about 1
 /// in 10^11.
 const PROBES: usize = 16;
 
-pub const TOTAL_BYTES: u64 = (SLOTS * size_of::<Slot>()) as u64;
+const _: () = assert!(SLOTS * size_of::<Slot>() == Part::RateLimitCounters.full_bytes());
 
 /// The number of slots in a row. They are adjacent in memory.
 pub const ROW: usize = 8;
@@ -60,6 +63,16 @@ pub struct Key {
     /// The counter is stored in units of 2^`unit` requests. See [`unit()`].
     pub unit: u8,
     pub tag: Tag,
+}
+
+/// Returns the number of slots that the memory budget allows for one table.
+pub(super) fn slots() -> usize {
+    memory::max_bytes(Part::RateLimitCounters) / size_of::<[Slot; ROW]>() * ROW
+}
+
+/// Returns the size of one table on this node.
+pub fn total_bytes() -> u64 {
+    (slots() * size_of::<Slot>()) as u64
 }
 
 /// Returns the scale, as a power of two, at which counts are stored for this limit. A slot can count to four billion,
@@ -112,6 +125,7 @@ pub struct Counters {
     changed: Option<DirtyRows>,
     hasher: SipHasher13,
     quotas: Option<Arc<Quotas>>,
+    _usage: Usage,
 }
 
 /// One counter in the table. `count` and `others` each pack the end of the window into the upper 32 bits and a count
@@ -150,7 +164,7 @@ impl Counted {
 
 impl Default for Counters {
     fn default() -> Self {
-        Counters::with_slots(SLOTS, rand::random())
+        Counters::with_slots(slots(), rand::random())
     }
 }
 
@@ -209,7 +223,10 @@ impl Counters {
     }
 
     fn with_slots(slots: usize, secret: u128) -> Self {
+        let usage = Usage::new(Part::RateLimitCounters);
+        usage.set(slots * size_of::<Slot>());
         Counters {
+            _usage: usage,
             first_sync: FirstSync::default(),
             slots: (0..slots).map(|_| Slot::default()).collect(),
             overflow_ends_s: (0..slots / ROW).map(|_| AtomicU64::new(0)).collect(),

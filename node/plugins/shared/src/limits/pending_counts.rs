@@ -12,15 +12,14 @@ use std::{
 };
 use tokio::{sync::mpsc, time::sleep};
 use troop_plugin_api::BackgroundTasks;
-use troop_stdx::clock::{now_ms, now_s};
+use troop_stdx::{
+    clock::{now_ms, now_s},
+    memory::{self, Part},
+};
 
 /// The maximum number of counters that wait to be sent. Further counters are not sent to Redis, but are still counted
 /// on this node.
 const PENDING_MAX: usize = 100_000;
-
-/// The size limit for the names of all waiting counters, because a name can take kilobytes if clients are identified by
-/// a long header. While a flush is in progress, the same amount can queue up again.
-const PENDING_MAX_BYTES: usize = 16 << 20;
 
 /// The number of counters in one batch. That makes a few tens of kilobytes, which Redis processes in less than a
 /// millisecond.
@@ -71,17 +70,23 @@ impl Waiting {
     fn add(&mut self, (name, count): Named) {
         if let Some(known) = self.counts.get_mut(&name) {
             known.by = known.by.saturating_add(count.by);
-        } else if self.counts.len() < PENDING_MAX && self.bytes + name.len() <= PENDING_MAX_BYTES {
+        } else if self.counts.len() < PENDING_MAX && self.bytes + name.len() <= max_bytes() {
             self.bytes += name.len();
             self.counts.insert(name, count);
         } else {
             tracing::debug!(
                 limit = PENDING_MAX,
-                limit_bytes = PENDING_MAX_BYTES,
+                limit_bytes = max_bytes(),
                 "too many counts wait for Redis; one is not sent"
             );
         }
     }
+}
+
+/// Returns the size limit for the names of all waiting counters, because a name can take kilobytes if clients are
+/// identified by a long header. While a flush is in progress, the same amount can queue up again.
+fn max_bytes() -> usize {
+    memory::max_bytes(Part::RedisIncrements)
 }
 
 type SharedWaiting = Arc<Mutex<Waiting>>;
@@ -131,6 +136,9 @@ impl PendingCounts {
     ) -> Self {
         let (wake, woken) = mpsc::channel(1);
         let waiting = SharedWaiting::default();
+        memory::track(Part::RedisIncrements, &waiting, |waiting| {
+            waiting.lock().unwrap_or_else(PoisonError::into_inner).bytes
+        });
         let sender = CountSender {
             waiting: Arc::clone(&waiting),
             woken,

@@ -18,16 +18,13 @@ use std::{
     sync::{Arc, Mutex, OnceLock, PoisonError, Weak},
 };
 use troop_plugin_api::Records;
-use troop_stdx::budget::{Budget, Charged, Need, UNCHARGED_MAX_BYTES};
+use troop_stdx::{
+    budget::{Budget, Charged, Need, UNCHARGED_MAX_BYTES},
+    memory::{self, Part, Sizes},
+};
 use uuid::Uuid;
 
 pub(super) const PLUGIN: &str = "proxy-cache";
-
-/// The maximum size of the cache, which is the same as Kong's default.
-const CACHE_MAX_BYTES: u64 = 128 << 20;
-
-/// The cache is limited to this percentage of the node's memory limit, if that is less than `CACHE_MAX_BYTES`.
-const MEMORY_PERCENT: u64 = 15;
 
 /// The largest response body that is cached. Each shard of the cache has room for two such bodies.
 pub(super) const BODY_MAX_BYTES: usize = 8 << 20;
@@ -202,13 +199,25 @@ pub(super) struct ResponseCache {
 
 impl Default for ResponseCache {
     fn default() -> Self {
-        ResponseCache::with_capacity(CACHE_MAX_BYTES)
+        ResponseCache::within(u64::MAX)
     }
 }
 
 impl ResponseCache {
-    pub fn within(memory_max_bytes: u64) -> Self {
-        ResponseCache::with_capacity(CACHE_MAX_BYTES.min(memory_max_bytes / 100 * MEMORY_PERCENT))
+    /// Creates a cache whose size follows the node's memory budget.
+    pub fn in_budget() -> Arc<Self> {
+        let cache = Arc::new(ResponseCache::within(memory::sizes().limit_bytes));
+        memory::track_resizable(
+            Part::Responses,
+            &cache,
+            |cache| cache.responses.weight() as usize,
+            |cache, max_bytes| cache.responses.set_capacity(max_bytes as u64),
+        );
+        cache
+    }
+
+    fn within(memory_max_bytes: u64) -> Self {
+        ResponseCache::with_capacity(Sizes::within(memory_max_bytes).max_bytes(Part::Responses) as u64)
     }
 
     fn with_capacity(bytes: u64) -> Self {
@@ -233,7 +242,7 @@ impl ResponseCache {
             // is still being sent.
             bodies: Budget::new(capacity.saturating_add(2 * BODY_MAX_BYTES), Box::new(|_, _| {})),
             instances: Mutex::default(),
-            fetches: Arc::default(),
+            fetches: Arc::new(Fetches::for_cache_of(capacity)),
             versions: Versions::default(),
         }
     }

@@ -23,9 +23,9 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 /// for a fetch whose client disconnected.
 const WAITS_MAX: u8 = 3;
 
-/// The number of fetches that are tracked, which takes about 4 MiB. Evicting a fetch costs only one extra request to
-/// the service or one useless wait.
-const FETCHES_MAX: usize = 8_192;
+/// One fetch is tracked for each of so many bytes of the response cache, and takes about 500 bytes. Evicting a fetch costs
+/// only one extra request to the service or one useless wait.
+const CACHE_BYTES_PER_FETCH: usize = 16 << 10;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
@@ -67,16 +67,14 @@ pub(super) struct Waiter {
     deadline: Option<Instant>,
 }
 
-impl Default for Fetches {
-    fn default() -> Self {
+impl Fetches {
+    pub fn for_cache_of(bytes: usize) -> Self {
         Fetches {
-            by_id: Cache::new(FETCHES_MAX),
+            by_id: Cache::new(bytes / CACHE_BYTES_PER_FETCH),
             hasher: RandomState::new(),
         }
     }
-}
 
-impl Fetches {
     pub fn join(self: &Arc<Self>, request: impl Hash) -> FetchRole {
         let (id, mut is_first) = (self.hasher.hash_one(request), false);
         let Ok(progress) = self.by_id.get_or_insert_with(&id, || {

@@ -1,6 +1,6 @@
 //! A cache of the routes, services and consumers that this node has read for scripts and log entries. A changed record
 //! is evicted before the node reports that it serves the change. Each worker has a thread-local map of the records that
-//! it has used, so that requests take no lock.
+//! it has used, so that requests take no lock. A full cache is emptied.
 
 use rustc_hash::FxHashMap;
 use std::{
@@ -12,11 +12,8 @@ use std::{
     },
 };
 use troop_schema::Record;
+use troop_stdx::memory::{self, Part, Usage};
 use uuid::Uuid;
-
-/// The limit on the total stored size of the cached records. Ten thousand routes take a few megabytes. When the limit
-/// is exceeded, the cache is emptied.
-const MAX_BYTES: usize = 16 << 20;
 
 /// The entity types that a request refers to, and that this cache holds.
 pub(super) const KINDS: [&str; 3] = ["routes", "services", "consumers"];
@@ -35,6 +32,7 @@ pub(crate) struct Entities {
     /// A number that changes whenever a record is evicted. A record that was read under an earlier generation is not
     /// cached.
     generation: AtomicU64,
+    usage: Usage,
 }
 
 #[derive(Default)]
@@ -59,6 +57,7 @@ impl Default for Entities {
         Entities {
             known: Mutex::default(),
             generation: AtomicU64::new(new_generation()),
+            usage: Usage::new(Part::LuaEntities),
         }
     }
 }
@@ -102,6 +101,7 @@ impl Entities {
     pub fn forget_all(&self) {
         let mut known = self.known();
         *known = CachedRecords::default();
+        self.usage.set(0);
         self.generation.store(new_generation(), SeqCst);
     }
 
@@ -110,11 +110,12 @@ impl Entities {
         if self.generation() != generation {
             return;
         }
-        if known.bytes + bytes > MAX_BYTES {
+        if known.bytes + bytes > memory::max_bytes(Part::LuaEntities) {
             *known = CachedRecords::default();
             self.generation.store(new_generation(), SeqCst);
         }
         known.bytes += bytes + ENTRY_BYTES;
         known.records.insert(key, found);
+        self.usage.set(known.bytes);
     }
 }

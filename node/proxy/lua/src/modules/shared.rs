@@ -13,11 +13,13 @@ use std::{
     sync::{Arc, LazyLock, Mutex, PoisonError},
     time::Duration,
 };
+use troop_stdx::memory::{self, Part};
 
 const MIB: usize = 1024 * 1024;
 
 /// The predefined shared dictionaries and their sizes: those of Kong, and those that `lua-resty-openidc` expects.
-const DEFAULTS: [(&str, usize); 13] = [
+/// The dictionary of `kong.cache` is not listed, because its size follows the node's memory budget.
+const DEFAULTS: [(&str, usize); 12] = [
     ("discovery", MIB),
     ("introspection", 10 * MIB),
     ("jwks", MIB),
@@ -25,7 +27,6 @@ const DEFAULTS: [(&str, usize); 13] = [
     ("kong_cluster_events", 5 * MIB),
     ("kong_core_db_cache", 128 * MIB),
     ("kong_core_db_cache_miss", 12 * MIB),
-    ("kong_db_cache", 128 * MIB),
     ("kong_db_cache_miss", 12 * MIB),
     ("kong_healthchecks", 5 * MIB),
     ("kong_locks", 8 * MIB),
@@ -37,8 +38,28 @@ type Dictionaries = BTreeMap<String, Arc<Mutex<Dictionary>>>;
 
 static DICTIONARIES: LazyLock<Mutex<Dictionaries>> = LazyLock::new(|| {
     let new = |(name, max_bytes): (&str, usize)| (name.to_owned(), dictionary(max_bytes));
-    Mutex::new(DEFAULTS.into_iter().map(new).collect())
+    let cache = ("kong_db_cache".to_owned(), cache_in_budget());
+    Mutex::new(DEFAULTS.into_iter().map(new).chain([cache]).collect())
 });
+
+fn cache_in_budget() -> Arc<Mutex<Dictionary>> {
+    let cache = dictionary(memory::max_bytes(Part::LuaCache));
+    memory::track_resizable(
+        Part::LuaCache,
+        &cache,
+        |cache| {
+            let entries = cache.lock().unwrap_or_else(PoisonError::into_inner);
+            entries.max_bytes() - entries.free_bytes()
+        },
+        |cache, max_bytes| {
+            cache
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .resize(max_bytes)
+        },
+    );
+    cache
+}
 
 fn dictionary(max_bytes: usize) -> Arc<Mutex<Dictionary>> {
     Arc::new(Mutex::new(Dictionary::new(max_bytes)))

@@ -80,7 +80,7 @@ fn long_names_take_no_more_memory_than_short_ones() {
     for n in 0..=u8::MAX {
         waiting.add((vec![n; 1 << 20], count(1)));
     }
-    assert_eq!(waiting.counts.len(), PENDING_MAX_BYTES >> 20);
+    assert_eq!(waiting.counts.len(), max_bytes() >> 20);
     waiting.add((vec![0; 1 << 20], count(1)));
     assert_eq!(waiting.counts[&vec![0; 1 << 20]].by, 2);
 }

@@ -100,6 +100,14 @@ impl Dictionary {
         self.max_bytes - self.bytes
     }
 
+    /// Sets the size limit, and evicts the least recently used entries that exceed it.
+    pub fn resize(&mut self, max_bytes: usize) {
+        self.max_bytes = max_bytes;
+        while self.bytes > max_bytes {
+            self.take(self.oldest);
+        }
+    }
+
     pub fn get(&mut self, key: &[u8]) -> Option<Found> {
         let (found, stale) = self.get_stale(key)?;
         (!stale).then_some(found)
