@@ -10,9 +10,6 @@ use crate::{
 };
 use troop_api_types::traffic::{RESOLUTIONS_S, WINDOW_MAX_S};
 
-/// The memory limit of the history. It fits about 1,500 services, routes and targets that all have traffic in every
-/// second. Entities without traffic take no memory.
-pub(crate) const HISTORY_MAX_BYTES: usize = 64 << 20;
 /// The most slices that one time interval keeps for different configuration revisions. Further revisions share the last
 /// slice. The two sides of a roll-out never share a slice.
 const REVISIONS_MAX: usize = 4;
@@ -64,6 +61,11 @@ impl History {
             self.slice_for(slice.start.min(now_s), slice.revisions, slice.rollout)
                 .add_all(slice);
         }
+        self.trim();
+    }
+
+    pub fn resize(&mut self, bytes_max: usize) {
+        self.bytes_max = bytes_max;
         self.trim();
     }
 
@@ -122,7 +124,7 @@ impl History {
         same.or_else(shared).ok_or(end)
     }
 
-    fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.slices.iter().map(Slice::bytes).sum()
     }
 

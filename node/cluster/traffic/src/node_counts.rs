@@ -7,7 +7,7 @@ use crate::{
     answer::Answer,
     baseline::NodeBaseline,
     callers::{CallerHistory, CallerSlice},
-    history::{HISTORY_MAX_BYTES, History},
+    history::History,
     question::Question,
     served_routes::{LocalRoutes, RouteGroups, group_of},
     slice::Slice,
@@ -19,6 +19,7 @@ use troop_api_types::{
     cluster::NodeId,
     traffic::{TrafficGroup, is_baseline_id},
 };
+use troop_stdx::memory::Part;
 
 /// The memory limit for the counts that wait on an edge for the next delivery. As JSON, they fit into a message of 4
 /// MiB.
@@ -106,10 +107,11 @@ impl Delivery {
 }
 
 impl NodeCounts {
+    /// Creates the counts with histories of the full size.
     pub fn new(now_s: u64) -> Self {
         NodeCounts {
             since: now_s,
-            history: History::new(HISTORY_MAX_BYTES),
+            history: History::new(Part::TrafficHistory.full_bytes()),
             own_routes: LocalRoutes::default(),
             baseline: NodeBaseline::default(),
             outbox: None,
@@ -127,6 +129,24 @@ impl NodeCounts {
     pub fn without_clients(mut self) -> Self {
         self.caller_groups.retain(|group| *group != TrafficGroup::Clients);
         self
+    }
+
+    /// Sets the memory limit of the history of services, routes and targets, and drops the rows that exceed it.
+    pub fn resize_history(&mut self, bytes_max: usize) {
+        self.history.resize(bytes_max);
+    }
+
+    /// Sets the memory limit of the history of callers, and drops the lightest callers that exceed it.
+    pub fn resize_callers(&mut self, bytes_max: usize) {
+        self.callers.resize(bytes_max);
+    }
+
+    pub fn history_bytes(&self) -> usize {
+        self.history.bytes()
+    }
+
+    pub fn callers_bytes(&self) -> usize {
+        self.callers.bytes()
     }
 
     pub fn add_tallies(&mut self, tallies: &[Tally], now_s: u64) {

@@ -88,7 +88,7 @@ impl ConsumerLookup {
     pub fn over(&self, change: &Arc<dyn PendingRecords>) -> Self {
         let mut entities = change.records().into_iter().map(|(entity, ..)| entity);
         let is_config = entities.all(|entity| CONFIG_ENTITIES.contains(&entity) || entity == PLUGIN_CODE);
-        let pending_cache = Arc::new(self.cache.empty_of_same_size());
+        let pending_cache = LookupCache::in_budget();
         ConsumerLookup {
             cache: Arc::clone(if is_config { &self.cache } else { &pending_cache }),
             record_cache: pending_cache,

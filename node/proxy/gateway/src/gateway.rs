@@ -277,7 +277,7 @@ impl Gateway {
             traffic,
             node_certificates: node_certificates.chain(client_certificate).collect(),
             tail: Arc::default(),
-            recent_requests: samples_requests.then(|| Arc::new(RecentRequests::new(Instant::now()))),
+            recent_requests: samples_requests.then(|| RecentRequests::in_budget(Instant::now())),
         };
         gateway.start_workers(&shared, sockets).await?;
         gateway.config_watcher.follow_endpoints();
@@ -576,7 +576,7 @@ fn set_up(
     tasks: &TaskSet,
 ) -> (Arc<ConfigWatcher>, ConsumerLookup, Arc<TaskSpawner>) {
     let limits = &options.limits;
-    let cache = Arc::new(LookupCache::new(limits.lookup_cache_entries_max));
+    let cache = LookupCache::in_budget();
     let resolver = Resolver::new(Handle::current(), &options.dns, Arc::clone(&options.endpoints));
     if options.resolves_for_process {
         resolver.serve_process();

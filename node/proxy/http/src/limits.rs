@@ -4,6 +4,7 @@
 //! that sends one byte per second to hold a connection does.
 
 use std::time::Duration;
+use troop_stdx::memory::{self, Part};
 
 #[derive(Clone, Debug)]
 pub struct Limits {
@@ -99,8 +100,6 @@ pub struct Limits {
     /// How much of a response is read for plugins before it is sent. A larger response is forwarded without plugins
     /// reading it.
     pub plugin_response_max_bytes: usize,
-    /// The maximum number of cached consumers and credentials, which take about 1 KiB each.
-    pub lookup_cache_entries_max: usize,
     /// Concurrent store reads for consumers and credentials; more wait.
     pub store_reads_max: usize,
     /// Plugin chains cached per worker.
@@ -150,11 +149,10 @@ impl Default for Limits {
             body_file_tasks_max: 32,
             plugin_body_max_bytes: 8 * 1024 * 1024,
             plugin_response_max_bytes: 32 * 1024 * 1024,
-            lookup_cache_entries_max: 100_000,
             store_reads_max: 64,
             chains_max: 4_096,
             health_checks_max: 4_096,
-            access_log_queue_max_bytes: 8 * 1024 * 1024,
+            access_log_queue_max_bytes: memory::max_bytes(Part::LogLines),
         }
     }
 }

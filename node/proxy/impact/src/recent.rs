@@ -4,21 +4,25 @@
 use crate::sample::{SampledRequest, Weighted, merged, thin};
 use std::{
     collections::{HashMap, VecDeque},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     time::{Duration, Instant},
 };
+use troop_stdx::memory::{self, Part};
 
 pub(crate) const WINDOW: Duration = Duration::from_secs(600);
 const SLOT: Duration = Duration::from_secs(30);
-/// The maximum number of entries per slot, which gives 10,000 entries in total. They take about 4 MB, or 30 MB if every
-/// string has its maximum length.
-const SLOT_ENTRIES_MAX: usize = 500;
+const SLOTS: usize = (WINDOW.as_secs() / SLOT.as_secs()) as usize;
+const ENTRY_BYTES: usize = Part::RequestSample.entry_bytes();
 
 #[derive(Debug)]
 pub struct RecentRequests {
     started: Instant,
     /// The time slots of the sample, oldest first.
     slots: Mutex<VecDeque<Slot>>,
+    slot_entries_max: AtomicUsize,
 }
 
 #[derive(Debug)]
@@ -32,7 +36,15 @@ impl RecentRequests {
         RecentRequests {
             started: now,
             slots: Mutex::default(),
+            slot_entries_max: AtomicUsize::new(memory::max_entries(Part::RequestSample) / SLOTS),
         }
+    }
+
+    /// Creates a sample that shrinks when the node is short of memory.
+    pub fn in_budget(now: Instant) -> Arc<Self> {
+        let recent = Arc::new(RecentRequests::new(now));
+        memory::track_resizable(Part::RequestSample, &recent, Self::held_bytes, Self::resize);
+        recent
     }
 
     /// Moves `entries` into the sample and drops expired slots. Does nothing if another thread holds the lock.
@@ -48,18 +60,27 @@ impl RecentRequests {
                 weights: HashMap::new(),
             });
         }
-        let Some(Slot { weights, .. }) = slots.back_mut() else {
+        let Some(slot) = slots.back_mut() else {
             return;
         };
         for (request, weight) in entries.drain(..) {
-            *weights.entry(request).or_default() += weight;
+            *slot.weights.entry(request).or_default() += weight;
         }
-        if weights.len() > SLOT_ENTRIES_MAX {
-            let mut all = weights.drain().collect();
-            // Downsample to below the limit, so that this is rarely needed.
-            thin(&mut all, SLOT_ENTRIES_MAX * 3 / 4);
-            weights.extend(all);
-        }
+        slot.fit(self.slot_entries_max.load(Relaxed));
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.slots().iter().map(|slot| slot.weights.len()).sum::<usize>() * ENTRY_BYTES
+    }
+
+    fn resize(&self, max_bytes: usize) {
+        let entries_max = max_bytes / ENTRY_BYTES / SLOTS;
+        self.slot_entries_max.store(entries_max, Relaxed);
+        self.slots().iter_mut().for_each(|slot| slot.fit(entries_max));
+    }
+
+    fn slots(&self) -> MutexGuard<'_, VecDeque<Slot>> {
+        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn entries(&self, now: Instant) -> Vec<Weighted> {
@@ -68,7 +89,7 @@ impl RecentRequests {
 
     /// The entries of the slots that began less than `age` ago.
     pub fn within(&self, age: Duration, now: Instant) -> Vec<Weighted> {
-        let slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let slots = self.slots();
         let recent = slots.iter().filter(|slot| now.duration_since(slot.began) < age);
         let all: Vec<Weighted> = recent
             .flat_map(|slot| &slot.weights)
@@ -81,6 +102,17 @@ impl RecentRequests {
     /// For how long requests have been sampled.
     pub(crate) fn age(&self, now: Instant) -> Duration {
         now.duration_since(self.started)
+    }
+}
+
+impl Slot {
+    fn fit(&mut self, entries_max: usize) {
+        if self.weights.len() > entries_max {
+            let mut all = self.weights.drain().collect();
+            // Downsample to below the limit, so that this is rarely needed.
+            thin(&mut all, entries_max * 3 / 4);
+            self.weights.extend(all);
+        }
     }
 }
 
@@ -108,6 +140,9 @@ mod tests {
         assert_eq!(weight_of(&all, "/"), 24_000);
         let later = recent.entries(at(899));
         assert_eq!((weight_of(&later, "/0/"), weight_of(&later, "/1/")), (0, 12_000));
+        recent.resize(1_000 * ENTRY_BYTES);
+        assert!(recent.held_bytes() <= 1_000 * ENTRY_BYTES);
+        assert_eq!(weight_of(&recent.entries(at(599)), "/"), 24_000);
         recent.try_add(&mut Vec::new(), at(1_200));
         assert!(recent.slots.lock().unwrap().is_empty());
     }

@@ -1,10 +1,10 @@
 //! The callers of the last hour, in time slices that are merged as they age, like the slices of the other traffic
-//! counts.
+//! counts. At the memory limit, the largest slice drops its lightest callers, and reports state the larger error.
 //!
 //! Each slice has one summary for all requests and one for each route. So a caller that spreads its requests over many
 //! routes is found, and a flood on one route does not hide the callers of another.
 
-use super::summary::Summary;
+use super::summary::{ENTRY_BYTES, Summary};
 use crate::{
     caller::{Caller, CallerCounts},
     history::{is_expired, merged_start},
@@ -16,7 +16,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 use troop_api_types::traffic::{
     TrafficEntity, TrafficGroup, TrafficPoint, TrafficQuery, TrafficReport, TrafficRow,
 };
-use troop_stdx::{CLIENT_PREFIX, Network};
+use troop_stdx::{CLIENT_PREFIX, Network, memory::Part};
 use uuid::Uuid;
 
 /// The most callers in the summary for all routes. A caller is then undercounted by at most 0.2 % of all requests.
@@ -25,7 +25,7 @@ pub(super) const CALLERS_MAX: usize = 500;
 const ROUTE_CALLERS_MAX: usize = 200;
 const ROUTE_CALLERS_MIN: usize = 2;
 /// The most caller entries in all route summaries of one slice together. With 72 bytes per entry and 140 slices, the
-/// history takes about 50 MiB.
+/// history takes at most about 50 MiB.
 pub(super) const ROUTE_ENTRIES_MAX: usize = 4_096;
 /// A summary itself takes as much memory as this many callers.
 const SUMMARY_ENTRIES: usize = 2;
@@ -36,10 +36,12 @@ const SUM_MAX: usize = 16_000;
 /// second part is `None` in the summary for all routes.
 type Scope = (TrafficGroup, Option<(Uuid, Uuid, u64)>);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct CallerHistory {
     /// The slices, keyed by their start in seconds since 1970.
     slices: BTreeMap<u64, CallerSlice>,
+    /// The memory limit. It is applied once a second, so the newest slice may exceed it in between.
+    bytes_max: usize,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -66,6 +68,15 @@ pub(crate) struct CallerAnswer {
     pub is_trimmed: bool,
 }
 
+impl Default for CallerHistory {
+    fn default() -> Self {
+        CallerHistory {
+            slices: BTreeMap::new(),
+            bytes_max: Part::CallerHistory.full_bytes(),
+        }
+    }
+}
+
 impl CallerHistory {
     pub fn add(&mut self, slice: &CallerSlice, now_s: u64) {
         if !slice.is_empty() {
@@ -86,6 +97,36 @@ impl CallerHistory {
                 true => *merged = slice,
                 false => merged.add_all(&slice),
             }
+        }
+        self.trim();
+    }
+
+    pub fn resize(&mut self, bytes_max: usize) {
+        self.bytes_max = bytes_max;
+        self.trim();
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.slices.values().map(CallerSlice::bytes).sum()
+    }
+
+    fn trim(&mut self) {
+        let mut sized: Vec<_> = self
+            .slices
+            .values_mut()
+            .map(|slice| (slice.bytes(), slice))
+            .collect();
+        let mut total: usize = sized.iter().map(|(bytes, _)| bytes).sum();
+        // Of equally large slices, the oldest is trimmed first.
+        while total > self.bytes_max
+            && let Some((bytes, largest)) = sized.iter_mut().rev().max_by_key(|(bytes, _)| *bytes)
+        {
+            largest.trim();
+            let freed = *bytes - largest.bytes();
+            if freed == 0 {
+                return;
+            }
+            (*bytes, total) = (*bytes - freed, total - freed);
         }
     }
 
@@ -179,6 +220,31 @@ impl CallerSlice {
         }
         while self.route_entries() > ROUTE_ENTRIES_MAX {
             self.drop_quiet_routes();
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        let entries = self
+            .summaries
+            .values()
+            .map(|summary| summary.callers().len() + SUMMARY_ENTRIES);
+        entries.sum::<usize>() * ENTRY_BYTES
+    }
+
+    /// Halves the callers of each summary, but keeps its heaviest ones. If most summaries have no others left, it drops
+    /// the summaries of the quietest routes instead.
+    fn trim(&mut self) {
+        let lengths = self.summaries.values().map(|summary| summary.callers().len());
+        let spare: usize = lengths
+            .map(|length| length.saturating_sub(ROUTE_CALLERS_MIN))
+            .sum();
+        if spare < self.of_routes().count() {
+            self.drop_quiet_routes();
+            return;
+        }
+        for summary in self.summaries.values_mut() {
+            let half = summary.callers().len() / 2;
+            summary.compact(half.max(ROUTE_CALLERS_MIN));
         }
     }
 

@@ -7,6 +7,8 @@ use crate::caller::{Caller, CallerCounts};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 
+pub(super) const ENTRY_BYTES: usize = size_of::<Entry>();
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Summary {

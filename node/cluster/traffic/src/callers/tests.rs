@@ -146,6 +146,46 @@ fn among_a_million_addresses_memory_stays_flat_and_a_caller_with_one_percent_is_
 }
 
 #[test]
+fn histories_that_shrink_stay_within_their_size_and_keep_the_totals_and_the_heavy_caller() {
+    const HEAVY: u32 = u32::MAX;
+    const SECONDS: u32 = 120;
+    let (mut node, mut exact) = (NodeCounts::new(START_S), HashMap::new());
+    let mut limits = (usize::MAX, usize::MAX);
+    for second in 0..SECONDS {
+        if second == SECONDS / 2 {
+            limits = (node.history_bytes() / 8, node.callers_bytes() / 8);
+            node.resize_history(limits.0);
+            node.resize_callers(limits.1);
+            assert!(node.history_bytes() <= limits.0 && node.callers_bytes() <= limits.1);
+        }
+        let client = |number: u32| if number % 7 == 3 { HEAVY } else { number };
+        let requests: Vec<_> = (second * 750..(second + 1) * 750)
+            .map(|n| (n % 60, client(n)))
+            .collect();
+        for (_, client) in &requests {
+            *exact.entry(*client).or_default() += 1;
+        }
+        let mut tallies = tallies(&requests);
+        tallies.iter_mut().for_each(|tally| tally.count_response(1));
+        node.add_tallies(&tallies, START_S + u64::from(second));
+        node.age(START_S + u64::from(second));
+        assert!(
+            node.history_bytes() <= limits.0 && node.callers_bytes() <= limits.1,
+            "{second}"
+        );
+    }
+    let mut asked = question(None, START_S + u64::from(SECONDS));
+    let callers = report(&asked, &[node.answer(&asked).answer]);
+    check(&callers, &exact, 0);
+    assert_eq!(callers.total.requests, u64::from(SECONDS) * 750);
+    assert_eq!(callers.rows[0].client, Some(address(HEAVY)));
+    asked.query.group = TrafficGroup::Routes;
+    let routes = report(&asked, &[node.answer(&asked).answer]);
+    assert!(routes.is_trimmed);
+    assert_eq!(routes.total.requests, u64::from(SECONDS) * 60);
+}
+
+#[test]
 fn a_node_that_counts_no_addresses_says_so() {
     let mut member = NodeCounts::new(START_S);
     let mut edge = NodeCounts::new(START_S).without_clients();

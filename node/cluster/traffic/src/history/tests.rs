@@ -11,7 +11,10 @@ use troop_api_types::{
     signals::Signal,
     traffic::{TrafficGroup, TrafficQuery, TrafficReport},
 };
+use troop_stdx::memory::Part;
 use uuid::Uuid;
+
+const HISTORY_MAX_BYTES: usize = Part::TrafficHistory.full_bytes();
 
 /// A start time that falls on a full minute.
 const START: u64 = 1_800_000_000;

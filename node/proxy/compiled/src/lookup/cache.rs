@@ -12,9 +12,17 @@ use imbl::{GenericHashMap, shared_ptr::DefaultSharedPtr};
 use rustc_hash::FxBuildHasher;
 use serde_json::Value;
 use siphasher::sip128::SipHasher24;
-use std::{collections::HashSet, hash::BuildHasher, sync::Arc};
+use std::{
+    collections::HashSet,
+    hash::BuildHasher,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+};
 use troop_plugin_api::{Consumer, ConsumerGroup, ConsumerGroups, Credential, Groups};
 use troop_schema::{MEMBERSHIPS, Record};
+use troop_stdx::memory::{self, Part};
 use troop_store::{EventBody, Key};
 use uuid::Uuid;
 
@@ -88,7 +96,7 @@ pub struct LookupCache {
     /// Random masks that turn ids into cache keys, one for each kind of lookup. Ids need no hashing, because clients do
     /// not choose them.
     id_masks: [u128; 3],
-    generation_max: usize,
+    generation_max: AtomicUsize,
     expired: ExpiredKeys,
 }
 
@@ -99,6 +107,11 @@ pub struct Epoch(u64);
 /// The size of the stack buffer for hashing keys. Nearly all keys fit, and are hashed without allocating.
 const INLINE_KEY_BYTES: usize = 128;
 
+/// Returns the most entries in one generation of one shard.
+fn generation_max(entries_max: usize) -> usize {
+    (entries_max / SHARDS / 2).max(1)
+}
+
 impl LookupCache {
     /// Creates a cache that holds approximately `entries_max` entries.
     pub fn new(entries_max: usize) -> Self {
@@ -107,14 +120,47 @@ impl LookupCache {
             shards: (0..SHARDS).map(|_| ArcSwap::default()).collect(),
             hasher: SipHasher24::new_with_keys(rand::random(), rand::random()),
             id_masks: rand::random(),
-            generation_max: (entries_max / SHARDS / 2).max(1),
+            generation_max: AtomicUsize::new(generation_max(entries_max)),
             expired: ExpiredKeys::default(),
         }
     }
 
-    /// Returns a new, empty cache of the same size.
-    pub fn empty_of_same_size(&self) -> Self {
-        LookupCache::new(self.generation_max * 2 * SHARDS)
+    /// Creates a cache whose size follows the node's memory budget.
+    pub fn in_budget() -> Arc<Self> {
+        const ENTRY_BYTES: usize = Part::Lookups.entry_bytes();
+        let cache = Arc::new(LookupCache::new(memory::max_entries(Part::Lookups)));
+        memory::track_resizable(
+            Part::Lookups,
+            &cache,
+            |cache| cache.entries() * ENTRY_BYTES,
+            |cache, max_bytes| cache.resize(max_bytes / ENTRY_BYTES),
+        );
+        cache
+    }
+
+    fn entries(&self) -> usize {
+        let shards = self.shards.iter().map(|shard| shard.load());
+        shards
+            .map(|contents| contents.young.len() + contents.old.len())
+            .sum()
+    }
+
+    /// Sets the size of the cache, and drops the entries that exceed it.
+    fn resize(&self, entries_max: usize) {
+        let max = generation_max(entries_max);
+        self.generation_max.store(max, Relaxed);
+        let cut = |map: &CacheMap| -> CacheMap {
+            let kept = map.iter().take(max);
+            kept.map(|(key, entity)| (*key, entity.clone())).collect()
+        };
+        let exceeds = |contents: &Generations| contents.young.len().max(contents.old.len()) > max;
+        for shard in self.shards.iter().filter(|shard| exceeds(&shard.load())) {
+            shard.rcu(|contents| Generations {
+                young: cut(&contents.young),
+                old: cut(&contents.old),
+                epoch: contents.epoch,
+            });
+        }
     }
 
     pub fn cache_key(&self, lookup_key: LookupKey<'_>) -> CacheKey {
@@ -182,7 +228,7 @@ impl LookupCache {
             if next.epoch != epoch.0 {
                 return next;
             }
-            if next.young.len() >= self.generation_max {
+            if next.young.len() >= self.generation_max.load(Relaxed) {
                 next.old = std::mem::take(&mut next.young);
             }
             next.young.insert(key, entity.clone());
@@ -416,6 +462,26 @@ mod tests {
             .map(|s| s.load().young.len() + s.load().old.len())
             .sum();
         assert!(held <= SHARDS * 4, "{held}");
+    }
+
+    #[test]
+    fn a_cache_that_shrinks_frees_its_entries_at_once_and_remembers_invalidations() {
+        let cache = LookupCache::new(100_000);
+        let fill_from =
+            |first: usize| (first..first + 5_000).for_each(|n| fill(&cache, key(&n.to_string()), absent()));
+        fill_from(0);
+        let epoch = look(&cache, key("a")).err().expect("a gap");
+        cache.invalidate(key("a"));
+        assert_eq!(cache.entries(), 5_000);
+        cache.resize(SHARDS * 8);
+        assert!((1..=SHARDS * 8).contains(&cache.entries()));
+        cache.insert(cache.cache_key(key("a")), absent(), epoch);
+        assert!(look(&cache, key("a")).is_err());
+        fill_from(5_000);
+        assert!(cache.entries() <= SHARDS * 8);
+        cache.resize(100_000);
+        fill_from(10_000);
+        assert!(cache.entries() > 5_000);
     }
 
     #[test]

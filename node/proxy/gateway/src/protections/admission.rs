@@ -342,7 +342,7 @@ mod tests {
         let (admission, _held) = loaded(&memory);
         let short = Some(Refusal::MemoryShort);
         for (percent, refusal) in [(79, None), (80, short), (76, short), (74, None)] {
-            memory.record(percent, 100);
+            memory.record(percent, 100, false);
             admission.tick(|| false);
             assert_eq!(admit(&admission, 1).err(), refusal, "{percent}");
             let others: Vec<_> = (0..50).map(|_| admit(&admission, 2)).collect();

@@ -7,7 +7,7 @@ use arc_swap::ArcSwap;
 use std::{
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -16,7 +16,10 @@ use troop_api_types::traffic::FailingService;
 use troop_backends::{Resolver, UpstreamProblems};
 use troop_compiled::{CompiledConfig, Service, ServiceHost};
 use troop_runtime::TaskSet;
-use troop_stdx::clock::now_s;
+use troop_stdx::{
+    clock::now_s,
+    memory::{self, Part},
+};
 use troop_telemetry::incident::{self, IncidentKind};
 use troop_traffic::{Failures, NodeCounts, ResponseCounts, ServiceFacts, ServiceTotals, Tally};
 use uuid::Uuid;
@@ -32,6 +35,9 @@ const AFTER_CHANGE_S: u64 = 5;
 
 pub struct TrafficCollector {
     counts: Mutex<NodeCounts>,
+    /// The sizes of the two histories in `counts` as of the last second, so that a scrape need not wait for the lock.
+    history_bytes: AtomicUsize,
+    callers_bytes: AtomicUsize,
     totals: Mutex<ServiceTotals>,
     is_scraped: AtomicBool,
     failing: ArcSwap<Vec<FailingService>>,
@@ -58,13 +64,17 @@ impl TrafficCollector {
     ) -> (Arc<Self>, TallySender) {
         let (batches, from_workers) = mpsc::channel(BATCHES_MAX * workers);
         let (deliveries, from_edges) = mpsc::channel(DELIVERIES_MAX);
-        let counts = NodeCounts::new(now_s());
+        let mut counts = NodeCounts::new(now_s());
+        counts.resize_history(memory::max_bytes(Part::TrafficHistory));
+        counts.resize_callers(memory::max_bytes(Part::CallerHistory));
         let collector = Arc::new(TrafficCollector {
             counts: Mutex::new(if counts_clients {
                 counts
             } else {
                 counts.without_clients()
             }),
+            history_bytes: AtomicUsize::new(0),
+            callers_bytes: AtomicUsize::new(0),
             totals: Mutex::default(),
             is_scraped: AtomicBool::new(false),
             failing: ArcSwap::default(),
@@ -74,6 +84,18 @@ impl TrafficCollector {
             config: Arc::clone(config),
             resolver: Arc::clone(resolver),
         });
+        memory::track_resizable(
+            Part::TrafficHistory,
+            &collector,
+            |collector| collector.history_bytes.load(Relaxed),
+            |collector, max_bytes| collector.counts().resize_history(max_bytes),
+        );
+        memory::track_resizable(
+            Part::CallerHistory,
+            &collector,
+            |collector| collector.callers_bytes.load(Relaxed),
+            |collector, max_bytes| collector.counts().resize_callers(max_bytes),
+        );
         tasks.spawn(
             "count traffic",
             Arc::clone(&collector).run(from_workers, from_edges),
@@ -172,6 +194,8 @@ impl TrafficCollector {
                     counts.record_loss(now);
                 }
                 counts.age(now);
+                self.history_bytes.store(counts.history_bytes(), Relaxed);
+                self.callers_bytes.store(counts.callers_bytes(), Relaxed);
                 drop(counts);
                 let config = self.config.load();
                 let facts = |id| config.service(id).map(|service| facts(&config, service));

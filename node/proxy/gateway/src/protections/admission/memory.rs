@@ -1,5 +1,6 @@
 //! Tells the workers when the whole process is near its memory limit. Connections and requests have no fixed size, so
-//! they have no memory budget. They use whatever memory the other budgets leave free.
+//! they have no memory budget. They use whatever memory the other budgets leave free. A shortage begins only after
+//! caches and histories have shrunk as far as they can.
 
 use std::{
     sync::{
@@ -9,15 +10,14 @@ use std::{
     time::Duration,
 };
 use troop_runtime::{TaskSet, used_memory_bytes};
+use troop_stdx::memory::{self, SHORT_PERCENT};
 use troop_telemetry::incident::{self, IncidentKind};
 
-/// The percentage of the memory limit at which a shortage begins. The remainder covers requests that are admitted
-/// before the workers notice, the reserve for other services, and the kernel.
-const SHORT_PERCENT: u64 = 80;
 /// The percentage of the memory limit below which a shortage ends. It is lower than `SHORT_PERCENT`, so that the state
 /// does not flap.
 const ENOUGH_PERCENT: u64 = 75;
-/// The percentage of the memory limit at which an incident is reported, even if no request has been refused.
+/// The percentage of the memory limit at which an incident is reported, even if no request has been refused. From here
+/// on, a shortage begins without waiting for the caches to shrink.
 const ALARM_PERCENT: u64 = 90;
 /// From this percentage of the memory limit on, usage is read at every tick. Below it, usage is read once a second.
 const WATCH_PERCENT: u64 = 10;
@@ -40,7 +40,9 @@ impl MemoryWatch {
     async fn follow(self, limit_bytes: u64, mut read: impl FnMut() -> Option<u64>) {
         let mut was_read = true;
         loop {
-            let percent = read().map(|used| self.record(used, limit_bytes));
+            // Ask before reading, so that a reading from before the caches shrank cannot begin a shortage.
+            let can_shrink = memory::can_shrink();
+            let percent = read().map(|used| self.record(used, limit_bytes, can_shrink));
             if was_read && percent.is_none() {
                 tracing::warn!("cannot read the memory in use; a new shortage is not noticed meanwhile");
             }
@@ -61,10 +63,12 @@ impl MemoryWatch {
     }
 
     /// Updates the shortage flag from a new reading, and returns the percentage of the limit that is in use.
-    pub(super) fn record(&self, used: u64, limit: u64) -> u64 {
+    pub(super) fn record(&self, used: u64, limit: u64, can_shrink: bool) -> u64 {
         let percent = used * 100 / limit.max(1);
         let threshold = if self.is_short() {
             ENOUGH_PERCENT
+        } else if can_shrink {
+            ALARM_PERCENT
         } else {
             SHORT_PERCENT
         };
@@ -86,6 +90,15 @@ impl MemoryWatch {
 mod tests {
     use super::*;
     use troop_test_kit::raw_client::until;
+
+    #[test]
+    fn a_shortage_waits_for_the_caches_to_shrink_unless_the_limit_is_close() {
+        for (percent, can_shrink, is_short) in [(89, true, false), (80, false, true), (90, true, true)] {
+            let watch = MemoryWatch::default();
+            watch.record(percent, 100, can_shrink);
+            assert_eq!(watch.is_short(), is_short, "{percent}");
+        }
+    }
 
     #[cfg(target_os = "linux")]
     #[tokio::test]

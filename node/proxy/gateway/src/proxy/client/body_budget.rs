@@ -8,13 +8,12 @@ use std::sync::Arc;
 use troop_compiled::CompiledConfig;
 use troop_http::{Limits, MemorySource, OptionalBody, ProxyError, Refusal};
 use troop_plugin_api::{Reply, ReplyBody, keys};
-use troop_stdx::budget::{Budget, Charge, Charged, Need, UNCHARGED_MAX_BYTES};
+use troop_stdx::{
+    budget::{Budget, Charge, Charged, Need, UNCHARGED_MAX_BYTES},
+    memory::{self, Part, Sizes},
+};
 use troop_telemetry::incident::{self, IncidentKind};
 use uuid::Uuid;
-
-/// The percentage of the memory limit that bodies may use. The rest is for cached responses, the configuration and
-/// connections.
-const PERCENT: u64 = 30;
 
 /// The owner id under which all HTTP/3 connections together are charged to the budget. No entity has this id.
 const HTTP3_OWNER: u128 = u128::MAX;
@@ -59,9 +58,10 @@ pub(crate) fn new(limits: &Limits, config: &Arc<ArcSwap<CompiledConfig>>) -> Arc
             detail(&config.load(), budget, owner)
         });
     };
-    let max_bytes = usize::try_from(limits.memory_max_bytes / 100 * PERCENT).unwrap_or(usize::MAX);
+    let max_bytes = Sizes::within(limits.memory_max_bytes).max_bytes(Part::Bodies);
     let budget = Budget::new(max_bytes, Box::new(report));
     budget.set_enforced(limits.protects_memory);
+    memory::track(Part::Bodies, &budget, Budget::used_bytes);
     budget
 }
 
