@@ -85,6 +85,7 @@ fn exit_code_of(error: &anyhow::Error) -> u8 {
 }
 
 fn run(loaded: &Loaded, prepared: Prepared) -> Result<ExitReason> {
+    crate::host::memory_limit::apply(&loaded.settings, part_options::workers(loaded.settings.workers));
     let log_level_handle = troop_telemetry::init_logging(
         loaded.settings.log_level.as_filter(),
         part_options::log_format(&loaded.settings),
@@ -166,11 +167,7 @@ async fn run_parts(
     raft: &Runtime,
     open_store: &OpenStore,
 ) -> Result<(ExitReason, HeldSockets)> {
-    let process = &Process::new(
-        loaded,
-        raft.handle(),
-        crate::host::memory_limit::bytes(&loaded.settings),
-    );
+    let process = &Process::new(loaded, raft.handle(), troop_stdx::memory::sizes().limit_bytes);
     listen_to_signals(process.shutdown.clone())?;
     let settings = process.settings;
     // Listen for SIGHUP now, so that a signal during startup causes a reload afterwards.

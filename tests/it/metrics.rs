@@ -1,6 +1,7 @@
 //! Metrics of a node at `/metrics`.
 
 mod dashboard;
+mod memory;
 
 use rcgen::{CertificateParams, KeyPair};
 use serde_json::json;

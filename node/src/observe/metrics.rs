@@ -14,7 +14,7 @@ use troop_kubernetes::supervision::Kubernetes;
 use troop_plugin_api::Node;
 use troop_replica::StoreHandle;
 use troop_runtime::TaskSet;
-use troop_stdx::clock::now_ms;
+use troop_stdx::{clock::now_ms, memory};
 use troop_telemetry::{Exposition, metric};
 use troop_traffic::latency;
 
@@ -60,6 +60,7 @@ impl Metrics {
         }
         crate::options::vaults::write_metrics(self.gateway.secret_counts(), &mut text);
         write_proxy(&counters, &mut text);
+        write_memory(&mut text);
         let bodies = &self.gateway.body_budget;
         text.number(metric::BODY_MEMORY_BYTES, bodies.used_bytes() as u64);
         text.number(metric::BODY_MEMORY_MAX_BYTES, bodies.max_bytes() as u64);
@@ -246,6 +247,23 @@ fn write_proxy(counters: &CounterSnapshot, text: &mut Exposition) {
         counters.connections_evicted_total,
     );
     text.number(metric::RECORDS_SKIPPED_TOTAL, counters.records_skipped_total);
+}
+
+fn write_memory(text: &mut Exposition) {
+    let parts = memory::report();
+    text.number(metric::MEMORY_LIMIT_BYTES, memory::sizes().limit_bytes);
+    for report in &parts {
+        let labels = [("part", report.part.label())];
+        text.metric(metric::MEMORY_PART_BYTES);
+        text.sample(&labels, report.held_bytes);
+        text.metric(metric::MEMORY_PART_MAX_BYTES);
+        text.sample(&labels, report.max_bytes);
+    }
+    if let Some(used) = troop_runtime::used_memory_bytes() {
+        let held: u64 = parts.iter().map(|report| report.held_bytes as u64).sum();
+        text.number(metric::MEMORY_USED_BYTES, used);
+        text.number(metric::MEMORY_UNACCOUNTED_BYTES, used.saturating_sub(held));
+    }
 }
 
 fn write_endpoints(cluster: &Cluster, text: &mut Exposition) {

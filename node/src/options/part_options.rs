@@ -279,7 +279,7 @@ fn lua_limits(settings: &Settings) -> troop_lua::Limits {
     }
 }
 
-fn workers(workers: settings::Workers) -> NonZeroUsize {
+pub fn workers(workers: settings::Workers) -> NonZeroUsize {
     match workers {
         settings::Workers::Auto => thread::available_parallelism().unwrap_or(NonZeroUsize::MIN),
         settings::Workers::Count(count) => count.into(),

@@ -639,10 +639,10 @@ settings! {
         status_ssl_cert_key: Vec<PemSource> = "", kong "status_ssl_cert_key";
     }
     Limits {
-        /// Memory that the node may use. Buffered bodies, caches and the configuration each get a share of this
-        /// memory. When a share is used up, the node delays or rejects requests that need a buffered body, caches
-        /// less, or rejects changes that enlarge the configuration. With 0, the node uses the limit of its cgroup,
-        /// or else the memory of the machine.
+        /// Memory that the node may use. The configuration, buffered bodies and each cache, history and buffer get a
+        /// share of this memory. When memory is short, caches and histories shrink before the node rejects requests.
+        /// With 0, the node uses the limit of its cgroup, or else the memory of the machine. See
+        /// [Memory](limits.md#memory).
         memory_limit: ByteSize = "0";
         /// Maximum number of client connections per worker. At the limit, the worker closes idle connections to
         /// make room for new connections. `auto` is 16384, or fewer if the process's limit on open files is too

@@ -13,6 +13,7 @@ use std::{
     thread,
     time::Duration,
 };
+use troop_stdx::memory::{self, Part};
 
 /// How soon an idle log notices that its file was rotated.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -66,6 +67,7 @@ impl LogWriter {
             done_bytes: AtomicU64::new(0),
             unreported: AtomicU64::new(0),
         });
+        memory::track(Part::LogLines, &state, |state| state.waiting_bytes() as usize);
         let (thread, thread_state) = (
             thread::Builder::new().name(thread_name.into()),
             Arc::clone(&state),

@@ -168,6 +168,16 @@ metrics! {
     RESPONSE_SECONDS: Histogram = "troop_response_seconds";
     /// Open client connections.
     CLIENT_CONNECTIONS: Gauge = "troop_client_connections";
+    /// The memory that this node may use: `memory_limit`, or the limit of its cgroup or machine if that is lower.
+    MEMORY_LIMIT_BYTES: Gauge = "troop_memory_limit_bytes";
+    /// The resident memory of the process, without the pages of files. Only Linux reports it.
+    MEMORY_USED_BYTES: Gauge = "troop_memory_used_bytes";
+    /// The estimated memory that a cache, history or buffer holds.
+    MEMORY_PART_BYTES: Gauge = "troop_memory_part_bytes" ["part": "a [part](limits.md#memory)"];
+    /// The memory that a cache, history or buffer may hold now. For caches and histories, it falls while memory is short.
+    MEMORY_PART_MAX_BYTES: Gauge = "troop_memory_part_max_bytes" ["part": "a [part](limits.md#memory)"];
+    /// The memory in use that no part holds, such as that of connections, of Lua and of the allocator.
+    MEMORY_UNACCOUNTED_BYTES: Gauge = "troop_memory_unaccounted_bytes";
     /// Memory currently reserved for buffering request and response bodies, including any copies made to process
     /// them.
     BODY_MEMORY_BYTES: Gauge = "troop_body_memory_bytes";

@@ -14,10 +14,8 @@ use std::{
     thread,
     time::Duration,
 };
+use troop_stdx::memory::{self, Part};
 
-/// The queue size for each stream. It holds tens of thousands of lines, enough for a burst at the level `debug` while
-/// the writer thread waits for a CPU.
-const QUEUE_MAX_BYTES: usize = 4 * 1024 * 1024;
 /// How long a panic waits for its message to be written, in case it turns into an abort. The wait is short, because a
 /// worker survives a panic and has other requests to serve.
 const PANIC_TIMEOUT: Duration = Duration::from_millis(250);
@@ -59,12 +57,15 @@ impl Drop for FlushLogsOnDrop {
 }
 
 pub(crate) fn start() -> io::Result<()> {
+    // At its full size, a queue holds tens of thousands of lines, enough for a burst at the level `debug` while the
+    // writer thread waits for a CPU.
+    let max_bytes = memory::max_bytes(Part::LogLines) / 2;
     let watch = WriteWatch::new("standard error".into());
-    let errors = LogWriter::start("log-stderr", watch, QUEUE_MAX_BYTES, |bytes| {
+    let errors = LogWriter::start("log-stderr", watch, max_bytes, |bytes| {
         write_now(io::stderr(), bytes)
     })?;
     let watch = WriteWatch::new("standard output".into());
-    let output = LogWriter::start("log-stdout", watch, QUEUE_MAX_BYTES, |bytes| {
+    let output = LogWriter::start("log-stdout", watch, max_bytes, |bytes| {
         write_now(io::stdout(), bytes)
     })?;
     STDERR.get_or_init(|| errors);
