@@ -25,6 +25,7 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout},
 };
 use tokio_util::sync::CancellationToken;
+use troop_stdx::memory::{self, Part};
 
 /// The shortest time between two lookups of one name, and so the shortest TTL. Kong: a failure is cached for as long.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -45,10 +46,6 @@ const STALE_MAX: Duration = Duration::from_secs(3_600);
 /// RFC 8767 §5: how long to wait for a new answer before an expired one is used.
 const STALE_ANSWER_DELAY: Duration = Duration::from_millis(1_800);
 
-/// The maximum number of cached names, because hosts can come from requests. Further names are looked up for each use,
-/// and as many of them may wait for their lookup.
-const NAMES_MAX: usize = 10_000;
-
 /// The maximum number of marked addresses of one name, which bounds the search for a mark.
 const MARKS_MAX: usize = 64;
 
@@ -65,6 +62,9 @@ pub struct Resolver {
     machine: Arc<dyn Machine>,
     options: DnsOptions,
     runtime: Handle,
+    /// The maximum number of cached names, because hosts can come from requests. Further names are looked up for each
+    /// use, and as many of them may wait for their lookup.
+    names_max: usize,
 }
 
 /// The task of one name. However it ends, the name expires.
@@ -78,14 +78,19 @@ struct Renewal {
 impl Resolver {
     /// Creates a resolver whose lookups run on `runtime`.
     pub fn new(runtime: Handle, options: &DnsOptions, machine: Arc<dyn Machine>) -> Arc<Self> {
-        Arc::new(Resolver {
+        let resolver = Arc::new(Resolver {
             cached: ArcSwap::default(),
             tasks: Mutex::default(),
             sources: Sources::follow(Arc::clone(&machine), options.clone(), &runtime),
             machine,
             options: options.clone(),
             runtime,
-        })
+            names_max: memory::max_entries(Part::DnsNames),
+        });
+        memory::track(Part::DnsNames, &resolver, |resolver| {
+            resolver.cached.load().len() * Part::DnsNames.entry_bytes()
+        });
+        resolver
     }
 
     pub fn runtime(&self) -> &Handle {
@@ -173,7 +178,7 @@ impl Resolver {
     /// Returns the handles of a name's task, and starts that task if necessary. Returns `None` if there are too many.
     fn task_of(self: &Arc<Self>, name: &str) -> Option<TaskHandles> {
         let mut tasks = self.tasks();
-        if tasks.contains_key(name) || tasks.len() >= 2 * NAMES_MAX {
+        if tasks.contains_key(name) || tasks.len() >= 2 * self.names_max {
             return tasks.get(name).cloned();
         }
         let renewal = Renewal {
@@ -239,10 +244,10 @@ impl Resolver {
         let before = self.cached.rcu(|known| {
             let mut known = imbl::HashMap::clone(known);
             let last = known.get(name).cloned();
-            if last.is_none() && known.len() >= NAMES_MAX {
+            if last.is_none() && known.len() >= self.names_max {
                 known.retain(|_, resolution| !resolution.is_expired);
             }
-            let has_room = last.is_some() || known.len() < NAMES_MAX;
+            let has_room = last.is_some() || known.len() < self.names_max;
             stored = next(last.as_deref()).filter(|_| has_room).map(|mut next| {
                 next.replaced = CancellationToken::new();
                 Arc::new(next)

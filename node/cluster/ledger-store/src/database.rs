@@ -2,27 +2,23 @@
 
 use rocksdb::{
     BlockBasedOptions, Cache, DB, DBCompressionType, IteratorMode, Options, ReadOptions, WriteBatch,
+    WriteBufferManager,
 };
 use std::{
     fs::{self, File},
     io, iter,
     ops::Range,
     path::{Path, PathBuf},
-    sync::{Mutex, OnceLock, PoisonError},
+    sync::{Arc, Mutex, OnceLock, PoisonError},
 };
 use troop_ledger::{
     key::Key,
     storage::{Batch, Pairs, Storage},
 };
+use troop_stdx::memory::{self, Part};
 
 /// The name of the ledger's folder in the data directory.
 pub const FOLDER: &str = "ledger";
-
-/// A larger buffer would save little, because the rows of one second overwrite those of the last.
-const WRITE_BUFFER_BYTES: usize = 4 << 20;
-
-/// The cache also holds indexes and filters, so that memory does not grow with the number of files.
-const CACHE_BYTES: usize = 8 << 20;
 
 /// Small files keep a compaction, and the space that it needs meanwhile, small.
 const FILE_BYTES: u64 = 8 << 20;
@@ -38,14 +34,25 @@ pub struct Database {
     db: OnceLock<DB>,
     creating: Mutex<()>,
     has_room: Box<dyn Fn() -> bool + Send + Sync>,
+    memory: Memory,
+}
+
+/// The database's parts of the node's memory budget.
+struct Memory {
+    /// The cache also holds indexes and filters, so that memory does not grow with the number of files.
+    cache: Arc<Cache>,
+    /// The manager only measures the write buffers. Its own limit is out of reach.
+    buffers: Arc<WriteBufferManager>,
 }
 
 impl Database {
     /// Opens the ledger of a data directory. It refuses writes while `has_room` returns false.
     pub fn open(data_dir: &Path, has_room: impl Fn() -> bool + Send + Sync + 'static) -> io::Result<Self> {
-        let path = data_dir.join(FOLDER);
+        let (path, memory) = (data_dir.join(FOLDER), Memory::new());
         let db = match path.try_exists()? {
-            true => DB::open(&options(), &path).map_err(io::Error::other)?.into(),
+            true => DB::open(&options(&memory), &path)
+                .map_err(io::Error::other)?
+                .into(),
             false => OnceLock::new(),
         };
         Ok(Database {
@@ -53,6 +60,7 @@ impl Database {
             db,
             creating: Mutex::default(),
             has_room: Box::new(has_room),
+            memory,
         })
     }
 
@@ -67,7 +75,7 @@ impl Database {
             return Ok(db);
         }
         if !self.path.try_exists()? {
-            let (new, mut options) = (self.path.with_extension("new"), options());
+            let (new, mut options) = (self.path.with_extension("new"), options(&self.memory));
             if new.try_exists()? {
                 fs::remove_dir_all(&new)?;
             }
@@ -76,7 +84,7 @@ impl Database {
             fs::rename(new, &self.path)?;
         }
         File::open(self.path.join(".."))?.sync_all()?;
-        let db = DB::open(&options(), &self.path).map_err(io::Error::other)?;
+        let db = DB::open(&options(&self.memory), &self.path).map_err(io::Error::other)?;
         Ok(self.db.get_or_init(|| db))
     }
 
@@ -158,13 +166,27 @@ impl Storage for Database {
     }
 }
 
-fn options() -> Options {
+impl Memory {
+    fn new() -> Self {
+        let mut options = rocksdb::LruCacheOptions::default();
+        options.set_capacity(memory::max_bytes(Part::LedgerCache));
+        // The filter of one file would not fit into a small shard.
+        options.set_num_shard_bits(0);
+        let cache = Arc::new(Cache::new_lru_cache_opts(&options));
+        let resize = |cache: &Cache, max_bytes| cache.clone().set_capacity(max_bytes);
+        memory::track_resizable(Part::LedgerCache, &cache, Cache::get_usage, resize);
+        let buffers = Arc::new(WriteBufferManager::new_write_buffer_manager(
+            usize::MAX / 8,
+            false,
+        ));
+        memory::track(Part::LedgerBuffers, &buffers, WriteBufferManager::get_usage);
+        Memory { cache, buffers }
+    }
+}
+
+fn options(Memory { cache, buffers }: &Memory) -> Options {
     let mut blocks = BlockBasedOptions::default();
-    let mut cache = rocksdb::LruCacheOptions::default();
-    cache.set_capacity(CACHE_BYTES);
-    // The filter of one file would not fit into a small shard.
-    cache.set_num_shard_bits(0);
-    blocks.set_block_cache(&Cache::new_lru_cache_opts(&cache));
+    blocks.set_block_cache(cache);
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_index_type(rocksdb::BlockBasedIndexType::TwoLevelIndexSearch);
     blocks.set_partition_filters(true);
@@ -172,7 +194,8 @@ fn options() -> Options {
     let mut options = Options::default();
     options.set_block_based_table_factory(&blocks);
     options.set_compression_type(DBCompressionType::Lz4);
-    options.set_write_buffer_size(WRITE_BUFFER_BYTES);
+    options.set_write_buffer_size(memory::max_bytes(Part::LedgerBuffers) / 2);
+    options.set_write_buffer_manager(buffers);
     options.set_target_file_size_base(FILE_BYTES);
     options.set_max_bytes_for_level_base(4 * FILE_BYTES);
     options.set_bytes_per_sync(SYNC_STEP_BYTES);
