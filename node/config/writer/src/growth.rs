@@ -7,14 +7,15 @@ use std::{
     collections::BTreeMap,
     sync::{Arc, atomic::Ordering::Relaxed},
 };
+use troop_stdx::memory::Part;
 use troop_store::{ConfigBudget, Key, Op, ProposeError, ReadView, Store, ViewError, read};
 
 /// The percentage of a node's memory that the compiled configuration may use. A node holds two configurations during a
 /// reload, and needs the rest for its store and for requests.
-const SHARE_PERCENT: u64 = 40;
+const SHARE_PERCENT: u64 = Part::Configuration.permille() / 10;
 /// The higher percentage that applies to rollbacks, equal to the most that a node will load. The restored configuration
 /// may be older than the normal limit.
-const ROLLBACK_SHARE_PERCENT: u64 = 80;
+const ROLLBACK_SHARE_PERCENT: u64 = 2 * SHARE_PERCENT;
 /// The maximum number of entities named in the error message. Only entities of the change are named, because the
 /// author's role may not be allowed to see others.
 const NAMED_MAX: usize = 3;

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 use tokio::time::{Instant, sleep, sleep_until};
+use troop_stdx::memory::Part;
 use troop_store::{
     ConfigBudget, Event, EventBody, EventPage, Operation, ReadView, Revision, Store, ViewError,
 };
@@ -20,7 +21,7 @@ use troop_telemetry::incident::{self, IncidentKind::ConfigNotLoaded};
 /// The percentage of `memory_limit` that a configuration may need and still be compiled. It is twice the limit for
 /// accepting writes, because nodes accept writes independently, and data from before there was a limit must be served
 /// if possible.
-const SHARE_PERCENT: u64 = 80;
+const SHARE_PERCENT: u64 = 2 * Part::Configuration.permille() / 10;
 
 /// The delay before the next load, indexed by the number of consecutive loads that did not finish. A `kill -9` looks
 /// the same as running out of memory, so one unfinished load causes no delay, and a node never gives up.
