@@ -10,7 +10,7 @@ use crate::{
     scenario::{
         counting,
         crash_points::{self, CrashPoint, Operation},
-        fan_out, random_faults,
+        fan_out, long_life, random_faults,
         transfers::{self, Transfer},
     },
 };
@@ -36,6 +36,7 @@ pub enum Scenario {
     Transfer(Transfer),
     FanOut,
     Counting,
+    LongLife,
     /// Without a crash point, the case only counts the durable steps of the operation.
     Operation(Operation, Option<CrashPoint>),
 }
@@ -71,6 +72,7 @@ impl Case {
             Scenario::Counting => {
                 counting::run(&mut operator, self.seed).map(|figures| report.figures = Some(figures))
             }
+            Scenario::LongLife => long_life::run(&mut operator).map(|figures| report.figures = Some(figures)),
             Scenario::FanOut => {
                 fan_out::run(&mut operator, 1_000).map(|figures| report.figures = Some(figures))
             }
@@ -122,6 +124,7 @@ impl FromStr for Case {
         let scenario = match (scenario, point) {
             ("random", []) => Scenario::RandomFaults,
             ("counting", []) => Scenario::Counting,
+            ("long-life", []) => Scenario::LongLife,
             ("fan-out", []) => Scenario::FanOut,
             (name, []) if let Ok(transfer) = Transfer::from_str(name, false) => Scenario::Transfer(transfer),
             (operation, _) => {
@@ -156,6 +159,7 @@ impl fmt::Display for Case {
                 transfer.to_possible_value().ok_or(fmt::Error)?.get_name()
             ),
             Scenario::Counting => write!(formatter, "counting/{seed}"),
+            Scenario::LongLife => write!(formatter, "long-life/{seed}"),
             Scenario::FanOut => write!(formatter, "fan-out/{seed}"),
             Scenario::Operation(operation, point) => {
                 let name = operation.to_possible_value().ok_or(fmt::Error)?;

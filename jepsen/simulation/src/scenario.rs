@@ -4,5 +4,6 @@ pub mod configuration;
 pub mod counting;
 pub mod crash_points;
 pub mod fan_out;
+pub mod long_life;
 pub mod random_faults;
 pub mod transfers;

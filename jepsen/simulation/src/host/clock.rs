@@ -33,6 +33,12 @@ pub fn end_step() {
     STEP_BEGAN_MS.fetch_add(STEP.as_millis() as u64, Relaxed);
 }
 
+/// Lets time pass in which no machine has a turn. In its next turn, each finds that all its timers have expired.
+pub fn skip(time: Duration) {
+    let steps = (time.as_millis() / STEP.as_millis()) as u64;
+    STEP_BEGAN_MS.fetch_add(steps * STEP.as_millis() as u64, Relaxed);
+}
+
 pub fn step_began() -> Instant {
     *START.get_or_init(Instant::now) + Duration::from_millis(STEP_BEGAN_MS.load(Relaxed))
 }

@@ -150,3 +150,12 @@ fn all_nodes_count_what_was_served_through_stops_crashes_partitions_and_replacem
         assert!(passes(case)["figures"].is_string());
     }
 }
+
+#[test]
+fn a_node_lives_for_more_than_400_days_without_an_operator() {
+    let report = passes("long-life/1");
+    assert!(
+        report["simulated_seconds"].as_f64() > Some(400.0 * 86_400.0),
+        "{report}"
+    );
+}
