@@ -1,5 +1,6 @@
 # shellcheck shell=bash
-# Fault tests on a real cluster. Those of the test tiers have a fixed seed, so that two commits get the same faults.
+# Fault tests and the endurance test on a real cluster. The fault tests of the test tiers have a fixed seed, so that two
+# commits get the same faults.
 # Sourced by ./ci.
 : "${target:?}"
 
@@ -39,6 +40,12 @@ long_fault_run() { # [ARGUMENTS OF TROOP-JEPSEN RUN]
     build_troop --package troop-jepsen --bin troop-jepsen
     [ $# -gt 0 ] || set -- --nodes 5 --minutes 30
     "$target/debug/troop-jepsen" run "$@"
+}
+
+endurance_run() { # [ARGUMENTS OF TROOP-JEPSEN ENDURE]
+    setup --debug
+    build_troop --package troop-jepsen --bin troop-jepsen
+    "$target/debug/troop-jepsen" endure "$@"
 }
 
 install_fault_tools() {

@@ -25,6 +25,8 @@ pub enum Command {
     Run(Box<RunArgs>),
     /// Repeat a run from its report: same nodes, minutes, faults, workloads and schedule
     Replay(ReplayArgs),
+    /// Run a cluster under a load in which nothing repeats, and look for leaks
+    Endure(EndureArgs),
     /// List faults, workloads and planted bugs
     List,
     /// Build a program of the workspace with a planted bug, and print its path
@@ -120,6 +122,40 @@ pub struct ReplayArgs {
     /// Program under test [default: `troop` beside this program]
     #[arg(long)]
     pub troop: Option<PathBuf>,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub struct EndureArgs {
+    /// Length of the run, in minutes. In less than ten, the caches and histories do not fill up
+    #[arg(long, default_value_t = 10.0, value_parser = minutes)]
+    pub minutes: f64,
+    /// Requests per second for each node
+    #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    pub rate: u32,
+    /// `memory_limit` of the nodes, in MiB
+    #[arg(long, value_name = "MIB", default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..))]
+    pub memory_limit: u32,
+    /// Let the caches and histories in memory have their usual sizes instead of an eighth. They then fill for an hour,
+    /// so the run must last two hours
+    #[arg(long)]
+    pub full_histories: bool,
+    /// Directory of the report [default: `troop-jepsen/endurance` in the directory for temporary files]
+    #[arg(long)]
+    pub out: Option<PathBuf>,
+    /// Program under test [default: `troop` beside this program]
+    #[arg(long)]
+    pub troop: Option<PathBuf>,
+    /// Test a program built with this bug from a copy of the source. The run must find a violation
+    #[arg(long, conflicts_with = "troop")]
+    pub planted_bug: Option<String>,
+}
+
+impl EndureArgs {
+    /// The report directory.
+    pub fn directory(&self) -> PathBuf {
+        let default = || env::temp_dir().join("troop-jepsen").join("endurance");
+        self.out.clone().unwrap_or_else(default)
+    }
 }
 
 /// The shortest and the longest round trip between two nodes.

@@ -3,6 +3,7 @@
 
 pub mod content;
 pub mod events;
+pub mod growth;
 pub mod guards;
 pub mod health;
 pub mod isolation;

@@ -36,7 +36,7 @@ impl std::fmt::Display for NoResponse {
 pub struct AdminRequest {
     pub method: Method,
     pub target: String,
-    /// Headers besides `Host` and `Content-Type`.
+    /// Headers besides `Content-Type`. Without one named `host`, the host is the address of the node.
     pub headers: Vec<(&'static str, String)>,
     pub body: Option<Value>,
 }
@@ -62,10 +62,10 @@ impl AdminRequest {
     }
 
     fn into_request(self, address: SocketAddr) -> Request<Full<Bytes>> {
-        let mut builder = Request::builder()
-            .method(self.method)
-            .uri(self.target)
-            .header(header::HOST, address.to_string());
+        let mut builder = Request::builder().method(self.method).uri(self.target);
+        if self.headers.iter().all(|(name, _)| *name != "host") {
+            builder = builder.header(header::HOST, address.to_string());
+        }
         for (name, value) in self.headers {
             builder = builder.header(name, value);
         }

@@ -7,9 +7,14 @@ use std::{
     process::Command,
 };
 
+const PORTS_PER_HOST: usize = 6;
+
 #[derive(Clone, Debug)]
 pub struct Host {
     pub proxy: SocketAddr,
+    /// The node opens this port and that of the console only in runs that use them.
+    pub proxy_tls: SocketAddr,
+    pub console: SocketAddr,
     pub admin: SocketAddr,
     pub status: SocketAddr,
     pub peer: SocketAddr,
@@ -21,7 +26,9 @@ impl Host {
     pub fn on_loopback(count: usize) -> Result<Vec<Host>> {
         let free = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("a free port");
         // All ports are held until all are found, so that none is returned twice.
-        let listeners = (0..count * 4).map(|_| free()).collect::<Result<Vec<_>>>()?;
+        let listeners = (0..count * PORTS_PER_HOST)
+            .map(|_| free())
+            .collect::<Result<Vec<_>>>()?;
         let addresses = listeners
             .iter()
             .map(|listener| listener.local_addr().context("an address"));
@@ -31,9 +38,11 @@ impl Host {
             admin: ports[1],
             status: ports[2],
             peer: ports[3],
+            proxy_tls: ports[4],
+            console: ports[5],
             namespace: None,
         };
-        Ok(addresses.chunks_exact(4).map(host).collect())
+        Ok(addresses.chunks_exact(PORTS_PER_HOST).map(host).collect())
     }
 
     /// A host with its own address and namespace, where every port is free.
@@ -44,6 +53,8 @@ impl Host {
             admin: at(8001),
             status: at(8007),
             peer: at(7443),
+            proxy_tls: at(8443),
+            console: at(8002),
             namespace: Some(namespace),
         }
     }

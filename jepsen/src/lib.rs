@@ -3,13 +3,14 @@
 //! API and the proxy are used.
 //!
 //! Each fault must leave a proof that it happened. A run in which a requested fault did not happen is
-//! *invalid*, not clean.
+//! *invalid*, not clean. The [`endurance`] test uses the same cluster without faults, and looks for leaks.
 
 pub mod args;
 pub mod check;
 pub mod cluster;
 pub mod conditions;
 pub mod connection;
+pub mod endurance;
 pub mod fault;
 pub mod history;
 pub mod host;

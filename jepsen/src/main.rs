@@ -10,9 +10,13 @@ use std::{
     path::PathBuf,
     process::{Child, Command as Process, ExitCode},
 };
-use tokio::signal::unix::{Signal as Signals, SignalKind, signal};
+use tokio::{
+    runtime::Runtime,
+    signal::unix::{Signal as Signals, SignalKind, signal},
+};
 use troop_jepsen::{
-    args::{Cli, Command, NetworkMode, ReplayArgs, RunArgs, default_directory},
+    args::{Cli, Command, EndureArgs, NetworkMode, ReplayArgs, RunArgs, default_directory},
+    endurance,
     fault::{KINDS, Requirement},
     mutations::{self, BUGS},
     network::namespaces::Namespaces,
@@ -42,6 +46,7 @@ fn begin(cli: Cli) -> Result<u8> {
         }
         Command::Run(args) => start(*args),
         Command::Replay(args) => start(replay_args(args)?),
+        Command::Endure(args) => endure(args),
     }
 }
 
@@ -56,6 +61,10 @@ fn list() {
         .for_each(|name| print_line(&format!("  {name}")));
     print_line("planted bugs:");
     for bug in &BUGS {
+        print_line(&format!("  {}: {}", bug.name, bug.about));
+    }
+    print_line("planted bugs for the endurance test:");
+    for bug in &mutations::LEAKS {
         print_line(&format!("  {}: {}", bug.name, bug.about));
     }
     print_line("planted bugs for the simulation:");
@@ -95,10 +104,7 @@ fn start(mut args: RunArgs) -> Result<u8> {
         plant(&name, &mut args)?;
     }
     let seed = *args.seed.get_or_insert_with(|| rand::random::<u32>().into());
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .context("a runtime")?;
+    let runtime = Runtime::new().context("a runtime")?;
     let is_outer = args.inside.is_none() && use_namespaces(args.network)?;
     if is_outer {
         // Reports invalid names before any namespace is created.
@@ -133,11 +139,34 @@ fn start(mut args: RunArgs) -> Result<u8> {
     })
 }
 
+fn endure(mut args: EndureArgs) -> Result<u8> {
+    if let Some(name) = &args.planted_bug {
+        args.troop = Some(build_with(bug_named(name)?)?);
+    }
+    print_line(&format!(
+        "{} minutes, report in {}",
+        args.minutes,
+        args.directory().display()
+    ));
+    let runtime = Runtime::new().context("a runtime")?;
+    let summary = runtime.block_on(endurance::run(&args, print_line))?;
+    summary.problems().iter().for_each(|problem| print_line(problem));
+    print_line(summary.outcome().word());
+    Ok(summary.outcome().exit_code())
+}
+
+fn build_with(bug: &mutations::Bug) -> Result<PathBuf> {
+    print_line(&format!(
+        "building a program with the bug {}: {}",
+        bug.name, bug.about
+    ));
+    mutations::build(bug, "troop")
+}
+
 /// Builds the program with a bug and uses it as the program under test.
 fn plant(name: &str, args: &mut RunArgs) -> Result<()> {
     let bug = bug_named(name)?;
-    print_line(&format!("building a program with the bug {name}: {}", bug.about));
-    args.troop = Some(mutations::build(bug, "troop")?);
+    args.troop = Some(build_with(bug)?);
     if args.faults.is_empty() {
         args.faults = bug.faults.iter().map(|fault| (*fault).to_owned()).collect();
     }

@@ -269,8 +269,26 @@ pub const BUGS: [Bug; 19] = [
     },
 ];
 
+/// Bugs that only the endurance test finds.
+pub const LEAKS: [Bug; 1] = [Bug {
+    name: "leak-per-request",
+    about: "each request leaks 100 bytes",
+    faults: &["none"],
+    frequent_snapshots: false,
+    lasting: false,
+    edits: &[Edit {
+        file: "node/proxy/gateway/src/proxy.rs",
+        good: "    client.request_started();\n",
+        bad: "    client.request_started();\n    std::hint::black_box(Box::leak(Box::new([1_u8; 100])));\n",
+    }],
+}];
+
+fn all() -> impl Iterator<Item = &'static Bug> {
+    BUGS.iter().chain(&LEAKS).chain(&simulated::BUGS)
+}
+
 pub fn by_name(name: &str) -> Option<&'static Bug> {
-    BUGS.iter().chain(&simulated::BUGS).find(|bug| bug.name == name)
+    all().find(|bug| bug.name == name)
 }
 
 /// Builds the program with the bug and returns its path. The build has its own target directory, so it never
@@ -372,7 +390,7 @@ mod tests {
 
     #[test]
     fn every_bug_matches_the_source() {
-        for bug in BUGS.iter().chain(&simulated::BUGS) {
+        for bug in all() {
             for edit in bug.edits {
                 let text = fs::read_to_string(root().join(edit.file)).unwrap();
                 exchanged(bug, edit, &text).unwrap();

@@ -89,6 +89,8 @@ pub async fn run(args: &RunArgs, seed: u64) -> Result<Report> {
     let mut config = ClusterConfig {
         files_max: is_greedy.then_some(greedy::NODE_FILES_MAX),
         pipes_log: kinds.contains(&Kind::BlockedLog),
+        serves_tls_and_console: false,
+        variables: Vec::new(),
         program,
         staleness_max: limits_staleness.then_some(health::STALENESS_MAX),
         conditions: ConditionLog::default(),
@@ -141,7 +143,7 @@ pub async fn run(args: &RunArgs, seed: u64) -> Result<Report> {
     Ok(report)
 }
 
-fn program(given: Option<&Path>) -> Result<PathBuf> {
+pub(crate) fn program(given: Option<&Path>) -> Result<PathBuf> {
     let path = match given {
         Some(path) => path.to_owned(),
         None => env::current_exe()
@@ -157,7 +159,7 @@ fn program(given: Option<&Path>) -> Result<PathBuf> {
         .with_context(|| format!("the path {}", path.display()))
 }
 
-fn version(program: &Path) -> String {
+pub(crate) fn version(program: &Path) -> String {
     let output = Command::new(program).arg("--version").env_clear().output();
     output
         .map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned())
@@ -206,7 +208,7 @@ fn write_report(report: &Report, out: &Path) -> Result<()> {
 }
 
 /// Deletes the data directories of a clean run. The logs stay.
-fn clear_data(nodes: &Path) {
+pub(crate) fn clear_data(nodes: &Path) {
     for entry in fs::read_dir(nodes).into_iter().flatten().flatten() {
         if entry.path().is_dir() {
             // Data that cannot be deleted is left behind.
@@ -485,7 +487,7 @@ impl TestRun {
             self.invalid
                 .extend(idle.map(|tally| format!("the check {} decided nothing", tally.check)));
         }
-        let log_lines = error_lines(&setting.nodes_directory());
+        let log_lines = error_lines(&setting.nodes_directory(), &[]);
         let report = Report {
             setting,
             elapsed: self.context.clock.elapsed(),
@@ -525,17 +527,22 @@ fn has_success(workload_result: &workload::WorkloadResult) -> bool {
 
 /// SIGTERM ends the faults, so that the run is checked early. SIGINT and a second SIGTERM end the run at once. Signals
 /// are kept from its creation on, also if nothing waits for them yet.
-struct Interrupts {
+pub(crate) struct Interrupts {
     int: Signal,
     term: Signal,
 }
 
 impl Interrupts {
-    fn listen() -> Result<Self> {
+    pub(crate) fn listen() -> Result<Self> {
         Ok(Interrupts {
             int: signal(SignalKind::interrupt()).context("listening for SIGINT")?,
             term: signal(SignalKind::terminate()).context("listening for SIGTERM")?,
         })
+    }
+
+    /// Waits for either signal, for a run that cannot be checked early.
+    pub(crate) async fn any(&mut self) {
+        self.next(&watch::Sender::new(true)).await;
     }
 
     async fn next(&mut self, end: &watch::Sender<bool>) {
@@ -550,8 +557,8 @@ impl Interrupts {
     }
 }
 
-/// Errors and panics in the nodes' logs.
-fn error_lines(nodes: &Path) -> Vec<String> {
+/// Errors and panics in the nodes' logs, except the errors of the `expected` modules.
+pub(crate) fn error_lines(nodes: &Path, expected: &[&str]) -> Vec<String> {
     let mut lines = Vec::new();
     let mut logs: Vec<PathBuf> = fs::read_dir(nodes)
         .into_iter()
@@ -561,6 +568,10 @@ fn error_lines(nodes: &Path) -> Vec<String> {
         .collect();
     logs.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
     logs.sort();
+    let is_error = |line: &str| {
+        let message = line.split_once(" ERROR ").map(|(_, message)| message);
+        message.is_some_and(|message| !expected.iter().any(|module| message.starts_with(module)))
+    };
     for path in logs {
         let text = fs::read(&path)
             .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
@@ -572,7 +583,7 @@ fn error_lines(nodes: &Path) -> Vec<String> {
             .into_owned();
         let errors = text
             .lines()
-            .filter(|line| line.contains(" ERROR ") || line.contains("panicked at"));
+            .filter(|line| is_error(line) || line.contains("panicked at"));
         lines.extend(errors.take(LOG_LINES_MAX).map(|line| format!("{name}: {line}")));
     }
     lines.truncate(LOG_LINES_MAX);

@@ -31,12 +31,16 @@ pub struct ClusterConfig {
     pub flags: Vec<String>,
     /// Flags that the previous version does not have.
     pub new_flags: Vec<String>,
+    /// Environment variables of the nodes, which inherit only `PATH`.
+    pub variables: Vec<(&'static str, &'static str)>,
     /// Whether each node has its own disk.
     pub own_disks: bool,
     /// The soft and hard limit on open files. With one, the proxy also takes HTTP/2, whose streams can exhaust it.
     pub files_max: Option<u64>,
     /// Whether standard error is a pipe that can be blocked.
     pub pipes_log: bool,
+    /// Whether the nodes also open a proxy port with TLS and HTTP/2, and the console.
+    pub serves_tls_and_console: bool,
     /// The library that injects I/O and clock faults, if used.
     pub shim: Option<Shim>,
     /// The value of `ready_max_staleness` for most nodes, if the run sets it.
@@ -232,7 +236,7 @@ impl Node {
     fn command(&self) -> Command {
         let host = &self.host;
         let program = self.config.previous.as_ref().unwrap_or(&self.config.program);
-        let (mut command, proxy_listen) = match self.config.files_max {
+        let (mut command, mut proxy_listen) = match self.config.files_max {
             Some(files) => {
                 let mut command = host.command(Path::new("prlimit"));
                 command
@@ -247,7 +251,12 @@ impl Node {
         command
             .env_clear()
             .envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+        command.envs(self.config.variables.iter().copied());
         command.arg("start").arg("--data-dir").arg(self.data_dir());
+        if self.config.serves_tls_and_console {
+            proxy_listen = format!("{proxy_listen}, {} ssl http2", host.proxy_tls);
+            command.arg("--admin-gui-listen").arg(host.console.to_string());
+        }
         command.args([
             "--node-name",
             &self.name,
