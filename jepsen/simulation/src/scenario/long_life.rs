@@ -48,8 +48,6 @@ const JOIN_TOKEN_DAYS: u64 = 30;
 const KEY_DAYS: u64 = 200;
 /// The six hours keep the end of a write's time in the history away from the visits, which are at noon.
 const HISTORY_AGE: Duration = Duration::from_hours(45 * 24 + 6);
-/// The history is removed in groups of this many events, and a group stays until its newest event is old enough.
-const HISTORY_GROUP_EVENTS: usize = 256;
 /// A certificate is renewed four months before it expires.
 const CERTIFICATE_DAYS_MIN: u64 = 120;
 /// How long the node gets for its periodic work after a step.
@@ -65,8 +63,6 @@ struct Visit {
 #[derive(Clone)]
 struct Life {
     admin_token: String,
-    /// The last revision of the first group of the history, which is written at the start.
-    first_group: Revision,
     visits: Vec<Visit>,
 }
 
@@ -76,7 +72,6 @@ pub fn run(operator: &mut Operator) -> Result<String> {
     operator.found(1)?;
     let mut life = Life {
         admin_token: on_node(operator, create_expiring)?,
-        first_group: on_node(operator, fill_history_group)?,
         visits: Vec::new(),
     };
     for stop in stops() {
@@ -132,20 +127,6 @@ async fn create_expiring(node: Node) -> Result<String> {
     )
     .await?;
     Ok(created["token"].as_str().context("there is no token")?.to_owned())
-}
-
-async fn fill_history_group(node: Node) -> Result<Revision> {
-    let create = |number: usize| {
-        let consumer = json!({"username": format!("first-{number}")});
-        json!({"op": "create", "entity": "consumers", "body": consumer})
-    };
-    let operations = Vec::from_iter((0..HISTORY_GROUP_EVENTS).map(create));
-    let written = post(&node, "/troop/batch", json!({ "operations": operations })).await?;
-    Ok(Revision::new(
-        written["revision"]
-            .as_u64()
-            .context("the batch has no revision")?,
-    ))
 }
 
 async fn visit(node: Node) -> Result<Visit> {
@@ -217,15 +198,10 @@ impl Life {
 
     fn check_history(&self, node: &Node) -> Result<()> {
         let floor = read(&*node.records, |view| Ok::<_, Error>(view.history().floor()?))?;
-        ensure!(
-            (self.first_group >= floor) == (clock::elapsed() < HISTORY_AGE),
-            "the history begins at revision {floor}, and the first day ends with {}",
-            self.first_group
-        );
         for visit in &self.visits {
             let age = clock::elapsed() - visit.at;
             ensure!(
-                visit.revision >= floor || age >= HISTORY_AGE,
+                (visit.revision >= floor) == (age < HISTORY_AGE),
                 "the history begins at revision {floor}, and revision {} is {age:?} old",
                 visit.revision
             );

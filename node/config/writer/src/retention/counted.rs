@@ -15,6 +15,9 @@ const COUNTED_MAX: usize = 4_096;
 /// The number of events after which a group is closed, once its last revision is complete. Events are always removed in
 /// whole groups, oldest first.
 const GROUP_EVENTS: u64 = 256;
+/// A group is also closed by a change in a later period of this length. A group stays as long as its newest change, so
+/// on a quiet cluster its oldest change would otherwise outlive the age limit by months.
+const GROUP_PERIOD_MS: u64 = 3_600_000;
 /// Events caused by proxy clients always get at least 1/N of the size limit, where N is this value. Subscribers must
 /// still be able to find the newest of these events.
 const CLIENTS_SHARE: u64 = 4;
@@ -211,7 +214,15 @@ impl HistoryStats {
             return;
         };
         let is_full = |group: &Group| (group.operators + group.clients).events >= GROUP_EVENTS;
-        if self.groups.last().is_none_or(is_full) {
+        let is_over = |group: &Group| {
+            let times = group.at_ms.zip(current.note.as_ref().map(|note| note.at_ms));
+            times.is_some_and(|(last_ms, at_ms)| last_ms / GROUP_PERIOD_MS < at_ms / GROUP_PERIOD_MS)
+        };
+        if self
+            .groups
+            .last()
+            .is_none_or(|group| is_full(group) || is_over(group))
+        {
             self.groups.push(Group::default());
         }
         if let Some(group) = self.groups.last_mut() {
