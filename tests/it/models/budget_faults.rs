@@ -51,6 +51,9 @@ fn spending_outlives_its_node_and_the_kill_of_all_nodes() {
         provider.set(Behaviour::Waits);
         let _open = open_call(cluster.node(3), &provider, "a", false);
         wait_for(cluster.node(1), "a", 4 * CALL_TOKENS, RESERVED);
+        // The other nodes can know of the spending before this node has created the ledger that it is to lose below.
+        let ledger = cluster.node(3).data_dir().join("ledger");
+        eventually(DEADLINE, "node 3 has a ledger", || fs::metadata(&ledger));
         cluster.node_mut(3).kill();
         provider.set(Behaviour::Answers);
         wait_for(cluster.node(2), "a", 4 * CALL_TOKENS, RESERVED);
@@ -65,7 +68,7 @@ fn spending_outlives_its_node_and_the_kill_of_all_nodes() {
         assert_eq!(spending(cluster.node(1), "")["synchronized"], false);
 
         // Also the node that has lost its ledger, and an edge that is new.
-        fs::remove_dir_all(cluster.node(3).data_dir().join("ledger")).unwrap();
+        fs::remove_dir_all(ledger).unwrap();
         cluster.start_stopped();
         let edge = cluster.join("edge");
         for node in [1, 2, 3, edge] {
