@@ -35,9 +35,9 @@ pub enum Part {
 pub enum Pace {
     /// On each node, this many attempts for every 100 requests of the run's rate.
     Percent(u32),
-    /// On each node, one attempt in this many seconds.
+    /// Each node gets one attempt per interval. The value is the interval in seconds.
     EachNode(u64),
-    /// In the whole cluster, one attempt in this many seconds.
+    /// The cluster as a whole gets one attempt per interval. The value is the interval in seconds.
     Cluster(u64),
 }
 

@@ -46,7 +46,8 @@ const USAGE_DAYS: u64 = 400;
 const ADMIN_TOKEN_DAYS: u64 = 90;
 const JOIN_TOKEN_DAYS: u64 = 30;
 const KEY_DAYS: u64 = 200;
-/// The six hours keep the end of a write's time in the history away from the visits, which are at noon.
+/// The value of `history_max_age`. Changes are made and checked at noon, so with the six extra hours none expires during
+/// a check.
 const HISTORY_AGE: Duration = Duration::from_hours(45 * 24 + 6);
 /// A certificate is renewed four months before it expires.
 const CERTIFICATE_DAYS_MIN: u64 = 120;

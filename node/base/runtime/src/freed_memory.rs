@@ -23,7 +23,8 @@ const PAUSE_MAX_MS: u64 = 1_000;
 const CHANGE_PAUSE: Duration = Duration::from_millis(20);
 /// The number of purges after the last step of a large configuration change, while its response is being written.
 const PURGES_AFTER_CHANGE: u32 = 50;
-/// The interval at which shrunken caches are resized again, because some of them fill up in between.
+/// How often the caches are trimmed while memory is short. Some caches have a fixed number of slots, and would otherwise
+/// fill them all again.
 const RESIZE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts the thread that watches memory use and calls `purge` to make the allocator release its free pages. The thread

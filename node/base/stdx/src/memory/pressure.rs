@@ -12,7 +12,8 @@ pub const SHORT_PERCENT: u64 = 80;
 const SHRINK_PERCENT: u64 = 70;
 /// The percentage of the memory limit below which caches may grow back.
 const GROW_PERCENT: u64 = 60;
-/// The time between two halvings, in which the memory freed by the first shows in the readings.
+/// How long to wait after the caches were halved before halving them again. Freed memory needs this time to show in the
+/// measured usage.
 const SHRINK_PAUSE: Duration = Duration::from_secs(1);
 /// How long usage must stay low before the caches are doubled.
 const GROW_PAUSE: Duration = Duration::from_secs(30);
