@@ -55,7 +55,7 @@ pub trait Handler: Send + Sync {
     fn phases(&self) -> Phases;
 
     /// Returns the names of the query arguments and headers that hold client secrets. Their values are not written to
-    /// the access log, and are not sent to AI model providers.
+    /// the access log or by the bundled log plugins, and are not sent to AI model providers.
     fn secrets(&self) -> &[String] {
         &[]
     }

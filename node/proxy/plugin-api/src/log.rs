@@ -109,6 +109,14 @@ impl LogRecord<'_> {
         sent.map_or(&[], Vec::as_slice)
     }
 
+    /// Returns the [names of the headers and query arguments](crate::Handler::secrets) in which the route's handlers
+    /// expect credentials. The record has their values as the client sent them, so a handler must mask them before it
+    /// logs them. The list is empty unless a handler [logs details](crate::Handler::logs_details).
+    pub fn client_secrets(&self) -> &[String] {
+        let names = self.shared.value(keys::CLIENT_SECRETS);
+        names.map_or(&[], Vec::as_slice)
+    }
+
     /// Returns the request method after any changes by plugins.
     pub fn method(&self) -> &str {
         self.shared

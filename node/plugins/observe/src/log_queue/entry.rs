@@ -7,6 +7,7 @@ use serde_json::{Map, Value, json};
 use troop_export::Queued;
 use troop_plugin_api::{Attempt, ClientTls, Edits, Head, LogField, LogRecord, SessionRecord, Source};
 use troop_plugins_shared::form::query_object;
+use troop_telemetry::masked_target;
 use uuid::Uuid;
 
 /// Headers whose values are never logged. Kong: the same two headers are redacted.
@@ -161,7 +162,11 @@ fn document(record: &LogRecord<'_>) -> Map<String, Value> {
         }),
     );
     put("upstream_status", statuses.join(", ").into());
-    put("upstream_uri", record.upstream_target.unwrap_or_default().into());
+    let upstream_target = record.upstream_target.unwrap_or_default();
+    put(
+        "upstream_uri",
+        masked_target(upstream_target, record.client_secrets()).into(),
+    );
     put(
         "latencies",
         json!({
@@ -196,8 +201,11 @@ fn document(record: &LogRecord<'_>) -> Map<String, Value> {
     document
 }
 
+/// Describes the request with the client's credentials masked. Kong logs an API key as the client sent it.
 fn request(record: &LogRecord<'_>) -> Value {
-    let (head, target) = (record.request, record.request.target());
+    let (head, secrets) = (record.request, record.client_secrets());
+    let target = masked_target(head.target(), secrets);
+    let query = masked_target(&format!("?{}", record.query()), secrets).split_off(1);
     let host = head
         .first("host")
         .map(String::from_utf8_lossy)
@@ -207,14 +215,14 @@ fn request(record: &LogRecord<'_>) -> Value {
         _ => host.to_ascii_lowercase(),
     };
     // The request line has method, target and version.
-    let first_line = head.method().len() + target.len() + "  HTTP/1.1\r\n\r\n".len();
+    let first_line = head.method().len() + head.target().len() + "  HTTP/1.1\r\n\r\n".len();
     let mut request = json!({
         "id": record.request_id,
         "uri": target,
         "url": format!("{}://{host}:{}{target}", record.scheme.as_str(), record.port),
-        "querystring": query_object(&record.query()),
+        "querystring": query_object(&query),
         "method": record.method(),
-        "headers": headers(head, record.request_edits, record.shared.hidden()),
+        "headers": headers(head, record.request_edits, &[record.shared.hidden(), secrets]),
         "size": record.request_body_bytes + (head_bytes(head) + first_line) as u64,
     });
     if let Some(tls) = record.tls {
@@ -228,10 +236,11 @@ fn tls_json(tls: &ClientTls<'_>) -> Value {
 }
 
 /// Converts headers to a JSON object. The values of `SECRET` headers and of the headers named in `hidden` are redacted.
-fn headers(head: &dyn Head, edits: &Edits, hidden: &[String]) -> Map<String, Value> {
+fn headers(head: &dyn Head, edits: &Edits, hidden: &[&[String]]) -> Map<String, Value> {
     let mut object: Map<String, Value> = Map::new();
     edits.each(head, &mut |name, value| {
-        let text = if SECRET.contains(&name) || hidden.iter().any(|hidden_name| hidden_name == name) {
+        let mut hidden = hidden.iter().copied().flatten();
+        let text = if SECRET.contains(&name) || hidden.any(|other| other.eq_ignore_ascii_case(name)) {
             Value::from("REDACTED")
         } else {
             String::from_utf8_lossy(value).into()
@@ -248,7 +257,7 @@ fn headers(head: &dyn Head, edits: &Edits, hidden: &[String]) -> Map<String, Val
 /// Kong: when the record is made, nginx has already marked the connection as closed, so `connection` is
 /// always `close`.
 fn response_headers(head: &dyn Head, hidden: &[String]) -> Map<String, Value> {
-    let mut headers = headers(head, &Edits::new(), hidden);
+    let mut headers = headers(head, &Edits::new(), &[hidden]);
     if let Some(connection) = headers.get_mut("connection") {
         *connection = "close".into();
     }

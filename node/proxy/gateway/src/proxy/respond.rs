@@ -665,6 +665,10 @@ impl RequestState<'_> {
         if let Some(sent) = &sent_requests {
             self.shared.set_arc(keys::SENT_REQUESTS, Arc::clone(sent));
         }
+        if self.chain.logs_details && !self.chain.secrets.is_empty() {
+            self.shared
+                .set_arc(keys::CLIENT_SECRETS, Arc::clone(&self.chain.secrets));
+        }
         Some(Box::new(ExchangeLog {
             id: self.id,
             started: self.started,

@@ -47,7 +47,7 @@ pub(crate) struct PluginChain {
     entries: Vec<PluginEntry>,
     phases: Phases,
     /// Names of query arguments and headers whose values are not logged.
-    pub secrets: Vec<String>,
+    pub secrets: Arc<Vec<String>>,
     pub identity_headers: IdentityHeaders,
     /// Whether members of some consumer group get a different chain on this route. A consumer's groups are looked up
     /// only if so.
@@ -83,7 +83,7 @@ impl PluginChain {
                 .iter()
                 .any(|entry| entry.phases.has(Phases::LOG) && entry.handler.logs_details()),
             exports_spans: entries.iter().any(|entry| entry.handler.exports_spans()),
-            secrets,
+            secrets: Arc::new(secrets),
             entries,
             phases,
             depends_on_groups: false,
@@ -215,7 +215,7 @@ impl PluginChain {
         let is_free = |entry: &&PluginEntry| self.time.most_used([self.site(entry)].into_iter()).is_none();
         let others = self.entries.iter().filter(is_free).cloned();
         Rc::new(PluginChain {
-            secrets: self.secrets.clone(),
+            secrets: Arc::clone(&self.secrets),
             ..PluginChain::new(others.collect(), self.route_tag, self.compresses)
         })
     }
