@@ -35,7 +35,7 @@ use troop_telemetry::{Exposition, metric};
 const CAPACITY: usize = 1 << 18;
 
 /// The number of slots in a full-size table, at 32 bytes each. With [`CAPACITY`] counters in use, a fifth of the rows are full.
-pub(super) const SLOTS: usize = CAPACITY / 2 * 3;
+const SLOTS: usize = CAPACITY / 2 * 3;
 
 /// The number of rows that are probed for a counter. At [`CAPACITY`], the chance that all of them are full is about 1
 /// in 10^11.

@@ -4,12 +4,8 @@
 //! cloned nodes share a node id.
 
 use super::counter_update::{self, CounterUpdate};
-use crate::limits::counters::{Counted, SLOTS};
+use crate::limits::counters::{Counted, slots};
 use std::collections::HashMap;
-
-/// The limit for the counts that are stored per node, which one update may overshoot. It is an eighth more than the
-/// table holds, so that `make_room` always frees at least a ninth.
-const COUNTS_MAX: usize = SLOTS + SLOTS / 8;
 
 /// How often each node's counts from ended windows are removed.
 const CLEANUP_INTERVAL_S: u64 = 60;
@@ -52,6 +48,12 @@ struct Entry {
     count: u32,
 }
 
+/// Returns the limit for the counts that are stored per node, which one update may overshoot. It is an eighth more than
+/// this node's table holds, so that `make_room` always frees at least a ninth.
+fn counts_max() -> usize {
+    slots() + slots() / 8
+}
+
 impl NodeCounters {
     fn count(&self, name: u64, ends_s: u32) -> u32 {
         let entry = self.counts.get(&name).filter(|entry| entry.ends_s == ends_s);
@@ -66,7 +68,7 @@ impl RemoteCounters {
     pub fn make_room(&mut self, process: Process, now_s: u64, is_in_table: impl Fn(Counted) -> bool) {
         for process in [process, (process.0, ENDED)] {
             if let Some(node) = self.nodes.get_mut(&process)
-                && node.counts.len() >= COUNTS_MAX
+                && node.counts.len() >= counts_max()
             {
                 let stays = |&(name, Entry { ends_s, count }): &(u64, Entry)| {
                     u64::from(ends_s) > now_s && is_in_table(Counted { name, ends_s, count })
@@ -349,7 +351,7 @@ mod tests {
             ends_s: 60,
             count: 1,
         };
-        let last = COUNTS_MAX as u64;
+        let last = counts_max() as u64;
         let update = CounterUpdate {
             from: 1,
             incarnation: 1,
