@@ -251,3 +251,27 @@ fn a_new_edge_gets_a_large_table_in_parts_and_does_not_send_it_back() {
     assert!(keys.iter().all(|key| counters.read(*key) == 1));
     assert_eq!(sender.update_for(2, NOW_S, now).map(|call| call.len()), Some(41));
 }
+
+/// The size of a node's table follows from its memory limit, which may differ between nodes.
+#[test]
+fn members_and_edges_with_tables_of_different_sizes_agree_on_every_count() {
+    let mut fleet = Fleet::new(0, |at| at, |_| false);
+    fleet.nodes = (0..NODES).map(|at| start(at, 1_000 + 328 * (at % 7))).collect();
+    let mut expected = BTreeMap::new();
+    for _ in 0..1_000 {
+        let name = fleet
+            .random
+            .random_range(1..200_u64)
+            .wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let (node, _) = &fleet.nodes[fleet.random.random_range(0..2 * MEMBERS)];
+        node.counters().add(Key { name, ..KEY }, 1);
+        *expected.entry(name).or_insert(0) += 1;
+    }
+    let tables: Vec<_> = fleet.nodes.iter().map(|(node, _)| node.counters()).collect();
+    fleet.run(200);
+    for (at, table) in tables.iter().enumerate() {
+        for (&name, &count) in &expected {
+            assert_eq!(table.read(Key { name, ..KEY }), count, "node {at}");
+        }
+    }
+}
