@@ -129,6 +129,7 @@ struct Found(Vec<Reference>);
 impl Found {
     /// Adds a reference by name or id. An empty name refers to nothing, and what a vault reference names is unknown.
     fn name(&mut self, field: &str, entity: &'static str, name: &str, may_dangle: bool) {
+        debug_assert!(KINDS.contains(&entity), "KINDS lacks {entity}");
         if !name.is_empty() && !name.starts_with('{') {
             self.0.push(Reference {
                 field: field.to_owned(),
