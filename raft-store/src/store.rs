@@ -231,6 +231,10 @@ impl RaftStore {
             store.send_heartbeats();
             store.replace_dead_leaders();
         }
+        // The metrics of a new Raft instance list no members until it handles its first request. A caller would take
+        // that for a node without a cluster. If Raft has stopped instead, the status says so.
+        let raft = store.raft();
+        let _ = tokio::time::timeout(options::START_WAIT, raft.with_raft_state(|_| ())).await;
         Ok(store)
     }
 

@@ -249,17 +249,21 @@ impl Cluster {
         Ok(())
     }
 
-    /// Opens the store of an edge, which is not one of the nodes of this cluster. An earlier process of it may need a
-    /// moment to close the directory.
+    /// Opens the store of an edge, which is not one of the nodes of this cluster.
     pub async fn open_edge(&self, id: u64) -> Arc<RaftStore> {
-        until("the directory of the edge can be opened", async || {
+        self.open_without_port(id, true).await
+    }
+
+    /// Opens a store on the caller's runtime. An earlier process of the node may need a moment to close the directory.
+    pub async fn open_without_port(&self, id: u64, is_edge: bool) -> Arc<RaftStore> {
+        until("the directory of the node can be opened", async || {
             let connector = PlainConnector {
                 addresses: self.addresses.clone(),
                 runtime: tokio::runtime::Handle::current(),
                 channels: Mutex::default(),
             };
             let mut options = self.options(id);
-            options.is_edge = true;
+            options.is_edge = is_edge;
             RaftStore::open(options, CLUSTER.into(), Arc::new(connector))
                 .await
                 .ok()

@@ -28,6 +28,17 @@ async fn a_restarted_follower_catches_up() {
     cluster.end().await;
 }
 
+/// The runtime has one thread, so Raft runs only if opening the store waits for it.
+#[tokio::test]
+async fn a_store_knows_its_members_as_soon_as_it_is_open() {
+    let mut cluster = Cluster::of(3).await;
+    cluster.wait_converged().await;
+    let away = cluster.follower().await;
+    cluster.stop(away).await;
+    assert_eq!(cluster.open_without_port(away, false).await.members().len(), 3);
+    cluster.end().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_writes_survive_killing_all_nodes_at_once() {
     let mut cluster = Cluster::of(3).await;
