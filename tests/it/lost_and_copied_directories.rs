@@ -118,3 +118,41 @@ fn a_node_with_a_copied_directory_stops_and_names_both_addresses() {
         }
     });
 }
+
+#[test]
+fn a_node_takes_its_address_back_from_a_copy_that_could_not_reach_it() {
+    with_cluster(3, |cluster| {
+        let leader = cluster.leader();
+        let copied = cluster.others(leader)[0];
+        cluster.node_mut(copied).stop();
+        let directory = TempDir::with_prefix("troop-copy-").expect("a temporary directory");
+        copy_directory(&cluster.node(copied).data_dir(), &directory.path().join("data"));
+        cluster.node_mut(copied).start();
+        cluster.node_mut(copied).wait_healthy();
+
+        let id = cluster.node(copied).id();
+        cluster.node(copied).pause();
+        let mut copy = Node::new("copy", &[]);
+        copy.set_data_dir(&directory.path().join("data"));
+        copy.start();
+        copy.wait_healthy();
+        wait_listed_at(cluster.node(leader), id, &copy);
+        copy.kill();
+        cluster.node(copied).resume();
+        wait_listed_at(cluster.node(leader), id, cluster.node(copied));
+        // A new member has received no announcement, and so depends on the address in the membership.
+        let new = cluster.join("learner");
+        wait_listed_at(cluster.node(new), id, cluster.node(copied));
+    });
+}
+
+#[track_caller]
+fn wait_listed_at(viewer: &Node, id: u64, process: &Node) {
+    let address = process.addresses().peer.to_string();
+    eventually(DEADLINE, "the member has the address of the process", || {
+        let member = viewer.member(id)?;
+        (member["address"] == address)
+            .then_some(())
+            .ok_or(member.to_string())
+    });
+}

@@ -23,3 +23,10 @@ pub async fn bootstrap_or_register(
         () = Registration(&cluster).keep_name_listed() => {}
     }
 }
+
+/// Keeps a member listed at its address for as long as it runs. Call it after [`bootstrap_or_register`].
+pub async fn stay_registered(cluster: &Cluster) {
+    if !cluster.is_edge() {
+        Registration(cluster).keep_address_listed().await;
+    }
+}

@@ -4,9 +4,15 @@ use crate::process::Process;
 use anyhow::{Context, Result};
 use std::sync::Arc;
 use troop_cluster::{
-    announce::Announcer, bootstrap::Bootstrapped, certificates::Pki, cluster::Cluster,
-    ephemeral::EphemeralNode, freshness::FreshnessWatch, maintenance, port, sockets::Listener,
-    startup::bootstrap_or_register,
+    announce::Announcer,
+    bootstrap::Bootstrapped,
+    certificates::Pki,
+    cluster::Cluster,
+    ephemeral::EphemeralNode,
+    freshness::FreshnessWatch,
+    maintenance, port,
+    sockets::Listener,
+    startup::{bootstrap_or_register, stay_registered},
 };
 use troop_runtime::TaskSet;
 
@@ -38,8 +44,11 @@ pub(crate) fn open_peer_port(
 /// Starts the tasks that create the cluster or register with it, and that find the other members again whenever contact
 /// is lost.
 pub(crate) fn take_part(process: &Process<'_>, cluster: &Arc<Cluster>, found: Bootstrapped) {
-    let registering = bootstrap_or_register(Arc::clone(cluster), found.new_authority, found.seeds);
-    process.spawn_on_raft("registration", registering);
+    let task_cluster = Arc::clone(cluster);
+    process.spawn_on_raft("registration", async move {
+        bootstrap_or_register(Arc::clone(&task_cluster), found.new_authority, found.seeds).await;
+        stay_registered(&task_cluster).await;
+    });
     let task_cluster = Arc::clone(cluster);
     process.spawn_on_raft("announce", async move {
         Announcer(&task_cluster).keep_announcing().await

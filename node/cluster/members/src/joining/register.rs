@@ -24,6 +24,9 @@ use troop_store::{
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The pause between two attempts to update this node's name in the store. The update is not urgent.
 const NAME_PAUSE: Duration = Duration::from_secs(5);
+/// How often a member checks the address that the membership lists for it. If two processes claim one node and cannot
+/// reach each other, each changes the membership at most this often.
+const ADDRESS_PAUSE: Duration = Duration::from_secs(5);
 /// How long a registered node waits for the leader's first call before it warns that it is unreachable. The leader
 /// normally calls at once, and then several times a second.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
@@ -33,7 +36,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 const NOT_REGISTERED: &str = "this node cannot register";
 
-/// Gets this node into the membership, and keeps its name in the records up to date.
+/// Gets this node into the membership, and keeps its address and its name up to date.
 #[derive(Clone, Copy)]
 pub(crate) struct Registration<'a>(pub(crate) &'a Cluster);
 
@@ -49,6 +52,26 @@ impl Registration<'_> {
         }
         self.register(seeds).await;
         self.list_name().await;
+    }
+
+    /// Registers again whenever the membership lists this node at another address. A process with a copy of the data
+    /// directory leaves its address there if it could not reach this node at first. Announcements repair that only for
+    /// the members that are running, so a new member could never call this node.
+    pub(crate) async fn keep_address_listed(self) {
+        while !self.0.has_departed() && self.0.store.status().stopped.is_none() {
+            let mut members = self.0.store.members().into_iter();
+            let own = members.find(|member| member.id == self.0.node_id());
+            if let Some(own) = own.filter(|own| own.address != self.0.advertise) {
+                tracing::warn!(
+                    listed = own.address,
+                    advertise = self.0.advertise,
+                    "the cluster lists this node at another address; registering again"
+                );
+                Announcer(self.0).announce().await;
+                self.register(Vec::new()).await;
+            }
+            tokio::time::sleep(ADDRESS_PAUSE).await;
+        }
     }
 
     /// Keeps this node's name in the store up to date. It checks again after each duplicate process has gone, because a
