@@ -49,6 +49,9 @@ const STALE_ANSWER_DELAY: Duration = Duration::from_millis(1_800);
 /// The maximum number of marked addresses of one name, which bounds the search for a mark.
 const MARKS_MAX: usize = 64;
 
+/// The estimated memory of an expired name, which has no task. Dropping 6,500 of them freed up to 3 MiB.
+const EXPIRED_BYTES: usize = 512;
+
 /// The latest answer of a name's task, or `None` during its first lookup.
 type Answers = watch::Receiver<Option<Arc<Resolution>>>;
 
@@ -87,10 +90,16 @@ impl Resolver {
             runtime,
             names_max: memory::max_entries(Part::DnsNames),
         });
-        memory::track(Part::DnsNames, &resolver, |resolver| {
-            resolver.cached.load().len() * Part::DnsNames.entry_bytes()
-        });
+        memory::track(Part::DnsNames, &resolver, Resolver::held_bytes);
         resolver
+    }
+
+    fn held_bytes(&self) -> usize {
+        let bytes_of = |resolution: &Arc<Resolution>| match resolution.is_expired {
+            true => EXPIRED_BYTES,
+            false => Part::DnsNames.entry_bytes(),
+        };
+        self.cached.load().values().map(bytes_of).sum()
     }
 
     pub fn runtime(&self) -> &Handle {

@@ -112,6 +112,15 @@ async fn an_expired_address_is_not_used_while_a_new_one_is_available() {
 }
 
 #[tokio::test]
+async fn the_memory_of_a_task_is_reported_only_until_its_name_expires() {
+    let server = Site::start(&[("once.test", Reply::Address([10, 0, 0, 1], 0))]).await;
+    server.resolver.resolve("once.test").await;
+    assert_eq!(server.resolver.held_bytes(), Part::DnsNames.entry_bytes());
+    server.wait_until_expired("once.test").await;
+    assert_eq!(server.resolver.held_bytes(), EXPIRED_BYTES);
+}
+
+#[tokio::test]
 async fn an_expired_address_is_used_while_name_servers_fail_or_do_not_answer() {
     for reply in [Reply::ServerFailure, Reply::Silence] {
         let server = Site::start(&[("kept.test", Reply::Address([10, 0, 0, 1], 0))]).await;
