@@ -1,6 +1,6 @@
 //! An edge goes on with a snapshot whose transfer was interrupted. The simulation has the same over broken connections.
 
-use crate::cluster::{Cluster, FIRST_EDGE, write};
+use crate::cluster::{Cluster, FIRST_EDGE, with_steady_leader, write};
 use futures_util::{StreamExt as _, stream::iter};
 use troop_proto::peer::{SnapshotPart, snapshot_part::Part};
 use troop_raft_store::RaftStore;
@@ -9,8 +9,9 @@ use troop_store::Store as _;
 /// This is more than one block, and ends in the middle of the next.
 const FIRST_PARTS: usize = 14;
 
+/// An election would add a log entry, after which the snapshots of two members are no longer the same.
 async fn with_large_rows() -> (Cluster, u64) {
-    let cluster = Cluster::of(3).await;
+    let cluster = Cluster::with(3, with_steady_leader).await;
     let leader = cluster.leader().await;
     for sequence in 1..=4 {
         write(
