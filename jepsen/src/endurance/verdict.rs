@@ -33,12 +33,13 @@ pub struct NodeSamples {
 /// The tolerance does not depend on the length of the run, so a longer run finds slower leaks.
 pub fn tolerance(measure: Measure) -> Option<f64> {
     match measure {
-        // In the last third of ten minutes, a node still grows by about 3 MiB. Among other things, the cache of DNS
-        // names and RocksDB's write buffers are not shortened.
+        // A node still grows by up to 3 MiB in the last third of ten minutes, partly because the Raft log's write
+        // buffer and the cache of DNS names are not shortened. That growth does not go on: in the last third of two
+        // hours, it is no larger.
         Measure::Memory => Some(4.0),
         // On a busy machine, more requests overlap, and the pools of connections and threads become larger.
-        Measure::Descriptors | Measure::Tasks => Some(40.0),
-        Measure::Threads => Some(8.0),
+        Measure::Descriptors | Measure::Tasks => Some(20.0),
+        Measure::Threads => Some(4.0),
         // The ledger keeps the usage of deleted consumers, so the disk always grows a little.
         Measure::Disk => Some(4.0),
         Measure::WriteAheadLogs => None,
