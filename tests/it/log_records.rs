@@ -1,4 +1,4 @@
-//! What the records of log plugins show of a request.
+//! The records that log plugins write: the upstream URI of refused requests, and the masking of credentials.
 
 use serde_json::{Value, json};
 use troop_tests::{deadline::lines, node::Node, origin::Origin, wire::Request};

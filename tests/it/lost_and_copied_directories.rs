@@ -140,7 +140,7 @@ fn a_node_takes_its_address_back_from_a_copy_that_could_not_reach_it() {
         copy.kill();
         cluster.node(copied).resume();
         wait_listed_at(cluster.node(leader), id, cluster.node(copied));
-        // A new member has received no announcement, and so depends on the address in the membership.
+        // Running members learn an address from its node directly, but a new member reads it from the Raft membership.
         let new = cluster.join("learner");
         wait_listed_at(cluster.node(new), id, cluster.node(copied));
     });

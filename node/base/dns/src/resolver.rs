@@ -49,7 +49,8 @@ const STALE_ANSWER_DELAY: Duration = Duration::from_millis(1_800);
 /// The maximum number of marked addresses of one name, which bounds the search for a mark.
 const MARKS_MAX: usize = 64;
 
-/// The estimated memory of an expired name, which has no task. Dropping 6,500 of them freed up to 3 MiB.
+/// The estimated memory of an expired cache entry, which no longer has a task that renews it. In an endurance run,
+/// evicting 6,500 such entries freed up to 3 MiB.
 const EXPIRED_BYTES: usize = 512;
 
 /// The latest answer of a name's task, or `None` during its first lookup.

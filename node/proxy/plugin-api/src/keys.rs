@@ -87,7 +87,8 @@ pub const USED_BACKEND: Key<u32> = Key::new("used backend");
 /// The requests that were sent upstream, which the gateway stores for
 /// [`LogRecord::sent_requests`](crate::LogRecord::sent_requests).
 pub const SENT_REQUESTS: Key<Vec<SentRequest>> = Key::new("sent requests");
-/// The names that the gateway stores for [`LogRecord::client_secrets`](crate::LogRecord::client_secrets).
+/// The names of the headers and query arguments that hold credentials, which the gateway stores for
+/// [`LogRecord::client_secrets`](crate::LogRecord::client_secrets).
 pub const CLIENT_SECRETS: Key<Vec<String>> = Key::new("client secrets");
 /// The headers of the upstream's error response, available in `fail_over`.
 pub const FAILED_HEADERS: Key<HeaderMap> = Key::new("failed response headers");

@@ -252,7 +252,7 @@ fn a_new_edge_gets_a_large_table_in_parts_and_does_not_send_it_back() {
     assert_eq!(sender.update_for(2, NOW_S, now).map(|call| call.len()), Some(41));
 }
 
-/// The size of a node's table follows from its memory limit, which may differ between nodes.
+/// The size of a node's counter table follows from its memory limit, which may differ between nodes.
 #[test]
 fn members_and_edges_with_tables_of_different_sizes_agree_on_every_count() {
     let mut fleet = Fleet::new(0, |at| at, |_| false);
