@@ -231,10 +231,7 @@ impl RaftStore {
             store.send_heartbeats();
             store.replace_dead_leaders();
         }
-        // The metrics of a new Raft instance list no members until it handles its first request. A caller would take
-        // that for a node without a cluster. If Raft has stopped instead, the status says so.
-        let raft = store.raft();
-        let _ = tokio::time::timeout(options::START_WAIT, raft.with_raft_state(|_| ())).await;
+        wait_until_running(&store.raft()).await;
         Ok(store)
     }
 
@@ -453,6 +450,12 @@ impl RaftStore {
     pub fn set_member_address(&self, node_id: u64, address: &str) {
         self.network.announced(node_id, address);
     }
+}
+
+/// Waits until a new Raft instance handles requests. Before that, its metrics list no members, as if the node had no
+/// cluster. An error is ignored here, because the store's status reports a Raft instance that has stopped.
+async fn wait_until_running(raft: &Raft) {
+    let _ = tokio::time::timeout(options::START_WAIT, raft.with_raft_state(|_| ())).await;
 }
 
 /// Whether a majority has acknowledged a message that this leader sent within the last `span`.

@@ -5,8 +5,8 @@
 //! edge starts with either the old or the new state, intact. After an error, the store is stopped, as after any disk
 //! error.
 
-use super::{Raft, RaftStore, config};
-use crate::{disk::state::OpenState, options::INSTALL_WAIT, state_machine::StateMachine};
+use super::{Raft, RaftStore, config, wait_until_running};
+use crate::{disk::state::OpenState, state_machine::StateMachine};
 use futures_util::future::BoxFuture;
 use std::{
     error::Error,
@@ -62,10 +62,7 @@ impl RaftStore {
             .of_log(log.reader());
         let config = Arc::new(config(&self.options, &self.cluster).validate()?);
         let raft = Raft::new(self.node_id(), config, self.network.clone(), log, state_machine).await?;
-        // Wait for real metrics, because the first metrics of a new Raft instance list no members.
-        let waiting = raft.wait(None);
-        let reported = waiting.metrics(|now| now.last_applied.is_some(), "started");
-        let _ = timeout(INSTALL_WAIT, reported).await;
+        wait_until_running(&raft).await;
         Ok(raft)
     }
 }
