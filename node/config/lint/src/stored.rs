@@ -14,8 +14,8 @@ use uuid::Uuid;
 
 /// The maximum number of entities that are linted for one change, because the change's response waits for the warnings.
 const CHECKED_MAX: usize = 100;
-/// A change with more events than this is not linted. Such a change is a whole declarative configuration, which was
-/// already linted when it was loaded.
+/// A change with more events than this is not linted. Such a change is usually a whole declarative configuration, which
+/// was already linted when it was loaded.
 const EVENTS_MAX: usize = 2_000;
 
 /// One written record: its entity type, its id, and its JSON before and after the write.
@@ -27,29 +27,37 @@ pub struct Written {
     entities: Vec<Subject>,
     /// The names and ids that no longer exist after a rename or deletion, each with its entity type.
     gone: Vec<(&'static str, String)>,
+    is_partial: bool,
 }
 
 impl Written {
-    /// Collects what `revision` has written. Returns `None` if there is nothing to lint.
+    /// Stands for a change of which nothing is linted, because the change is too large.
+    const TOO_LARGE: Written = Written {
+        entities: Vec::new(),
+        gone: Vec::new(),
+        is_partial: true,
+    };
+
+    /// Collects what `revision` has written.
     ///
     /// # Errors
     /// Fails if the store cannot be read.
-    pub fn of(store: &dyn Store, revision: Revision) -> Result<Option<Self>, CatalogError> {
-        let events = read(store, |view| {
-            let count = view.history().events_of(revision)? as usize;
-            if !(1..=EVENTS_MAX).contains(&count) {
-                return Ok::<_, ViewError>(Vec::new());
-            }
-            view.history().from(revision, 0, count)
+    pub fn of(store: &dyn Store, revision: Revision) -> Result<Self, CatalogError> {
+        let events = read(store, |view| match view.history().events_of(revision)? as usize {
+            0 => Ok::<_, ViewError>(Some(Vec::new())),
+            count @ ..=EVENTS_MAX => view.history().from(revision, 0, count).map(Some),
+            _ => Ok(None),
         })?;
-        Written::of_events(&events, revision)
+        events.map_or(Ok(Written::TOO_LARGE), |events| {
+            Written::of_events(&events, revision)
+        })
     }
 
     /// Collects what `revision` has written, from events that were already read. Events of other revisions are ignored.
     ///
     /// # Errors
     /// Fails if a record cannot be decoded.
-    pub fn of_events(events: &[Event], revision: Revision) -> Result<Option<Self>, CatalogError> {
+    pub fn of_events(events: &[Event], revision: Revision) -> Result<Self, CatalogError> {
         let changes = events
             .iter()
             .filter(|event| event.revision == revision)
@@ -73,7 +81,7 @@ impl Written {
     ///
     /// # Errors
     /// Fails if the store cannot be read or a record cannot be decoded.
-    pub fn of_ops(view: &dyn ReadView, ops: &[Op]) -> Result<Option<Self>, CatalogError> {
+    pub fn of_ops(view: &dyn ReadView, ops: &[Op]) -> Result<Self, CatalogError> {
         let (mut latest, mut changes) = (BTreeMap::new(), Vec::new());
         for op in ops {
             let (key, after) = match op {
@@ -86,7 +94,7 @@ impl Written {
             };
             // Add one for the change note, which is also an event.
             if changes.len() + 1 == EVENTS_MAX {
-                return Ok(None);
+                return Ok(Written::TOO_LARGE);
             }
             let before = match latest.insert(key, after.clone()) {
                 Some(earlier) => earlier,
@@ -100,24 +108,41 @@ impl Written {
         )
     }
 
-    fn of_changes<'c>(changes: impl Iterator<Item = Change<'c>>) -> Result<Option<Self>, CatalogError> {
+    fn of_changes<'c>(changes: impl Iterator<Item = Change<'c>>) -> Result<Self, CatalogError> {
         let changes = changes.filter_map(|(schema, id, before, after)| {
             let name = CHECKED.into_iter().chain(NAMED).find(|name| *name == schema)?;
             Some(((name, Uuid::from_slice(id).ok()?), before, after))
         });
-        let mut written = Written::default();
-        for (subject @ (entity, _), before, after) in changes.take(CHECKED_MAX) {
-            if CHECKED.contains(&entity) && after.is_some() {
+        let (mut written, mut count) = (Written::default(), 0);
+        for (subject @ (entity, _), before, after) in changes {
+            let is_checked = CHECKED.contains(&entity) && after.is_some();
+            let may_lose_names = NAMED.contains(&entity) && before.is_some();
+            count += usize::from(is_checked || may_lose_names);
+            if count > CHECKED_MAX {
+                written.is_partial = true;
+                break;
+            }
+            if is_checked {
                 written.entities.push(subject);
             }
-            if NAMED.contains(&entity) && before.is_some() {
+            if may_lose_names {
                 let (before, after) = (value(before)?, value(after)?);
                 let lost =
                     names_of(&before).filter(|name| names_of(&after).all(|remaining| remaining != *name));
                 written.gone.extend(lost.map(|name| (entity, name.to_owned())));
             }
         }
-        Ok((!written.entities.is_empty() || !written.gone.is_empty()).then_some(written))
+        Ok(written)
+    }
+
+    /// Returns whether there is nothing to lint.
+    pub fn is_empty(&self) -> bool {
+        self.entities.is_empty() && self.gone.is_empty()
+    }
+
+    /// Returns whether some or all of the change was left out because of its size.
+    pub fn is_partial(&self) -> bool {
+        self.is_partial
     }
 
     /// Returns whether [`Written::warnings`] will be fast because it checks only a single entity. Routes and plugins

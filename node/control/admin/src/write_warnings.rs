@@ -20,6 +20,8 @@ use troop_writer::{PendingWrites, StoredResponse, joined};
 
 const WARNING: HeaderName = HeaderName::from_static("x-troop-warning");
 const UNCHECKED: &str = "the change was not checked for mistakes; once it is stored, ask GET /troop/lint";
+const PARTIAL: &str =
+    "the change is too large to be checked completely for mistakes; once it is stored, ask GET /troop/lint";
 
 /// The maximum number of warning headers in a response. Proxies in front of the Admin API reject responses with more
 /// than a few kilobytes of headers.
@@ -45,8 +47,18 @@ pub(crate) struct Warnings {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Findings {
+    /// The last text is [`PARTIAL`] if only a part of the change was linted. This is not a separate variant, because
+    /// nodes of earlier releases read the stored result too.
     Found(Vec<String>),
     Unchecked,
+}
+
+impl Findings {
+    fn new(written: &Written, found: &[Warning]) -> Self {
+        let mut found = texts(found);
+        found.extend(written.is_partial().then(|| PARTIAL.to_owned()));
+        Findings::Found(found)
+    }
 }
 
 impl Warnings {
@@ -107,11 +119,15 @@ impl Warnings {
 
     /// Adds the warning headers to `response`. `of_node` lists what the change has left unusable on this node.
     fn report<B>(self, response: &mut http::Response<B>, of_node: Vec<String>, findings: Findings) {
-        let found = match &findings {
-            // The full lint findings already include the warnings in `of_values`, after the more severe warnings.
-            Findings::Found(found) if !found.is_empty() => found,
-            _ => &self.of_values,
+        let (found, limitation) = match findings {
+            Findings::Found(mut found) => {
+                let limitation = found.pop_if(|last| last == PARTIAL).map(|_| PARTIAL);
+                (found, limitation)
+            }
+            Findings::Unchecked => (Vec::new(), Some(UNCHECKED)),
         };
+        // The full lint findings already include the warnings in `of_values`, after the more severe warnings.
+        let found = if found.is_empty() { &self.of_values } else { &found };
         for warning in self
             .dropped
             .iter()
@@ -128,10 +144,10 @@ impl Warnings {
                 response.headers_mut().append(WARNING, value);
             }
         }
-        if findings == Findings::Unchecked {
+        if let Some(limitation) = limitation {
             response
                 .headers_mut()
-                .append(WARNING, HeaderValue::from_static(UNCHECKED));
+                .append(WARNING, HeaderValue::from_static(limitation));
         }
     }
 }
@@ -177,13 +193,14 @@ pub(crate) async fn add_warnings(
 /// Lints a change that has not been applied yet. `writes` is `None` if the change is too large to be checked.
 pub(crate) async fn of_writes(api: &ApiContext, writes: Option<PendingWrites>) -> Findings {
     let Some(writes) = writes else {
-        return Findings::Found(Vec::new());
+        return Findings::Found(vec![PARTIAL.to_owned()]);
     };
     let context = api.clone();
     let linting = blocking::spawn(move || {
-        let Some(written) = read(&*context.whole_store, |view| Written::of_ops(view, writes.ops()))? else {
-            return Ok(Vec::new());
-        };
+        let written = read(&*context.whole_store, |view| Written::of_ops(view, writes.ops()))?;
+        if written.is_empty() {
+            return Ok(Findings::new(&written, &[]));
+        }
         let model = context.current_model()?.with(writes.records());
         Ok(read(&*context.whole_store, |view| {
             of_written(&context, &written, &model, &writes.over(view))
@@ -196,10 +213,10 @@ pub(crate) async fn of_writes(api: &ApiContext, writes: Option<PendingWrites>) -
 /// just because it cannot be linted.
 async fn findings(
     api: &ApiContext,
-    linting: impl Future<Output = Result<Vec<Warning>, CatalogError>>,
+    linting: impl Future<Output = Result<Findings, CatalogError>>,
 ) -> Findings {
     let error = match timeout(api.options.read_timeout, linting).await {
-        Ok(Ok(found)) => return Findings::Found(texts(&found)),
+        Ok(Ok(findings)) => return findings,
         Ok(Err(error)) => error.to_string(),
         Err(elapsed) => elapsed.to_string(),
     };
@@ -213,12 +230,13 @@ async fn of_revision(
     api: &ApiContext,
     revision: Revision,
     is_of_one_entity: bool,
-) -> Result<Vec<Warning>, CatalogError> {
+) -> Result<Findings, CatalogError> {
     let before = Revision::new(revision.get().saturating_sub(1));
     if is_of_one_entity && let Ok(page) = api.whole_store.events(before, 1) {
-        let Some(written) = Written::of_events(&page.events, revision)? else {
-            return Ok(Vec::new());
-        };
+        let written = Written::of_events(&page.events, revision)?;
+        if written.is_empty() {
+            return Ok(Findings::new(&written, &[]));
+        }
         if let Some(model) = api.served_model(revision).filter(|_| written.is_quick()) {
             return Ok(read(&*api.whole_store, |view| {
                 of_written(api, &written, &model, view)
@@ -227,9 +245,10 @@ async fn of_revision(
     }
     let api = api.clone();
     let found = blocking::spawn(move || {
-        let Some(written) = Written::of(&*api.whole_store, revision)? else {
-            return Ok(Vec::new());
-        };
+        let written = Written::of(&*api.whole_store, revision)?;
+        if written.is_empty() {
+            return Ok(Findings::new(&written, &[]));
+        }
         let model = api.model(revision)?;
         Ok(read(&*api.whole_store, |view| {
             of_written(&api, &written, &model, view)
@@ -240,8 +259,9 @@ async fn of_revision(
 
 /// Returns the lint warnings about a change that the caller's role may see. `model` and `view` must already include the
 /// change.
-fn of_written(api: &ApiContext, written: &Written, model: &Model, view: &dyn ReadView) -> Vec<Warning> {
-    visible(api, view, written.warnings(model, view, &api.catalog, now_ms()))
+fn of_written(api: &ApiContext, written: &Written, model: &Model, view: &dyn ReadView) -> Findings {
+    let found = written.warnings(model, view, &api.catalog, now_ms());
+    Findings::new(written, &visible(api, view, found))
 }
 
 /// The warnings about the whole configuration.

@@ -357,3 +357,40 @@ async fn a_backend_that_loses_its_service_is_refused_or_named() {
         (200, &stored.body["backends"])
     );
 }
+
+#[tokio::test]
+async fn a_mistake_in_a_change_of_any_size_is_named_or_the_check_is_called_incomplete() {
+    for (routes, consumers, is_complete) in [
+        (1, 0, true),
+        (100, 0, true),
+        (100, 300, true),
+        (101, 0, false),
+        (400, 0, false),
+        (1, 2_000, false),
+    ] {
+        let path = |n| {
+            if n == 0 {
+                "/api/*".to_owned()
+            } else {
+                format!("/r{n}/")
+            }
+        };
+        let route = |n| json!({"name": format!("r{n}"), "paths": [path(n)]});
+        let consumer = |n| json!({"username": format!("c{n}")});
+        let document = json!({
+            "_format_version": "3.0",
+            "routes": Vec::from_iter((0..routes).map(route)),
+            "consumers": Vec::from_iter((0..consumers).map(consumer)),
+        });
+        let admin = TestAdmin::new();
+        for target in ["/config?dry_run=1", "/config"] {
+            let response = admin.post(target, document.clone()).await;
+            let warnings = Vec::from_iter(response.headers.get_all(WARNING));
+            let has = |text| warnings.iter().any(|one| one.to_str().unwrap().contains(text));
+            let case = format!("{target} with {routes} routes and {consumers} consumers: {warnings:?}");
+            assert!(response.status < 300, "{case}: {}", response.body);
+            assert_eq!(has("too large to be checked"), !is_complete, "{case}");
+            assert!(has("[literal-path]") || !is_complete, "{case}");
+        }
+    }
+}
