@@ -64,6 +64,8 @@ fn revocations_and_blocks_overtake_a_large_commit_and_other_writes_wait() {
         let (admin, commit) = (member.admin(), upload(member) + "/commit");
         let has_file = |node: &Node| node.admin().get("/services/s0?consistency=local").status == 200;
         let status_of = |request: Request| admin.try_send(&request).unwrap().status;
+        // A command ends only after the large commit, which can take longer than the command's default timeout.
+        let run_patiently = |line: &str| run(member, &format!("{line} --timeout {}s", DEADLINE.as_secs()));
         thread::scope(|scope| {
             scope.spawn(|| admin.post(&commit, &json!({})).expecting(200));
             // A read that does not return shows that the node has begun to apply the change set.
@@ -82,8 +84,8 @@ fn revocations_and_blocks_overtake_a_large_commit_and_other_writes_wait() {
                     204
                 )
             });
-            scope.spawn(|| run(member, "key remove bob bob"));
-            scope.spawn(|| run(member, "block add 192.0.2.2"));
+            scope.spawn(|| run_patiently("key remove bob bob"));
+            scope.spawn(|| run_patiently("block add 192.0.2.2"));
             scope.spawn(|| {
                 admin
                     .patch("/consumers/cem/key-auth/cem", &json!({"key": "new"}))
