@@ -29,7 +29,7 @@ class Trial:
     def for_each(self, what, check, kinds=KINDS):
         with ThreadPoolExecutor(len(kinds)) as threads:
             results = dict(zip(kinds, threads.map(check, kinds)))
-        failed = [kind for kind, result in results.items() if result is None]
+        failed = [f"{kind}, whose last call reached {self.client.reached.get(kind)}" for kind in kinds if results[kind] is None]
         self.failures += bool(failed)
         print(f"{what}: FAILED for {failed}" if failed else f"{what}: at most {max(results.values()):.1f} s", flush=True)
 

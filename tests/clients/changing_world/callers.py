@@ -100,9 +100,14 @@ class Client:
         self.channel = grpc.insecure_channel("127.0.0.1:8002", [("grpc.enable_http_proxy", 0)])
         self.grpc = self.channel.unary_unary("/app.App/Call")
         self.session = socket.socket(type=socket.SOCK_DGRAM)
+        self.reached = {}
 
     def call(self, kind):
         """Returns the address that a call has reached within the deadline, or None."""
+        self.reached[kind] = address = self.send(kind)
+        return address
+
+    def send(self, kind):
         token, end = f"token{next(tokens)}x".encode(), time.monotonic() + DEADLINE
         connection = http.client.HTTPConnection("127.0.0.1", 9000 if kind == "tcp" else 8000, timeout=DEADLINE)
         try:

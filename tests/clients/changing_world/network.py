@@ -32,6 +32,7 @@ class Network:
             Path(file).touch()
             run("mount", "--bind", file, f"/etc/{file}")
         self.names, self.dnsmasq, self.failing_types, self.listed = names, None, [], NAME_SERVERS[:2]
+        self.are_names_gone = False
         self.list_servers()
         for server in NAME_SERVERS:
             in_background(self.relay, server)
@@ -40,8 +41,12 @@ class Network:
         Path("resolv.conf").write_text("search a.test b.test\n" + "".join(f"nameserver {ip}\n" for ip in self.listed))
 
     def publish(self, addresses, ttl=600):
-        """Gives all names these addresses. While they have any, another host has their names in the next search domain."""
-        records = [(address, "a") for address in addresses] + [(NAMESAKE, "b")] * bool(addresses)
+        """Gives all names these addresses. While they keep existing, another host has their names in the next search domain."""
+        # A lookup that has just been told that a name does not exist rightly takes the host in the next search domain.
+        # So that host must not appear at the moment at which the name comes back.
+        has_namesake = bool(addresses) and not self.are_names_gone
+        self.are_names_gone = not addresses
+        records = [(address, "a") for address in addresses] + [(NAMESAKE, "b")] * has_namesake
         Path("zone").write_text("".join(f"{ip} {name}.{domain}.test\n" for ip, domain in records for name in self.names))
         if self.dnsmasq:
             self.dnsmasq.kill()
