@@ -64,7 +64,7 @@ fn revocations_and_blocks_overtake_a_large_commit_and_other_writes_wait() {
         let (admin, commit) = (member.admin(), upload(member) + "/commit");
         let has_file = |node: &Node| node.admin().get("/services/s0?consistency=local").status == 200;
         let status_of = |request: Request| admin.try_send(&request).unwrap().status;
-        // A command ends only after the large commit, which can take longer than the command's default timeout.
+        // The CLI gets its response only after the large commit, which can take longer than its default timeout.
         let run_patiently = |line: &str| run(member, &format!("{line} --timeout {}s", DEADLINE.as_secs()));
         thread::scope(|scope| {
             scope.spawn(|| admin.post(&commit, &json!({})).expecting(200));

@@ -31,7 +31,7 @@ pub struct Written {
 }
 
 impl Written {
-    /// Stands for a change of which nothing is linted, because the change is too large.
+    /// The result for a change that is too large to be linted at all.
     const TOO_LARGE: Written = Written {
         entities: Vec::new(),
         gone: Vec::new(),
@@ -140,7 +140,7 @@ impl Written {
         self.entities.is_empty() && self.gone.is_empty()
     }
 
-    /// Returns whether some or all of the change was left out because of its size.
+    /// Returns whether the change is too large for all of its entities to be linted.
     pub fn is_partial(&self) -> bool {
         self.is_partial
     }
