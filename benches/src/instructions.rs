@@ -20,12 +20,16 @@ use std::{
     fs,
     net::SocketAddr,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 /// Enough to keep a worker busy, few enough that each is warm.
 const CONNECTIONS: usize = 16;
 /// Requests before counting.
 const WARM_REQUESTS: usize = 1_000;
+/// How long the load continues before counting. valgrind translates code at its first use, so the first calls of a plugin
+/// are slow. The worker then throttles the plugin for two seconds, which adds instructions to each request.
+const THROTTLING_ENDS: Duration = Duration::from_secs(4);
 const WARM_WRITES: usize = 50;
 const WRITES: usize = 1_000;
 
@@ -193,6 +197,7 @@ pub fn once_and_twice(
     requests: usize,
 ) -> Result<(Dump, Dump)> {
     load::run(proxy, kind, CONNECTIONS, Amount::Requests(WARM_REQUESTS))?;
+    load::run(proxy, kind, CONNECTIONS, Amount::Time(THROTTLING_ENDS))?;
     callgrind.zero(pid)?;
     load::run(proxy, kind, CONNECTIONS, Amount::Requests(requests))?;
     let one = callgrind.dump(pid)?;
