@@ -36,15 +36,15 @@ install_llvm_profdata() {
         die "missing: llvm-profdata $version. --plain does without"
 }
 
-# With --target, build scripts and macros are compiled once and without the flag. Both builds must have the same cargo
+# With --target, build scripts and macros are compiled once and without the flags. Both builds must have the same cargo
 # profile: it is hashed into the names of functions, by which the counts are found.
-build_with_flag() { # FLAG [ARGUMENTS OF RUSTC FOR THE LINK...]
+build_with_flags() { # TOML ARRAY OF FLAGS [ARGUMENTS OF RUSTC FOR THE LINK...]
     CARGO_TARGET_DIR=$guided cargo rustc --locked --profile dist -p troop --bin troop --target "$(about_rustc host)" \
-        --config "build.rustflags = ['$1']" -- "${@:2}"
+        --config "build.rustflags = $1" -- "${@:2}"
 }
 
 # The counters are in place before the link, which therefore need not optimise.
-build_counting() { build_with_flag "-Cprofile-generate=$guided/profiles" -Clto=thin -Copt-level=1; }
+build_counting() { build_with_flags "['-Cprofile-generate=$guided/profiles']" -Clto=thin -Copt-level=1; }
 
 # Prints the file with the counts. Its name changes with its content, so that cargo compiles again.
 train() { # RIG PROGRAM
@@ -63,7 +63,14 @@ train() { # RIG PROGRAM
 
 # With counts, "thin" knows which functions to inline across crates, and it links on all cores.
 # The functions of the crate `troop`, which starts a node, were counted at another level of optimisation and do not match.
-build_from_counts() { build_with_flag "-Cprofile-use=$1" -Clto=thin -Cllvm-args=-no-pgo-warn-mismatch; } # FILE
+#
+# An `await` inside a loop makes the loop irreducible, and LLVM's default estimate of block frequencies can overflow there.
+# Every error path of the function then counts as hot, and the inliner grows the function for as long as it finds calls.
+# The iterative inference corrects the estimate for functions with such loops.
+build_from_counts() { # FILE
+    build_with_flags "['-Cprofile-use=$1', '-Cllvm-args=-use-iterative-bfi-inference']" \
+        -Clto=thin -Cllvm-args=-no-pgo-warn-mismatch
+}
 
 build_guided() {
     local counts revision
