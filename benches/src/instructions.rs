@@ -29,7 +29,7 @@ const CONNECTIONS: usize = 16;
 const WARM_REQUESTS: usize = 1_000;
 /// How long the load continues before counting. valgrind translates code at its first use, so the first calls of a plugin
 /// are slow. The worker then throttles the plugin for two seconds, which adds instructions to each request.
-const THROTTLING_ENDS: Duration = Duration::from_secs(4);
+const WARM_TIME: Duration = Duration::from_secs(4);
 const WARM_WRITES: usize = 50;
 const WRITES: usize = 1_000;
 
@@ -197,7 +197,7 @@ pub fn once_and_twice(
     requests: usize,
 ) -> Result<(Dump, Dump)> {
     load::run(proxy, kind, CONNECTIONS, Amount::Requests(WARM_REQUESTS))?;
-    load::run(proxy, kind, CONNECTIONS, Amount::Time(THROTTLING_ENDS))?;
+    load::run(proxy, kind, CONNECTIONS, Amount::Time(WARM_TIME))?;
     callgrind.zero(pid)?;
     load::run(proxy, kind, CONNECTIONS, Amount::Requests(requests))?;
     let one = callgrind.dump(pid)?;
