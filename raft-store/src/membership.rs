@@ -115,7 +115,7 @@ impl RaftStore {
     pub fn is_changing_voters(&self) -> bool {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
-        let membership = metrics.membership_config.membership();
+        let membership = self.membership_in(&metrics);
         membership.get_joint_config().len() > 1
     }
 
@@ -180,7 +180,7 @@ impl RaftStore {
     pub fn members(&self) -> Vec<MemberInfo> {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
-        let membership = metrics.membership_config.membership();
+        let membership = self.membership_in(&metrics);
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
         let votes_in_all = |id| {
             membership
@@ -211,8 +211,7 @@ impl RaftStore {
             .collect()
     }
 
-    /// Returns the ids and listed addresses of the members as of the last applied entry. Unlike Raft's in-memory list,
-    /// this is also available in the first moments after a start.
+    /// Returns the ids and listed addresses of the members as of the last applied entry.
     pub fn stored_members(&self) -> Result<BTreeMap<u64, String>, DiskError> {
         let (membership, _) = state_machine::members_and_revision(&self.state().current())?;
         let members = membership.nodes().map(|(id, peer)| (*id, peer.address.clone()));

@@ -57,9 +57,6 @@ pub const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 /// at 256 kbit/s for a block that ends with the largest row (4 MiB). The connection of a dead sender is closed much
 /// sooner.
 pub const SNAPSHOT_PART_TIMEOUT: Duration = Duration::from_secs(180);
-/// How long a store waits for a new Raft instance to run, which takes milliseconds unless the disk hangs. The wait is
-/// short, because the proxy starts only after the store has opened, and must not depend on Raft.
-pub(crate) const START_WAIT: Duration = Duration::from_secs(2);
 /// How long a received snapshot waits for entries that this node is still applying. It allows for several write
 /// batches. After a timeout, the sender tries again.
 pub const INSTALL_WAIT: Duration = Duration::from_secs(2);

@@ -14,6 +14,7 @@ mod only_voter;
 mod read_index;
 mod reclaiming;
 mod restart;
+mod startup;
 mod turns;
 mod vote_demand;
 
@@ -29,7 +30,7 @@ use crate::{
     observations::Measurements,
     options::{self, Options},
     state_machine::{Progress, StateMachine},
-    types::{Types, Vote},
+    types::{Membership, Types, Vote},
 };
 use attempts::{Forwarded, LocalWrite};
 use batches::Batches;
@@ -37,6 +38,7 @@ use futures_util::future::BoxFuture;
 use openraft::{
     Config, Instant as _, RaftMetrics, SnapshotPolicy, async_runtime::WatchReceiver, error::Fatal,
 };
+use startup::StartupState;
 use std::{
     collections::HashMap,
     error::Error as _,
@@ -104,6 +106,7 @@ pub struct RaftStore {
     /// This lock is held while an edge restarts Raft. Afterwards it holds the new Raft instance, for the task that
     /// watched the old one.
     successor: Arc<Mutex<Option<Raft>>>,
+    startup: StartupState,
     options: Options,
     cluster: String,
     state: StateDb,
@@ -167,9 +170,9 @@ impl RaftStore {
         warn_if_heartbeat_is_rare(&options);
         let layout = Layout::open(&options.data_dir)?;
         let state = StateDb::open(&layout)?;
-        let log = LogStore::open_on(options.simulated_disk.clone(), &layout, state.clone())?;
+        let mut log = LogStore::open_on(options.simulated_disk.clone(), &layout, state.clone())?;
         let holds = Arc::new(LogHolds::new(options.log_keep_entries, options.log_hold_time));
-        let state_machine = StateMachine::open(state.clone())?
+        let mut state_machine = StateMachine::open(state.clone())?
             .holding(Arc::clone(&holds))
             .of_log(log.reader());
         log.check_continuity(state_machine.applied()?)?;
@@ -186,6 +189,9 @@ impl RaftStore {
         let config = Arc::new(config(&options, &cluster).validate()?);
         let log_reader = log.reader();
         let stop_reason = state_machine.failure();
+        let startup = StartupState::read(&mut log, &mut state_machine)
+            .await
+            .map_err(|e| OpenError::Start(e.to_string()))?;
         let raft = Raft::new(options.node_id, config, network.clone(), log, state_machine)
             .await
             .map_err(|e| OpenError::Start(e.to_string()))?;
@@ -196,6 +202,7 @@ impl RaftStore {
         let store = Arc::new_cyclic(|store| RaftStore {
             raft: RwLock::new(raft),
             successor,
+            startup,
             options,
             cluster,
             state,
@@ -231,7 +238,6 @@ impl RaftStore {
             store.send_heartbeats();
             store.replace_dead_leaders();
         }
-        wait_until_running(&store.raft()).await;
         Ok(store)
     }
 
@@ -281,7 +287,7 @@ impl RaftStore {
             role: if runs { role } else { "stopped" },
             // A stopped node does not learn of a new leader.
             leader: leader.filter(|_| runs),
-            term: metrics.current_term,
+            term: self.startup.term(&metrics),
             last_log_index: metrics.last_log_index.unwrap_or_default(),
             applied_index: self.progress.applied_index(),
             stopped,
@@ -400,6 +406,11 @@ impl RaftStore {
         self.raft.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
+    /// Returns the membership in `metrics`, or the one on disk if Raft has not reported any members yet.
+    pub(crate) fn membership_in<'a>(&'a self, metrics: &'a RaftMetrics<Types>) -> &'a Membership {
+        self.startup.membership(metrics)
+    }
+
     pub(crate) fn progress(&self) -> &Progress {
         &self.progress
     }
@@ -442,7 +453,7 @@ impl RaftStore {
     pub(crate) fn listed_address(&self, node_id: u64) -> Option<String> {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
-        let peer = metrics.membership_config.membership().get_node(&node_id)?;
+        let peer = self.membership_in(&metrics).get_node(&node_id)?;
         Some(peer.address.clone())
     }
 
@@ -450,12 +461,6 @@ impl RaftStore {
     pub fn set_member_address(&self, node_id: u64, address: &str) {
         self.network.announced(node_id, address);
     }
-}
-
-/// Waits until a new Raft instance handles requests. Before that, its metrics list no members, as if the node had no
-/// cluster. An error is ignored here, because the store's status reports a Raft instance that has stopped.
-async fn wait_until_running(raft: &Raft) {
-    let _ = tokio::time::timeout(options::START_WAIT, raft.with_raft_state(|_| ())).await;
 }
 
 /// Whether a majority has acknowledged a message that this leader sent within the last `span`.

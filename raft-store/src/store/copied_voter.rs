@@ -77,7 +77,6 @@ impl RaftStore {
         if self.leader_contact.committed().is_some() {
             return VoteRequirement::Unrestricted;
         }
-        // This call also waits for Raft's first metrics, which contain the members.
         let Ok(vote) = self.vote_now().await else {
             return VoteRequirement::Unknown(Vec::new());
         };

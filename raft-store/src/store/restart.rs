@@ -5,7 +5,7 @@
 //! edge starts with either the old or the new state, intact. After an error, the store is stopped, as after any disk
 //! error.
 
-use super::{Raft, RaftStore, config, wait_until_running};
+use super::{Raft, RaftStore, config};
 use crate::{disk::state::OpenState, state_machine::StateMachine};
 use futures_util::future::BoxFuture;
 use std::{
@@ -62,7 +62,8 @@ impl RaftStore {
             .of_log(log.reader());
         let config = Arc::new(config(&self.options, &self.cluster).validate()?);
         let raft = Raft::new(self.node_id(), config, self.network.clone(), log, state_machine).await?;
-        wait_until_running(&raft).await;
+        // The new instance's metrics list no members until it has handled a request. The old ones are served meanwhile.
+        raft.with_raft_state(|_| ()).await?;
         Ok(raft)
     }
 }

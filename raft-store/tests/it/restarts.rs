@@ -10,6 +10,7 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 use tokio::task::JoinSet;
+use troop_raft_store::RaftStore;
 use troop_raft_store::{OpenError, disk::DiskError};
 use troop_store::{Outcome, ProposeError};
 
@@ -28,14 +29,29 @@ async fn a_restarted_follower_catches_up() {
     cluster.end().await;
 }
 
-/// The runtime has one thread, so Raft runs only if opening the store waits for it.
+/// The runtime has one thread, and the test does not yield after the store has opened. So Raft has not run yet, as on a
+/// very busy machine.
 #[tokio::test]
-async fn a_store_knows_its_members_as_soon_as_it_is_open() {
+async fn a_store_knows_its_members_and_term_before_raft_runs() {
     let mut cluster = Cluster::of(3).await;
     cluster.wait_converged().await;
     let away = cluster.follower().await;
+    let known = |store: &RaftStore| {
+        let members = store.members().into_iter();
+        let members =
+            Vec::from_iter(members.map(|member| (member.id, member.voter, store.address_of(member.id))));
+        (members, store.status().term)
+    };
+    let (members, term) = known(cluster.store(away));
+    assert!(members.len() == 3 && term > 0, "{members:?} in term {term}");
     cluster.stop(away).await;
-    assert_eq!(cluster.open_without_port(away, false).await.members().len(), 3);
+    let store = cluster.open_without_port(away, false).await;
+    assert_eq!(store.status().last_log_index, 0, "Raft has run already");
+    let (members_now, term_now) = known(&store);
+    assert_eq!(members_now, members);
+    // An election may have happened before the node stopped.
+    assert!(term_now >= term, "term {term_now} after {term}");
+    drop(store);
     cluster.end().await;
 }
 

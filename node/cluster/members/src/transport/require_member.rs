@@ -63,7 +63,7 @@ pub(crate) fn is_of_earlier_epoch(refusal: &Status, local_term: u64) -> bool {
         .metadata()
         .get(TERM)
         .and_then(|term| term.to_str().ok()?.parse().ok());
-    // Raft reports term 0 in the first moments of a process.
+    // A node of an earlier release reports term 0 in the first moments of its process.
     term.is_some_and(|term| term > 0 && is_after_recovery(local_term, term))
 }
 
