@@ -4,6 +4,7 @@
 //! `guard` has one more client, which makes roll-outs.
 
 mod rollout_client;
+mod settling;
 
 use super::{
     client::{Client, Effect},
@@ -21,6 +22,7 @@ use crate::{
 use http::Method;
 use rand::Rng as _;
 use serde_json::{Value, json};
+use settling::{Deadline, SETTLE_TIMEOUT};
 use std::{
     collections::BTreeMap,
     future::Future,
@@ -39,10 +41,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Requests before a change, and between two polls after it.
 const REQUESTS: (usize, usize) = (60, 5);
 const PROXY_TIMEOUT: Duration = Duration::from_secs(1);
-/// Until all guards have ended in a healthy cluster.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// A roll-out whose requests have become rare waits this much longer for enough of them.
-const ROLLOUT_OVERTIME: Duration = Duration::from_secs(300);
 /// A restart of nodes loses their counts, so a harmful change may stay unjudged. But not this many, and all of them.
 const UNJUDGED_MAX: u64 = 10;
 
@@ -374,18 +372,16 @@ impl Shared {
     /// Guards end also without their clients.
     async fn wait_for_all_guards(&self) {
         let mut client = Client::new(&self.context, self.name, CLIENTS - 1, CLIENTS);
-        let (until, mut last) = (Instant::now() + SETTLE_TIMEOUT, Value::Null);
-        let overtime = |pending: &Value| match pending.as_array() {
-            Some(all) if all.iter().all(|guard| guard["rollout"].is_object()) => ROLLOUT_OVERTIME,
-            _ => Duration::ZERO,
-        };
-        while Instant::now() < until + overtime(&last) {
+        let (mut deadline, mut last) = (Deadline::new(Instant::now()), Value::Null);
+        while Instant::now() < deadline.at() {
             let request = AdminRequest::new(Method::GET, "/troop/guards?state=pending");
             if let End::Ok(reply) = self.send(&mut client, request, &[200]).await {
                 last = reply.json()["data"].take();
             }
-            if last.as_array().is_some_and(Vec::is_empty) {
-                return;
+            match last.as_array() {
+                Some(pending) if pending.is_empty() => return,
+                Some(pending) => deadline.observe(pending, Instant::now()),
+                None => {}
             }
             for guard in last.as_array().cloned().unwrap_or_default() {
                 self.abort_if_waiting(&mut client, &guard).await;
