@@ -62,7 +62,8 @@ impl RaftStore {
             .of_log(log.reader());
         let config = Arc::new(config(&self.options, &self.cluster).validate()?);
         let raft = Raft::new(self.node_id(), config, self.network.clone(), log, state_machine).await?;
-        // The new instance's metrics list no members until it has handled a request. The old ones are served meanwhile.
+        // Wait until the new instance runs, because its metrics list no members before that. During the wait, callers
+        // still read the metrics of the old instance.
         raft.with_raft_state(|_| ()).await?;
         Ok(raft)
     }

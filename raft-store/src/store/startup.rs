@@ -10,7 +10,7 @@ use crate::{
 use openraft::{RaftMetrics, StorageHelper};
 use std::{error::Error, sync::Arc};
 
-/// What the data directory held when the store was opened.
+/// The membership and the term that were on disk when the store was opened.
 pub(super) struct StartupState {
     membership: Arc<StoredMembership>,
     term: u64,
@@ -40,7 +40,7 @@ impl StartupState {
     pub(super) fn term(&self, metrics: &RaftMetrics<Types>) -> u64 {
         match has_members(metrics) {
             true => metrics.current_term,
-            // A node that is joining has a term before it has members.
+            // Raft may be running already: a joining node learns the leader's term before it receives a membership.
             false => metrics.current_term.max(self.term),
         }
     }

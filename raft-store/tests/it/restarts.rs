@@ -10,8 +10,7 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 use tokio::task::JoinSet;
-use troop_raft_store::RaftStore;
-use troop_raft_store::{OpenError, disk::DiskError};
+use troop_raft_store::{OpenError, RaftStore, disk::DiskError};
 use troop_store::{Outcome, ProposeError};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -49,7 +48,7 @@ async fn a_store_knows_its_members_and_term_before_raft_runs() {
     assert_eq!(store.status().last_log_index, 0, "Raft has run already");
     let (members_now, term_now) = known(&store);
     assert_eq!(members_now, members);
-    // An election may have happened before the node stopped.
+    // The term can be higher, if an election happened between the first reading and the stop of the node.
     assert!(term_now >= term, "term {term_now} after {term}");
     drop(store);
     cluster.end().await;
