@@ -12,10 +12,11 @@ const PHASE_OVERTIME: Duration = Duration::from_secs(300);
 
 pub(super) struct Deadline {
     start: Instant,
-    /// The phases seen so far, each as the revision of its roll-out, the number of stages and whether it is committed.
+    /// The phases seen so far. A phase is identified by the roll-out's revision, the number of stages that have started,
+    /// and whether the roll-out is committed.
     phases: BTreeSet<(Option<u64>, usize, bool)>,
-    /// When the latest new phase was first seen.
-    advanced: Instant,
+    /// The last time that a roll-out was seen to enter a new phase.
+    phase_start: Instant,
     has_only_rollouts: bool,
 }
 
@@ -24,12 +25,12 @@ impl Deadline {
         Deadline {
             start,
             phases: BTreeSet::new(),
-            advanced: start,
+            phase_start: start,
             has_only_rollouts: false,
         }
     }
 
-    /// Takes note of the guards that the Admin API lists as pending at `now`.
+    /// Updates the deadline from the guards that the Admin API lists as pending at `now`.
     pub(super) fn observe(&mut self, pending: &[Value], now: Instant) {
         self.has_only_rollouts = pending.iter().all(|guard| guard["rollout"].is_object());
         for guard in pending.iter().filter(|guard| guard["rollout"].is_object()) {
@@ -39,14 +40,14 @@ impl Deadline {
                 .phases
                 .insert((guard["revision"].as_u64(), stages, is_committed))
             {
-                self.advanced = now;
+                self.phase_start = now;
             }
         }
     }
 
     pub(super) fn at(&self) -> Instant {
         match self.has_only_rollouts {
-            true => self.advanced + SETTLE_TIMEOUT + PHASE_OVERTIME,
+            true => self.phase_start + SETTLE_TIMEOUT + PHASE_OVERTIME,
             false => self.start + SETTLE_TIMEOUT,
         }
     }
