@@ -28,7 +28,7 @@ impl Field {
         self
     }
 
-    fn may_hold_secret(&self) -> bool {
+    pub(crate) fn may_hold_secret(&self) -> bool {
         let is_masked = !matches!(self.masking, Masking::Derived | Masking::Never);
         let in_nested = match &self.kind {
             Kind::Record(shape) => shape.fields().any(|(_, field)| field.may_hold_secret()),

@@ -8,6 +8,7 @@ use crate::{
     level_rules::LevelRule,
     plugin_lint::{InstanceLint, LintRule},
     record::{Record, value_at, values_at},
+    traffic::{TrafficEffect, TrafficRule},
 };
 use serde_json::Value;
 use std::{collections::BTreeMap, sync::Arc};
@@ -172,6 +173,9 @@ pub struct Descriptor {
     pub essential: &'static str,
     /// The entity type of the credentials that consumers must have to pass this plugin.
     pub credentials: Option<&'static str>,
+    /// What the plugin does to requests with its default configuration, apart from its bounds. If this is `None`, the
+    /// impact of adding or removing an instance is unknown.
+    pub traffic: Option<TrafficEffect>,
     properties: &'static [Property],
     lint: Option<LintRule>,
 }
@@ -193,6 +197,7 @@ impl Descriptor {
             fields: &[],
             essential: "",
             credentials: None,
+            traffic: None,
             properties: &[],
             lint: None,
         }
@@ -222,6 +227,11 @@ impl Descriptor {
 
     pub const fn credentials(mut self, entity: &'static str) -> Self {
         self.credentials = Some(entity);
+        self
+    }
+
+    pub const fn on_traffic(mut self, effect: TrafficEffect) -> Self {
+        self.traffic = Some(effect);
         self
     }
 
@@ -281,7 +291,7 @@ impl Descriptor {
 }
 
 /// The descriptors of all bundled plugins, keyed by plugin name. Each comes with what the fields of its plugin declare
-/// about feature levels and access, which applies to stored instances also while the plugin is not enabled.
+/// about feature levels, access and traffic, which applies to stored instances also while the plugin is not enabled.
 #[derive(Clone, Debug, Default)]
 pub struct Descriptors(pub(crate) Arc<BTreeMap<&'static str, (Descriptor, FieldRules)>>);
 
@@ -289,6 +299,7 @@ pub struct Descriptors(pub(crate) Arc<BTreeMap<&'static str, (Descriptor, FieldR
 pub(crate) struct FieldRules {
     pub(crate) levels: Vec<LevelRule>,
     pub(crate) access: Vec<AccessRule>,
+    pub(crate) traffic: Vec<TrafficRule>,
 }
 
 impl FromIterator<(&'static str, Descriptor)> for Descriptors {
@@ -315,6 +326,11 @@ impl Descriptors {
     /// Returns one rule for each field in the `config` of a bundled plugin, and no rule for any other plugin.
     pub fn access_rules(&self, name: &str) -> &[AccessRule] {
         self.0.get(name).map_or(&[], |(_, rules)| &rules.access)
+    }
+
+    /// Like [`Descriptors::access_rules`], for what the fields declare about traffic.
+    pub fn traffic_rules(&self, name: &str) -> &[TrafficRule] {
+        self.0.get(name).map_or(&[], |(_, rules)| &rules.traffic)
     }
 
     /// Returns these descriptors together with `others`, which replace those of the same name.

@@ -16,6 +16,7 @@ use crate::{
     masking_rule::Masking,
     record::Record,
     rule::{Custom, Pattern, Rule},
+    traffic::TrafficEffect,
 };
 use serde_json::Value;
 
@@ -82,6 +83,7 @@ pub struct Field {
     pub(crate) secret: bool,
     pub(crate) masking: Masking,
     pub(crate) access: Option<Access>,
+    pub(crate) traffic: Option<TrafficEffect>,
     hazard: Option<Hazard>,
     pub(crate) requirements: Vec<Requirement>,
     pub(crate) referenceable: bool,
@@ -117,6 +119,7 @@ impl Field {
             secret: false,
             masking: Masking::Derived,
             access: None,
+            traffic: None,
             hazard: None,
             requirements: Vec::new(),
             referenceable: false,

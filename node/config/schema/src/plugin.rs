@@ -17,6 +17,8 @@ use crate::{
     level_rules::rules_of,
     record::Record,
     rule::{Custom, Rule},
+    traffic::TrafficEffect,
+    traffic_facts::traffic_rules,
     undeclared_fields::{guess_access, guess_masking},
     websocket::{self, handshake_protocol},
 };
@@ -56,6 +58,7 @@ impl Descriptors {
             let rules = FieldRules {
                 levels: rules_of(&schema.config, &["config"]),
                 access: access_rules(&schema.config),
+                traffic: traffic_rules(&schema.config, descriptor.effect.controls_access()),
             };
             Some((schema.name, (descriptor, rules)))
         };
@@ -107,6 +110,16 @@ impl PluginSchema {
             let (_, field) = found.expect("invariant: a schema declares facts only of its own fields");
             field.access = Some(Access::Neutral);
         }
+        self
+    }
+
+    /// Declares what a change of these fields of the configuration does to requests. `paths` are separated by white space,
+    /// and lead through records with dots.
+    ///
+    /// # Panics
+    /// Panics if the configuration lacks one of the fields.
+    pub fn on_traffic(mut self, effect: TrafficEffect, paths: &str) -> Self {
+        self.config.declare_traffic(effect, paths);
         self
     }
 

@@ -20,6 +20,7 @@ use crate::{
     level_requirement::Trigger,
     masking_rule::Masking,
     rule::Rule,
+    traffic::TrafficEffect,
     websocket,
 };
 use serde_json::Value;
@@ -102,7 +103,9 @@ pub fn utf8_name() -> Field {
 
 pub fn tags() -> Field {
     let tags = Field::set(Field::string().custom(words::tag));
-    tags.risks(&[]).describe("Tags for filtering lists of entities.")
+    tags.risks(&[])
+        .on_traffic(TrafficEffect::None)
+        .describe("Tags for filtering lists of entities.")
 }
 
 /// Returns a field for a host name or IP address without a port.

@@ -12,7 +12,9 @@ use serde::Deserialize;
 use std::sync::Arc;
 use troop_plugin_api::{AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Plugin, Setup};
 use troop_plugins_shared::stop::{Stop, finish};
-use troop_schema::{Category, Check, Descriptor, Effect, Field, PluginSchema, Property, Rule};
+use troop_schema::{
+    Bound, Category, Check, Descriptor, Effect, Field, PluginSchema, Property, Rule, TrafficEffect,
+};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Transforms)
     .summary("Adds messages to each prompt.")
@@ -80,6 +82,7 @@ impl Plugin for AiPromptDecorator {
             "config.prompts.append",
         ]))
         .described(DESCRIPTOR)
+        .on_traffic(TrafficEffect::Bounds(Bound::Unmeasured), "max_request_body_size")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -14,7 +14,9 @@ use troop_plugins_shared::{
     log_fields,
     stop::{Stop, finish},
 };
-use troop_schema::{Category, Descriptor, Effect, Field, Masking, PluginSchema, Property};
+use troop_schema::{
+    Bound, Category, Descriptor, Effect, Field, Masking, PluginSchema, Property, TrafficEffect,
+};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Transforms)
     .summary("Clients fill in prepared prompts.")
@@ -69,6 +71,7 @@ impl Plugin for AiPromptTemplate {
             ],
         )
         .described(DESCRIPTOR)
+        .on_traffic(TrafficEffect::Bounds(Bound::Unmeasured), "max_request_body_size")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

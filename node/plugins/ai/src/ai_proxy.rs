@@ -17,7 +17,8 @@ use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::read_part;
 use troop_schema::{
-    Category, Check, Descriptor, Effect, Field, InstanceLint, Match, PluginSchema, Privilege, values_at,
+    Bound, Category, Check, Descriptor, Effect, Field, InstanceLint, Match, PluginSchema, Privilege,
+    TrafficEffect, values_at,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Forwards)
@@ -79,6 +80,7 @@ impl Plugin for AiProxy {
             )
             .check(needs_provider("bedrock", "native llm_format 'bedrock' can only be used with the 'bedrock' model.provider"))
             .check(needs_provider("gemini", "native llm_format 'gemini' can only be used with the 'gemini' model.provider")).described(DESCRIPTOR)
+    .on_traffic(TrafficEffect::Bounds(Bound::Unmeasured), "max_request_body_size")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -19,7 +19,8 @@ use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::refuse_foreign;
 use troop_schema::{
-    Category, Descriptor, Effect, Field, FieldError, PluginSchema, Privilege, Property, Record, Shape,
+    Bound, Category, Descriptor, Effect, Field, FieldError, PluginSchema, Privilege, Property, Record, Shape,
+    TrafficEffect,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Forwards)
@@ -85,6 +86,10 @@ impl Plugin for AiProxyAdvanced {
         PluginSchema::with_config(self.name(), shape)
             .config_rule(validate_config)
             .described(DESCRIPTOR)
+            .on_traffic(
+                TrafficEffect::Bounds(Bound::Unmeasured),
+                "max_request_body_size balancer.connect_timeout balancer.write_timeout balancer.read_timeout",
+            )
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

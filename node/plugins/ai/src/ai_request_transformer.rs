@@ -13,7 +13,9 @@ use troop_plugins_shared::{
     stop::{Stop, finish},
     usage,
 };
-use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, Privilege, Property};
+use troop_schema::{
+    Bound, Category, Descriptor, Effect, Field, Meaning, PluginSchema, Privilege, Property, TrafficEffect,
+};
 use uuid::Uuid;
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Transforms)
@@ -45,6 +47,10 @@ impl Plugin for AiRequestTransformer {
         call_schema(NAME, vec![("prompt", prompt)])
             .without_consumer()
             .described(DESCRIPTOR)
+            .on_traffic(
+                TrafficEffect::Bounds(Bound::Unmeasured),
+                "max_request_body_size http_timeout",
+            )
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

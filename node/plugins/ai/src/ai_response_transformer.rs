@@ -11,7 +11,9 @@ use troop_plugin_api::{
     Setup, Shared, Source,
 };
 use troop_plugins_shared::{config::flag, response_headers::is_about_content, stop::Stop, usage};
-use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, Privilege, Property};
+use troop_schema::{
+    Bound, Category, Descriptor, Effect, Field, Meaning, PluginSchema, Privilege, Property, TrafficEffect,
+};
 use uuid::Uuid;
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Transforms)
@@ -52,7 +54,10 @@ impl Plugin for AiResponseTransformer {
                 ),
             ),
         ];
-        call_schema(NAME, extra_fields).described(DESCRIPTOR)
+        call_schema(NAME, extra_fields).described(DESCRIPTOR).on_traffic(
+            TrafficEffect::Bounds(Bound::Unmeasured),
+            "max_request_body_size http_timeout",
+        )
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -7,6 +7,7 @@ use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::flag;
 use troop_schema::{
     Access, Category, Check, Descriptor, Effect, Entries, Field, Meaning, PluginSchema, Property, Shape,
+    TrafficEffect,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
@@ -28,6 +29,7 @@ impl Plugin for Acl {
     fn schema(&self) -> PluginSchema {
         schema()
             .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::EditsRequests, "hide_groups_header")
             .neutral_to_access("hide_groups_header")
     }
 

@@ -6,7 +6,7 @@ use crate::credential_check::CredentialCheck as _;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{anonymous, hide_credentials, realm};
-use troop_schema::{Category, Descriptor, Effect, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, PluginSchema, TrafficEffect};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .summary("Clients send a user name and a password.")
@@ -24,7 +24,10 @@ impl Plugin for BasicAuth {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema().described(DESCRIPTOR)
+        schema()
+            .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::EditsRequests, "hide_credentials")
+            .on_traffic(TrafficEffect::None, "realm")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

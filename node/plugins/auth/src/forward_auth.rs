@@ -11,7 +11,8 @@ use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{flag, refuse_foreign};
 use troop_schema::{
-    Access, Category, Descriptor, Effect, Field, Masking, Meaning, PluginSchema, Property, typedef,
+    Access, Bound, Category, Descriptor, Effect, Field, Masking, Meaning, PluginSchema, Property,
+    TrafficEffect, typedef,
 };
 use url_template::UrlTemplate;
 
@@ -40,6 +41,7 @@ impl Plugin for ForwardAuth {
         fields.extend(authorizer_client::fields());
         PluginSchema::new(self.name(), fields)
             .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::Bounds(Bound::Unmeasured), "timeout")
             .neutral_to_access("response_cookies refusal signin_url signin_redirect_param")
     }
 

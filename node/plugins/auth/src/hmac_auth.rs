@@ -9,7 +9,9 @@ use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{anonymous, flag, hide_credentials, realm};
-use troop_schema::{Access, Category, Descriptor, Effect, Field, Masking, PluginSchema, Property};
+use troop_schema::{
+    Access, Category, Descriptor, Effect, Field, Masking, PluginSchema, Property, TrafficEffect,
+};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .summary("Clients sign their requests.")
@@ -28,7 +30,10 @@ impl Plugin for HmacAuth {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema().described(DESCRIPTOR)
+        schema()
+            .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::EditsRequests, "hide_credentials")
+            .on_traffic(TrafficEffect::None, "realm")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -10,7 +10,7 @@ use troop_plugins_shared::{
     config::{anonymous, hide_credentials, realm, refuse_foreign},
     secret_cache::SecretCache,
 };
-use troop_schema::{Category, Descriptor, Effect, Field, Message, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, Message, PluginSchema, TrafficEffect};
 use users::Users;
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
@@ -57,6 +57,8 @@ impl Plugin for HtpasswdAuth {
         PluginSchema::new(self.name(), fields)
             .without_consumer()
             .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::EditsRequests, "hide_credentials")
+            .on_traffic(TrafficEffect::None, "realm")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -10,7 +10,9 @@ use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{anonymous, flag, realm, run_on_preflight};
-use troop_schema::{Access, Category, Check, Descriptor, Effect, Field, Match, PluginSchema, Rule};
+use troop_schema::{
+    Access, Category, Check, Descriptor, Effect, Field, Match, PluginSchema, Rule, TrafficEffect,
+};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .summary("Clients send a signed token.")
@@ -29,7 +31,9 @@ impl Plugin for Jwt {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema().described(DESCRIPTOR)
+        schema()
+            .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::None, "realm")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{anonymous, flag, hide_credentials, realm};
 use troop_schema::{
-    Access, Category, Check, Code, Descriptor, Effect, Field, InstanceLint, Match, PluginSchema, Shape,
-    typedef,
+    Access, Bound, Category, Check, Code, Descriptor, Effect, Field, InstanceLint, Match, PluginSchema,
+    Shape, TrafficEffect, typedef,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
@@ -45,6 +45,9 @@ impl Plugin for LdapAuth {
     fn schema(&self) -> PluginSchema {
         schema()
             .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::EditsRequests, "hide_credentials")
+            .on_traffic(TrafficEffect::None, "realm")
+            .on_traffic(TrafficEffect::Bounds(Bound::Unmeasured), "timeout")
             .neutral_to_access("timeout keepalive")
     }
 

@@ -16,7 +16,8 @@ use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{anonymous, flag, hide_credentials, realm};
 use troop_schema::{
-    Access, Auto, Category, Check, Descriptor, Effect, Field, FieldError, Match, Meaning, PluginSchema, Shape,
+    Access, Auto, Category, Check, Descriptor, Effect, Field, FieldError, Match, Meaning, PluginSchema,
+    Shape, TrafficEffect,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
@@ -40,7 +41,10 @@ impl Plugin for OAuth2 {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema().described(DESCRIPTOR)
+        schema()
+            .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::EditsRequests, "hide_credentials")
+            .on_traffic(TrafficEffect::None, "realm")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

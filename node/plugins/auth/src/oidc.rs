@@ -19,7 +19,8 @@ use troop_jose::PUBLIC_KEY_ALGORITHMS;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{Milliseconds, is_header_name, secret};
 use troop_schema::{
-    Access, Category, Code, Descriptor, Effect, Field, InstanceLint, Masking, Meaning, PluginSchema, typedef,
+    Access, Bound, Category, Code, Descriptor, Effect, Field, InstanceLint, Masking, Meaning, PluginSchema,
+    TrafficEffect, typedef,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
@@ -66,6 +67,7 @@ impl Plugin for Oidc {
             .entity(cookie_keys::entity(COOKIE_KEYS))
             .entity(cluster_storage::entity(STORAGE))
             .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::Bounds(Bound::Unmeasured), "timeout")
             .neutral_to_access(
                 "timeout response_type realm unauth_action logout_path redirect_after_logout_uri \
              redirect_after_logout_with_id_token_hint revoke_tokens_on_logout recovery_page_path \

@@ -8,7 +8,9 @@ use super::{authorizer_client, authorizer_headers::names_field};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{flag, refuse_foreign};
-use troop_schema::{Access, Category, Descriptor, Effect, Field, PluginSchema, Property, typedef};
+use troop_schema::{
+    Access, Bound, Category, Descriptor, Effect, Field, PluginSchema, Property, TrafficEffect, typedef,
+};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
     .summary("A policy in Open Policy Agent decides who may pass.")
@@ -33,6 +35,7 @@ impl Plugin for Opa {
         PluginSchema::new(self.name(), fields)
             .without_consumer()
             .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::Bounds(Bound::Unmeasured), "timeout")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

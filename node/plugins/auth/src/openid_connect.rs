@@ -26,7 +26,9 @@ use serde_json::Value;
 use std::sync::{Arc, OnceLock, Weak};
 use troop_plugin_api::{AdminEndpoints, CertificateSource, Handler, Misconfigured, Plugin, Records, Setup};
 use troop_plugins_shared::{config::secret, redis_client::RedisClients};
-use troop_schema::{Category, Code, Descriptor, Effect, InstanceLint, PluginSchema, Shape, values_at};
+use troop_schema::{
+    Bound, Category, Code, Descriptor, Effect, InstanceLint, PluginSchema, Shape, TrafficEffect, values_at,
+};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .summary("People log in at an identity provider.")
@@ -134,6 +136,7 @@ impl Plugin for OpenIdConnect {
             .entity(cluster_storage::entity(STORAGE));
         stored_sessions::with_redis(schema)
             .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::Bounds(Bound::Unmeasured), "timeout")
             .neutral_to_access(NEUTRAL_TO_ACCESS)
     }
 

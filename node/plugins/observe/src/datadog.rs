@@ -9,9 +9,12 @@ use crate::{
 use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Plugin, Scripts};
-use troop_schema::{Category, Descriptor, Effect, Field, Masking, PluginSchema, Shape, typedef};
+use troop_schema::{
+    Category, Descriptor, Effect, Field, Masking, PluginSchema, Shape, TrafficEffect, typedef,
+};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
+    .on_traffic(TrafficEffect::None)
     .summary("Metrics for Datadog.")
     .essential("host port prefix");
 
@@ -152,4 +155,9 @@ fn schema() -> PluginSchema {
     PluginSchema::new("datadog", fields.collect())
         .protocols(typedef::PROTOCOLS)
         .described(DESCRIPTOR)
+        .on_traffic(
+            TrafficEffect::None,
+            "host port prefix service_name_tag status_tag consumer_tag metrics queue retry_count \
+                 queue_size flush_timeout",
+        )
 }

@@ -6,9 +6,12 @@ use crate::log_queue::{LogPlugin, QueueOptions, Read, fields_field};
 use std::sync::Arc;
 use troop_plugin_api::{Plugin, Scripts};
 use troop_plugins_shared::config::flag;
-use troop_schema::{Category, Descriptor, Effect, Field, Masking, PluginSchema, Privilege, typedef};
+use troop_schema::{
+    Category, Descriptor, Effect, Field, Masking, PluginSchema, Privilege, TrafficEffect, typedef,
+};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
+    .on_traffic(TrafficEffect::None)
     .summary("Each request is logged to a file.")
     .privilege(Privilege::WritesFiles);
 
@@ -42,4 +45,5 @@ fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
     )
     .protocols(typedef::PROTOCOLS)
     .described(DESCRIPTOR)
+    .on_traffic(TrafficEffect::None, "path reopen custom_fields_by_lua")
 }

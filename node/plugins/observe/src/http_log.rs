@@ -8,9 +8,10 @@ use std::sync::Arc;
 use troop_export::QueueOptions;
 use troop_plugin_api::{Misconfigured, Plugin, Scripts, Setup};
 use troop_plugins_shared::config::ssl_verify;
-use troop_schema::{Category, Descriptor, Effect, Field, FieldError, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, FieldError, PluginSchema, TrafficEffect, typedef};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
+    .on_traffic(TrafficEffect::None)
     .summary("Each request is logged to an HTTP server.")
     .essential("http_endpoint method headers");
 
@@ -87,6 +88,11 @@ fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
         .protocols(typedef::PROTOCOLS)
         .config_rule(has_one_authorization)
         .described(DESCRIPTOR)
+        .on_traffic(
+            TrafficEffect::None,
+            "http_endpoint method content_type timeout keepalive headers ssl_verify queue \
+                 custom_fields_by_lua retry_count queue_size flush_timeout",
+        )
 }
 
 fn has_one_authorization(config: &Value) -> Result<(), FieldError> {

@@ -8,10 +8,11 @@ use crate::{
 };
 use std::sync::Arc;
 use troop_plugin_api::{Plugin, Scripts};
-use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, TrafficEffect, typedef};
 
-const DESCRIPTOR: Descriptor =
-    Descriptor::new(Category::Telemetry, Effect::Observes).summary("Each request is logged to Loggly.");
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
+    .on_traffic(TrafficEffect::None)
+    .summary("Each request is logged to Loggly.");
 
 pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
     let queue: Read<_> = |_, _| Ok(QueueOptions::single());
@@ -57,4 +58,9 @@ fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
     PluginSchema::new("loggly", fields.collect())
         .protocols(typedef::PROTOCOLS)
         .described(DESCRIPTOR)
+        .on_traffic(
+            TrafficEffect::None,
+            "host port key tags timeout custom_fields_by_lua log_level successful_severity \
+                 client_errors_severity server_errors_severity",
+        )
 }

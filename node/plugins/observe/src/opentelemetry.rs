@@ -11,10 +11,11 @@ use crate::{
 use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Node, Plugin, Scripts, Setup};
-use troop_schema::{Category, Check, Descriptor, Effect, Field, PluginSchema, Shape, typedef};
+use troop_schema::{Category, Check, Descriptor, Effect, Field, PluginSchema, Shape, TrafficEffect, typedef};
 use troop_telemetry::Exposition;
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
+    .on_traffic(TrafficEffect::EditsRequests)
     .summary("Traces and logs for a collector.")
     .essential("traces_endpoint logs_endpoint sampling_rate headers");
 
@@ -46,7 +47,15 @@ impl Plugin for OpenTelemetry {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema().described(DESCRIPTOR)
+        schema()
+            .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::EditsRequests, "header_type propagation")
+            .on_traffic(TrafficEffect::AddsToResponses, "http_response_header_for_traceid")
+            .on_traffic(
+                TrafficEffect::None,
+                "traces_endpoint logs_endpoint headers resource_attributes queue batch_span_count \
+                 batch_flush_delay connect_timeout send_timeout read_timeout sampling_rate",
+            )
     }
 
     fn report(&self, _node: &Node, out: &mut Exposition) {

@@ -10,10 +10,11 @@ use metric_store::MetricStore;
 use model_metrics::ModelMetrics;
 use std::sync::{Arc, OnceLock};
 use troop_plugin_api::{Handler, Misconfigured, Node, Plugin, Setup};
-use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, TrafficEffect, typedef};
 use troop_telemetry::Exposition;
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
+    .on_traffic(TrafficEffect::None)
     .summary("Metrics of routes, services and consumers.");
 
 /// The plugin with the metrics of all its instances.
@@ -41,7 +42,11 @@ impl Plugin for Prometheus {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema().described(DESCRIPTOR)
+        schema().described(DESCRIPTOR).on_traffic(
+            TrafficEffect::None,
+            "per_consumer status_code_metrics ai_metrics latency_metrics bandwidth_metrics \
+                 upstream_health_metrics",
+        )
     }
 
     fn report(&self, _node: &Node, out: &mut Exposition) {

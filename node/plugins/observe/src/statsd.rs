@@ -10,9 +10,10 @@ use crate::{
 use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Plugin, Scripts};
-use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, Shape, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, Shape, TrafficEffect, typedef};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
+    .on_traffic(TrafficEffect::None)
     .summary("Metrics for StatsD.")
     .essential("host port prefix");
 
@@ -208,4 +209,10 @@ fn schema() -> PluginSchema {
     PluginSchema::new("statsd", fields.collect())
         .protocols(typedef::PROTOCOLS)
         .described(DESCRIPTOR)
+        .on_traffic(
+            TrafficEffect::None,
+            "host port prefix metrics allow_status_codes udp_packet_size use_tcp hostname_in_prefix \
+                 consumer_identifier_default service_identifier_default workspace_identifier_default \
+                 tag_style queue retry_count queue_size flush_timeout",
+        )
 }

@@ -8,10 +8,11 @@ use crate::{
 };
 use std::sync::Arc;
 use troop_plugin_api::{Plugin, Scripts};
-use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, TrafficEffect, typedef};
 
-const DESCRIPTOR: Descriptor =
-    Descriptor::new(Category::Telemetry, Effect::Observes).summary("Each request is logged to syslog.");
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
+    .on_traffic(TrafficEffect::None)
+    .summary("Each request is logged to syslog.");
 
 pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
     let queue: Read<_> = |_, _| Ok(QueueOptions::bundled(sink::MESSAGES_MAX));
@@ -32,4 +33,9 @@ fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
     PluginSchema::new("syslog", fields.collect())
         .protocols(typedef::PROTOCOLS)
         .described(DESCRIPTOR)
+        .on_traffic(
+            TrafficEffect::None,
+            "log_level successful_severity client_errors_severity server_errors_severity \
+                 custom_fields_by_lua facility",
+        )
 }

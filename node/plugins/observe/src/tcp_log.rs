@@ -6,10 +6,11 @@ use crate::log_queue::{LogPlugin, QueueOptions, Read, fields_field};
 use std::sync::Arc;
 use troop_plugin_api::{Plugin, Scripts};
 use troop_plugins_shared::config::{flag, ssl_verify};
-use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, TrafficEffect, typedef};
 
-const DESCRIPTOR: Descriptor =
-    Descriptor::new(Category::Telemetry, Effect::Observes).summary("Each request is logged over TCP.");
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
+    .on_traffic(TrafficEffect::None)
+    .summary("Each request is logged over TCP.");
 
 pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
     let queue: Read<_> = |_, _| Ok(QueueOptions::single());
@@ -55,4 +56,8 @@ fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
     )
     .protocols(typedef::PROTOCOLS)
     .described(DESCRIPTOR)
+    .on_traffic(
+        TrafficEffect::None,
+        "host port timeout keepalive tls tls_sni ssl_verify custom_fields_by_lua",
+    )
 }

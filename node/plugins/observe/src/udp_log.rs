@@ -5,10 +5,11 @@ mod sink;
 use crate::log_queue::{LogPlugin, QueueOptions, Read, fields_field};
 use std::sync::Arc;
 use troop_plugin_api::{Plugin, Scripts};
-use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, TrafficEffect, typedef};
 
-const DESCRIPTOR: Descriptor =
-    Descriptor::new(Category::Telemetry, Effect::Observes).summary("Each request is logged over UDP.");
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
+    .on_traffic(TrafficEffect::None)
+    .summary("Each request is logged over UDP.");
 
 pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {
     let queue: Read<_> = |_, _| Ok(QueueOptions::single());
@@ -41,4 +42,5 @@ fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
     )
     .protocols(typedef::PROTOCOLS)
     .described(DESCRIPTOR)
+    .on_traffic(TrafficEffect::None, "host port timeout custom_fields_by_lua")
 }

@@ -11,10 +11,13 @@ use crate::{
 use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Node, Plugin, Setup};
-use troop_schema::{Category, Descriptor, Effect, Field, FieldError, Masking, PluginSchema, typedef};
+use troop_schema::{
+    Category, Descriptor, Effect, Field, FieldError, Masking, PluginSchema, TrafficEffect, typedef,
+};
 use troop_telemetry::Exposition;
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
+    .on_traffic(TrafficEffect::EditsRequests)
     .summary("Traces for Zipkin.")
     .essential("http_endpoint sample_ratio local_service_name");
 
@@ -37,7 +40,19 @@ impl Plugin for Zipkin {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema().described(DESCRIPTOR)
+        schema()
+            .described(DESCRIPTOR)
+            .on_traffic(
+                TrafficEffect::EditsRequests,
+                "header_type default_header_type propagation",
+            )
+            .on_traffic(TrafficEffect::AddsToResponses, "http_response_header_for_traceid")
+            .on_traffic(
+                TrafficEffect::None,
+                "local_service_name http_endpoint sample_ratio default_service_name include_credential \
+                 traceid_byte_count tags_header static_tags http_span_name connect_timeout send_timeout \
+                 read_timeout phase_duration_flavor queue",
+            )
     }
 
     fn report(&self, _node: &Node, out: &mut Exposition) {

@@ -9,10 +9,11 @@ use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::{config::flag, pattern};
 use troop_schema::{
     Access, Category, Code, Descriptor, Effect, Entries, Field, FieldError, InstanceLint, Masking, Meaning,
-    PluginSchema, Record, values_at,
+    PluginSchema, Record, TrafficEffect, values_at,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Transforms)
+    .on_traffic(TrafficEffect::AffectsCrossOrigin)
     .summary("CORS: pages of other origins may send requests.")
     .fields(&[("origins", Meaning::Pattern), ("origins", Meaning::Origins)])
     .lint(lint);
@@ -29,7 +30,15 @@ impl Plugin for Cors {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema().described(DESCRIPTOR).neutral_to_access("max_age")
+        schema()
+            .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::Admits, "origins")
+            .on_traffic(TrafficEffect::None, "max_age")
+            .on_traffic(
+                TrafficEffect::AffectsCrossOrigin,
+                "headers exposed_headers methods credentials private_network preflight_continue",
+            )
+            .neutral_to_access("max_age")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

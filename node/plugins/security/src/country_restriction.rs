@@ -7,7 +7,8 @@ use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_schema::{
-    Access, Category, Descriptor, Effect, Entries, Field, FieldError, Meaning, PluginSchema, typedef,
+    Access, Category, Descriptor, Effect, Entries, Field, FieldError, Meaning, PluginSchema, TrafficEffect,
+    typedef,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
@@ -73,6 +74,7 @@ impl Plugin for CountryRestriction {
             .protocols(typedef::PROTOCOLS)
             .usual_protocols(["http", "https", "tcp", "tls", "grpc", "grpcs"])
             .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::None, "status message")
             .neutral_to_access("header_name status message")
     }
 

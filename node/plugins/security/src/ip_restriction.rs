@@ -6,7 +6,8 @@ use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_schema::{
-    Access, Category, Check, Descriptor, Effect, Entries, Field, FieldError, PluginSchema, typedef,
+    Access, Category, Check, Descriptor, Effect, Entries, Field, FieldError, PluginSchema, TrafficEffect,
+    typedef,
 };
 
 const DESCRIPTOR: Descriptor =
@@ -24,7 +25,10 @@ impl Plugin for IpRestriction {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema().described(DESCRIPTOR).neutral_to_access("status message")
+        schema()
+            .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::None, "status message")
+            .neutral_to_access("status message")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

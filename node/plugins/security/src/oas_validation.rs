@@ -12,7 +12,7 @@ use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{flag, refuse_foreign, wrong};
 use troop_schema::{
     Access, Category, Descriptor, Effect, Field, FieldError, FieldErrors, Masking, PluginSchema, Property,
-    Shape,
+    Shape, TrafficEffect,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
@@ -40,6 +40,7 @@ impl Plugin for OasValidation {
         PluginSchema::with_config(self.name(), config)
             .config_rule(check_document)
             .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::None, "verbose_response")
             .neutral_to_access("verbose_response")
     }
 

@@ -15,7 +15,7 @@ use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::{flag, refuse_foreign};
 use troop_schema::{
     Access, Category, Check, Descriptor, Effect, Field, FieldError, FieldErrors, Masking, PluginSchema,
-    Property,
+    Property, TrafficEffect,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
@@ -42,6 +42,7 @@ impl Plugin for RequestValidator {
             ]))
             .config_rule(check_schemas)
             .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::None, "verbose_response")
             .neutral_to_access("verbose_response")
     }
 

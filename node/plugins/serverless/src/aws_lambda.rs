@@ -8,7 +8,9 @@ use super::keepalive;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::ssl_verify;
-use troop_schema::{Category, Check, Descriptor, Effect, Field, PluginSchema, Privilege, typedef};
+use troop_schema::{
+    Bound, Category, Check, Descriptor, Effect, Field, PluginSchema, Privilege, TrafficEffect, typedef,
+};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Forwards)
     .summary("Requests call a function of AWS.")
@@ -27,7 +29,9 @@ impl Plugin for AwsLambda {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema().described(DESCRIPTOR)
+        schema()
+            .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::Bounds(Bound::Unmeasured), "timeout")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

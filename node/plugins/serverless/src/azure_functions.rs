@@ -5,7 +5,7 @@ mod handler;
 use super::keepalive;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, typedef};
+use troop_schema::{Bound, Category, Descriptor, Effect, Field, PluginSchema, TrafficEffect, typedef};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Forwards)
     .summary("Requests call a function of Azure.")
@@ -85,6 +85,7 @@ impl Plugin for AzureFunctions {
         )
         .protocols(typedef::PROTOCOLS)
         .described(DESCRIPTOR)
+        .on_traffic(TrafficEffect::Bounds(Bound::Unmeasured), "timeout")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -28,7 +28,7 @@ use siphasher::sip::SipHasher13;
 use std::{borrow::Borrow, fmt, hash::Hasher, io::Write as _, ops::Deref, sync::Arc};
 use troop_ledger::quotas::{QuotaCount, Rule};
 use troop_plugin_api::{Edits, Exchange, Misconfigured, Scope, Setup};
-use troop_schema::{Field, Hazard, typedef};
+use troop_schema::{Bound, Field, Hazard, TrafficEffect, typedef};
 use troop_stdx::Network;
 use uuid::Uuid;
 
@@ -353,14 +353,13 @@ pub fn hide_client_headers(description: &'static str) -> Field {
 pub fn fields() -> Vec<(&'static str, Field)> {
     let field = |period: Period| {
         let limit = Field::number().gt(0).describe(period.about_limit());
+        let window_s = period.longest_s();
+        let limit = limit.on_traffic(TrafficEffect::Bounds(Bound::Rate { window_s }));
         // A limit for a second is reached without delay, and no roll-out waits for that of a month or a year.
-        let window_s = match period {
-            Period::Minute => 60,
-            Period::Hour => 3_600,
-            Period::Day => 86_400,
-            Period::Second | Period::Month | Period::Year => return limit,
-        };
-        limit.hazard(Hazard::RateLimit { window_s })
+        match period {
+            Period::Minute | Period::Hour | Period::Day => limit.hazard(Hazard::RateLimit { window_s }),
+            Period::Second | Period::Month | Period::Year => limit,
+        }
     };
     Period::ALL
         .into_iter()

@@ -11,8 +11,8 @@ use troop_plugins_shared::{
     redis_fields,
 };
 use troop_schema::{
-    Category, Check, Descriptor, Effect, Field, FieldError, InstanceLint, Match, PluginSchema, Property,
-    typedef,
+    Bound, Category, Check, Descriptor, Effect, Field, FieldError, InstanceLint, Match, PluginSchema,
+    Property, TrafficEffect, typedef,
 };
 use troop_telemetry::{Exposition, Kind};
 use uuid::Uuid;
@@ -25,6 +25,7 @@ const ABOUT_HIDE_CLIENT_HEADERS: &str = "\
     `Retry-After`, unless this field is true.";
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Limits)
+    .on_traffic(TrafficEffect::AddsToResponses)
     .summary("Limits requests per second, minute or hour.")
     .properties(&[Property::KeepsStateByCaller])
     .essential("second minute hour day limit_by policy")
@@ -56,7 +57,14 @@ impl Plugin for RateLimiting {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema().described(DESCRIPTOR)
+        schema()
+            .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::Bounds(Bound::CountedBy), "limit_by")
+            .on_traffic(TrafficEffect::Bounds(Bound::CountedHeader), "header_name")
+            .on_traffic(TrafficEffect::Bounds(Bound::CountedPrefix), "ipv6_prefix")
+            .on_traffic(TrafficEffect::Bounds(Bound::CountedIn), "policy")
+            .on_traffic(TrafficEffect::HidesInResponses, "hide_client_headers")
+            .on_traffic(TrafficEffect::None, "error_code error_message")
     }
 
     /// Kong: the memory of the counters is reported as that of a shared dictionary. troop's tables likewise have a

@@ -11,7 +11,10 @@ use troop_plugins_shared::{
     limits::{admission::CounterSets, cluster_counters::ClusterCounters, window_fields},
     redis_client::RedisClients,
 };
-use troop_schema::{Category, Descriptor, Effect, Field, FieldError, Meaning, PluginSchema, Property, Shape};
+use troop_schema::{
+    Bound, Category, Descriptor, Effect, Field, FieldError, Meaning, PluginSchema, Property, Shape,
+    TrafficEffect,
+};
 use troop_telemetry::Exposition;
 use uuid::Uuid;
 
@@ -24,6 +27,7 @@ const ABOUT_HIDE_CLIENT_HEADERS: &str = "\
     a request would be admitted. A refused request always gets `Retry-After`.";
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Limits)
+    .on_traffic(TrafficEffect::AddsToResponses)
     .summary("Limits requests in sliding windows.")
     .level(4)
     .properties(&[Property::KeepsStateByCaller])
@@ -71,6 +75,21 @@ impl Plugin for RateLimitingAdvanced {
         window_fields::schema(handler::PLUGIN, shape, ABOUT_HIDE_CLIENT_HEADERS)
             .config_rule(fits_together)
             .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::Bounds(Bound::Rates), "limit")
+            .on_traffic(TrafficEffect::Bounds(Bound::Windows), "window_size")
+            .on_traffic(
+                TrafficEffect::Bounds(Bound::CountedBy),
+                "identifier compound_identifier",
+            )
+            .on_traffic(TrafficEffect::Bounds(Bound::CountedHeader), "header_name")
+            .on_traffic(TrafficEffect::Bounds(Bound::CountedPrefix), "ipv6_prefix")
+            .on_traffic(TrafficEffect::Bounds(Bound::CountedIn), "strategy")
+            .on_traffic(TrafficEffect::Bounds(Bound::CountedWith), "namespace")
+            .on_traffic(TrafficEffect::HidesInResponses, "hide_client_headers")
+            .on_traffic(
+                TrafficEffect::None,
+                "error_code error_message retry_after_jitter_max enforce_consumer_groups consumer_groups",
+            )
     }
 
     fn report(&self, _node: &Node, out: &mut Exposition) {

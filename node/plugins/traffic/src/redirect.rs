@@ -4,7 +4,7 @@ mod handler;
 
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, typedef};
+use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, TrafficEffect, typedef};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Terminates)
     .summary("Clients are sent to another address.")
@@ -22,7 +22,9 @@ impl Plugin for Redirect {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema().described(DESCRIPTOR)
+        schema()
+            .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::Answers, "status_code location keep_incoming_path")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -5,11 +5,17 @@ mod handler;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::flag;
-use troop_schema::{Access, Category, Descriptor, Effect, Field, PluginSchema, Property};
+use troop_schema::{
+    Access, Bound, Category, Descriptor, Effect, Field, PluginSchema, Property, TrafficEffect,
+};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Limits)
+    .on_traffic(TrafficEffect::None)
     .summary("Large requests are refused.")
     .properties(&[Property::LimitsEnvelopes]);
+
+/// The values of `size_unit`, each with its number of bytes.
+const UNITS: &[(&str, u64)] = &[("megabytes", 1024 * 1024), ("kilobytes", 1024), ("bytes", 1)];
 
 pub struct RequestSizeLimiting;
 
@@ -23,7 +29,10 @@ impl Plugin for RequestSizeLimiting {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema().described(DESCRIPTOR)
+        schema()
+            .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::Bounds(Bound::Size), "allowed_payload_size")
+            .on_traffic(TrafficEffect::Bounds(Bound::SizeUnit(UNITS)), "size_unit")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
@@ -48,7 +57,7 @@ fn schema() -> PluginSchema {
                 Field::string()
                     .required()
                     .default("megabytes")
-                    .one_of(["megabytes", "kilobytes", "bytes"])
+                    .one_of(UNITS.iter().map(|(unit, _)| *unit))
                     .access(Access::Selects)
                     .describe("Unit of `allowed_payload_size`; a kilobyte has 1024 bytes."),
             ),

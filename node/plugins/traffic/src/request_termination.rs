@@ -5,7 +5,9 @@ mod handler;
 use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Category, Descriptor, Effect, Field, FieldError, Meaning, PluginSchema, typedef};
+use troop_schema::{
+    Category, Descriptor, Effect, Field, FieldError, Meaning, PluginSchema, TrafficEffect, typedef,
+};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Terminates)
     .summary("The gateway responds by itself.")
@@ -23,7 +25,10 @@ impl Plugin for RequestTermination {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema().described(DESCRIPTOR)
+        schema().described(DESCRIPTOR).on_traffic(
+            TrafficEffect::Answers,
+            "status_code message content_type body echo trigger except_addresses",
+        )
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

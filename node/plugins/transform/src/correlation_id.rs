@@ -4,10 +4,11 @@ mod handler;
 
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, TrafficEffect};
 
-const DESCRIPTOR: Descriptor =
-    Descriptor::new(Category::Changes, Effect::Transforms).summary("Each request gets an id for logs.");
+const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transforms)
+    .on_traffic(TrafficEffect::EditsRequests)
+    .summary("Each request gets an id for logs.");
 
 pub struct CorrelationId;
 
@@ -21,7 +22,10 @@ impl Plugin for CorrelationId {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema().described(DESCRIPTOR)
+        schema()
+            .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::EditsRequests, "header_name generator")
+            .on_traffic(TrafficEffect::AddsToResponses, "echo_downstream")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

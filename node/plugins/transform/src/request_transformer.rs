@@ -15,10 +15,11 @@ use troop_plugin_api::{Handler, Misconfigured, Plugin, Scripts, Setup};
 use troop_plugins_shared::config::is_header_name;
 use troop_schema::{
     Category, Code, Descriptor, Effect, Field, FieldError, InstanceLint, Masking, Meaning, Message,
-    PluginSchema, typedef, values_at,
+    PluginSchema, TrafficEffect, typedef, values_at,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transforms)
+    .on_traffic(TrafficEffect::None)
     .summary("Add, remove or rename headers, arguments and fields.")
     .fields(&[("", Meaning::Template), ("replace.uri", Meaning::Path)])
     .lint(lint);
@@ -47,7 +48,14 @@ impl Plugin for RequestTransformer {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema(&self.scripts).described(DESCRIPTOR)
+        schema(&self.scripts)
+            .described(DESCRIPTOR)
+            .on_traffic(
+                TrafficEffect::EditsRequests,
+                "remove.headers remove.querystring rename.headers rename.querystring replace.headers \
+                 replace.querystring add.headers add.querystring append.headers append.querystring",
+            )
+            .on_traffic(TrafficEffect::Routes, "replace.uri")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

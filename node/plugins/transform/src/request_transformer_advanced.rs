@@ -9,9 +9,10 @@ use super::{
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Scripts, Setup};
 use troop_plugins_shared::config::refuse_foreign;
-use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, TrafficEffect};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transforms)
+    .on_traffic(TrafficEffect::None)
     .summary("Also changes nested JSON, and keeps only allowed fields.")
     .level(4)
     .fields(&[("", Meaning::Template), ("replace.uri", Meaning::Path)]);
@@ -55,6 +56,12 @@ impl Plugin for RequestTransformerAdvanced {
                 Ok(json_types::check_numbers(config, "body")?)
             })
             .described(DESCRIPTOR)
+            .on_traffic(
+                TrafficEffect::EditsRequests,
+                "remove.headers remove.querystring rename.headers rename.querystring replace.headers \
+                 replace.querystring add.headers add.querystring append.headers append.querystring",
+            )
+            .on_traffic(TrafficEffect::Routes, "replace.uri")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

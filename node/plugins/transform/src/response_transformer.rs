@@ -10,9 +10,10 @@ use crate::{
 };
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Category, Descriptor, Effect, Field, Masking, PluginSchema, Property};
+use troop_schema::{Category, Descriptor, Effect, Field, Masking, PluginSchema, Property, TrafficEffect};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transforms)
+    .on_traffic(TrafficEffect::None)
     .properties(&[Property::SkipsEnvelopes, Property::ChangesOnlyResponses])
     .summary("Add, remove or rename headers and fields.");
 
@@ -28,7 +29,9 @@ impl Plugin for ResponseTransformer {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema().described(DESCRIPTOR)
+        schema()
+            .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::AddsToResponses, "add.headers append.headers")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

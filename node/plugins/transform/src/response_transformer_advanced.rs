@@ -9,9 +9,10 @@ use super::{
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Scripts, Setup};
 use troop_plugins_shared::config::refuse_foreign;
-use troop_schema::{Category, Descriptor, Effect, Field, Masking, Meaning, PluginSchema};
+use troop_schema::{Category, Descriptor, Effect, Field, Masking, Meaning, PluginSchema, TrafficEffect};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transforms)
+    .on_traffic(TrafficEffect::None)
     .properties(&[troop_schema::Property::SkipsEnvelopes])
     .summary("Also changes nested JSON, by status, or with Lua.")
     .level(4)
@@ -100,6 +101,7 @@ impl Plugin for ResponseTransformerAdvanced {
                 Ok(json_types::check_numbers(config, "json")?)
             })
             .described(DESCRIPTOR)
+            .on_traffic(TrafficEffect::AddsToResponses, "add.headers append.headers")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {

@@ -1,6 +1,6 @@
 //! Consumer groups: sets of consumers that plugin instances can be scoped to.
 
-use crate::{entity::Entity, field::Field, hazard::Admission, typedef};
+use crate::{entity::Entity, field::Field, hazard::Admission, traffic::TrafficEffect, typedef};
 
 pub(crate) fn table() -> Entity {
     Entity::table(
@@ -20,6 +20,7 @@ pub(crate) fn table() -> Entity {
         ],
     )
     .admits(Admission::Caller)
+    .on_traffic(TrafficEffect::Name, "name")
     .found_by("name")
     // Memberships declare no level, because they cannot exist without a group.
     .since(4, None)

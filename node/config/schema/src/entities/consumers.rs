@@ -5,6 +5,7 @@ use crate::{
     entity::Entity,
     field::Field,
     hazard::{Admission, Risk},
+    traffic::TrafficEffect,
     typedef,
 };
 
@@ -34,6 +35,7 @@ pub(crate) fn table() -> Entity {
     .risks_when_created(&[])
     // The service gets the consumer's names in headers.
     .risks_when_updated(&[Risk::Credentials, Risk::Request])
+    .on_traffic(TrafficEffect::Name, "username custom_id")
     .found_by("username")
     .check(Check::AtLeastOneOf(vec!["custom_id", "username"]))
 }

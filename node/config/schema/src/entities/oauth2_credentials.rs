@@ -11,6 +11,7 @@ use crate::{
     message::Message,
     password,
     record::Record,
+    traffic::TrafficEffect,
     transform::{Hash, Transform},
     typedef,
     write_context::WriteContext,
@@ -69,6 +70,7 @@ pub(crate) fn table() -> Entity {
             ),
         ],
     )
+    .on_traffic(TrafficEffect::None, "name")
     .of_credentials()
     .at("oauth2")
     .found_by("client_id")

@@ -10,6 +10,7 @@ use crate::{
     entity::Entity,
     field::{Field, OnDelete},
     plugin::{ABOUT_PROTOCOLS, HTTP_PROTOCOLS, PluginSchema},
+    traffic::TrafficEffect,
     typedef,
 };
 use serde_json::{Value, json};
@@ -76,6 +77,11 @@ pub(crate) fn table(plugins: &BTreeMap<&'static str, PluginSchema>) -> Entity {
             ("tags", typedef::tags()),
             ("ordering", ordering()),
         ],
+    )
+    .on_traffic(TrafficEffect::None, "instance_name")
+    .on_traffic(
+        TrafficEffect::Routes,
+        "name route service consumer consumer_group protocols enabled",
     )
     .found_by("instance_name")
     .cached_by(vec!["name", "route", "service", "consumer"])

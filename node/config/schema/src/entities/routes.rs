@@ -17,6 +17,7 @@ use crate::{
     masking_rule::Masking,
     record::Record,
     rule::Rule,
+    traffic::{Bound, Span, TrafficEffect},
     typedef,
     validation_error::text,
 };
@@ -34,7 +35,7 @@ pub(crate) fn table(flavor: Flavor) -> Entity {
     }
     fields.push(("match", matching::field()));
     fields.extend(forwarding::fields());
-    let table = Entity::table("routes", fields)
+    let table = with_traffic_effects(Entity::table("routes", fields))
         .risks(&[Risk::Rules, Risk::Request])
         .found_by("name")
         .check(snis_need_tls())
@@ -65,6 +66,28 @@ pub(crate) fn table(flavor: Flavor) -> Entity {
             .iter()
             .fold(table, |table, protocol| table.subschema(protocol, shape.clone()))
     })
+}
+
+fn with_traffic_effects(table: Entity) -> Entity {
+    let time = |span| TrafficEffect::Bounds(Bound::Time(span));
+    // Of two routes that rank alike, the older one is tried first.
+    let matching = "created_at protocols listeners methods hosts paths headers snis sources destinations regex_priority match";
+    table
+        .on_traffic(TrafficEffect::None, "name")
+        .on_traffic(TrafficEffect::Routes, matching)
+        .on_traffic(
+            TrafficEffect::Routes,
+            "service backends strip_path path_handling filters.redirect filters.rewrite.path",
+        )
+        .on_traffic(TrafficEffect::EditsRequests, "filters.request_headers")
+        .on_traffic(TrafficEffect::AddsToResponses, "filters.response_headers.add")
+        .on_traffic(TrafficEffect::AffectsCrossOrigin, "filters.cors")
+        .on_traffic(TrafficEffect::Bounds(Bound::Retries), "retry.attempts")
+        .on_traffic(time(Span::Connect), "timeouts.connect")
+        .on_traffic(time(Span::Write), "timeouts.write")
+        .on_traffic(time(Span::Read), "timeouts.read")
+        .on_traffic(time(Span::Attempt), "timeouts.attempt")
+        .on_traffic(time(Span::Request), "timeouts.request")
 }
 
 /// Adapts a route subschema to the `expressions` router flavor. Kong: in that flavor, HTTP routes may also match on

@@ -9,6 +9,7 @@ use crate::{
     hazard::{Hazard, Risk},
     masking_rule::Masking,
     record::{Record, value_at},
+    traffic::{Bound, Span, TrafficEffect},
     typedef, websocket,
 };
 use serde_json::{Value, json};
@@ -143,6 +144,20 @@ pub(crate) fn table() -> Entity {
         ],
         )
         .risks(&[Risk::Backend])
+        .on_traffic(TrafficEffect::Name, "name")
+        .on_traffic(TrafficEffect::Routes, "host port path enabled")
+        .on_traffic(TrafficEffect::Bounds(Bound::Retries), "retries")
+        .on_traffic(
+            TrafficEffect::Bounds(Bound::Time(Span::Connect)),
+            "connect_timeout",
+        )
+        .on_traffic(TrafficEffect::Bounds(Bound::Time(Span::Write)), "write_timeout")
+        .on_traffic(TrafficEffect::Bounds(Bound::Time(Span::Read)), "read_timeout")
+        .on_traffic(
+            TrafficEffect::Bounds(Bound::Concurrency),
+            "max_concurrent_requests",
+        )
+        .on_traffic(TrafficEffect::Bounds(Bound::Queue), "max_waiting_requests")
         .found_by("name")
         .shorthand(Shorthand::new("url", url(), expand_url))
         .check(Check::in_own_words(

@@ -9,6 +9,7 @@ use crate::{
     field_errors::{FieldError, FieldErrors},
     hazard::Risk,
     record::Record,
+    traffic::TrafficEffect,
     typedef,
 };
 use serde_json::Value;
@@ -63,6 +64,8 @@ pub(crate) fn table() -> Entity {
         ],
     )
     .risks(&[Risk::Backend])
+    .on_traffic(TrafficEffect::Routes, "upstream target")
+    .on_traffic(TrafficEffect::Balances, "weight failover zone")
     .found_by("target")
     .cached_by(vec!["upstream", "target"])
     .nested_only()

@@ -11,6 +11,7 @@ use crate::{
     hazard::Risk,
     masking_rule::Masking,
     record::Record,
+    traffic::TrafficEffect,
     typedef,
 };
 use serde_json::{Value, json};
@@ -159,6 +160,9 @@ pub(crate) fn table() -> Entity {
         ],
     )
 .risks(&[Risk::Backend])
+    .on_traffic(TrafficEffect::Name, "name")
+    .on_traffic(TrafficEffect::Balances, "algorithm slots slow_start prefer_zone")
+    .on_traffic(TrafficEffect::ChecksHealth, "healthchecks ejection_time max_ejection_percent")
     .found_by("name")
     .shorthand(Shorthand::new(
         "algorithm",

@@ -8,6 +8,7 @@ use crate::{
     entity::Entity,
     field::{Field, Shape},
     level_requirement::Trigger,
+    traffic::TrafficEffect,
     typedef,
 };
 
@@ -58,6 +59,7 @@ pub(crate) fn table() -> Entity {
             ("tags", typedef::tags()),
         ],
     )
+    .on_traffic(TrafficEffect::None, "description")
     .found_by("prefix")
     .cached_by(vec!["prefix"])
     .subschemas("name", not_installed);

@@ -39,6 +39,18 @@ impl Period {
         }
     }
 
+    /// Returns the greatest number of seconds that the period can have.
+    pub fn longest_s(self) -> u64 {
+        match self {
+            Period::Second => 1,
+            Period::Minute => 60,
+            Period::Hour => 3_600,
+            Period::Day => DAY_S,
+            Period::Month => 31 * DAY_S,
+            Period::Year => 366 * DAY_S,
+        }
+    }
+
     pub fn about_limit(self) -> &'static str {
         match self {
             Period::Second => "Limit per second; null disables this limit.",

@@ -10,6 +10,7 @@ use crate::{
     masking_rule::{MASK, Masking},
     record::Record,
     secret_texts::with_secret_operands,
+    traffic::TrafficEffect,
 };
 use serde_json::Value;
 use troop_expression::{Expression, Subsystem};
@@ -35,12 +36,14 @@ pub(super) fn fields() -> [(&'static str, Field); 2] {
     let expression = Field::string()
         .masked(Masking::Expression)
         .hazard(Hazard::MatchedValue)
+        .on_traffic(TrafficEffect::Routes)
         .describe("Expression that the request must match, instead of `hosts`, `paths` and so on.");
     let priority = Field::integer()
         .between(0.0, PRIORITY_MAX)
         .required()
         .default(0)
         .hazard(Hazard::MatchedValue)
+        .on_traffic(TrafficEffect::Routes)
         .describe("Priority among routes with an `expression`; the highest priority is tried first.");
     [("expression", expression), ("priority", priority)]
 }
