@@ -5,8 +5,9 @@
 //! * [`release`]: what earlier releases offered and stored
 //! * [`origin`], [`http_server`], [`tls_server`], [`kong`], [`postgres`], [`redis`], [`s3`], [`collector`],
 //!   [`identity_provider`], [`kubernetes`]: servers that nodes talk to
-//! * [`deadline`], [`background`], [`permits`], [`ports`], [`relay`], [`link`], [`hanging_disk`], [`tls_files`]: waiting,
-//!   work in other threads, limiting parallel processes, free ports, slow and cut connections, disks, certificates
+//! * [`deadline`], [`background`], [`permits`], [`ports`], [`relay`], [`link`], [`hanging_disk`], [`shifted_clock`],
+//!   [`tls_files`]: waiting, work in other threads, limiting parallel processes, free ports, slow and cut connections,
+//!   disks, clocks, certificates
 //!
 //! Tests never sleep and hope: they wait for a condition with a deadline. They must pass on a machine that is ten times
 //! slower: a time that proves something is compared with one that was measured in the same run. The harness is
@@ -36,6 +37,7 @@ mod queued_log;
 pub mod relay;
 pub mod release;
 pub mod s3;
+pub mod shifted_clock;
 pub mod tls_server;
 
 pub use troop_test_kit::{

@@ -45,6 +45,7 @@ pub struct Node {
     join: Option<(String, String)>,
     /// Another version of the program.
     program: Option<PathBuf>,
+    variables: BTreeMap<String, String>,
     process: Option<Child>,
     runs: u32,
     permits: Option<ProcessPermits>,
@@ -63,6 +64,7 @@ impl Node {
                 .collect(),
             join: None,
             program: None,
+            variables: BTreeMap::new(),
             process: None,
             runs: 0,
             permits: None,
@@ -105,6 +107,11 @@ impl Node {
     /// Leaves a setting out from the next start on, for a version that does not know it.
     pub fn unset(&mut self, name: &str) {
         self.settings.remove(name);
+    }
+
+    /// Sets an environment variable for the following starts, and for commands that have the settings of this node.
+    pub fn set_env(&mut self, name: &str, value: &str) {
+        self.variables.insert(name.to_owned(), value.to_owned());
     }
 
     /// Uses another data directory from the next start on.
@@ -282,6 +289,7 @@ impl Node {
         for (name, value) in variables {
             command.env(format!("KONG_{}", name.to_uppercase()), value);
         }
+        command.envs(&self.variables);
         // A file written to the working directory by mistake must not end up in the source tree.
         command
             .current_dir(self.home.path())
