@@ -3,7 +3,9 @@
 //! `cargo run -p troop-tests --example record_release -- COMMIT BINARY SOURCE_TREE`
 
 use std::{env, fs};
-use troop_tests::release::{self, data, interface, level_4, level_5, level_6, level_7, voter_change};
+use troop_tests::release::{
+    self, data, interface, ledger, level_4, level_5, level_6, level_7, level_8, voter_change,
+};
 
 fn main() {
     let arguments: Vec<String> = env::args().skip(1).collect();
@@ -24,6 +26,9 @@ fn main() {
     data::record(&binary, &[], &folder, level_5::NAME);
     data::record(&binary, &[], &folder, level_6::NAME);
     data::record(&binary, &[], &folder, level_7::NAME);
+    data::record(&binary, &[], &folder, level_8::NAME);
+    ledger::record(&binary, &[], &folder, ledger::NAME);
+    ledger::record(&binary, &[data::ENCRYPTION_KEY], &folder, ledger::ENCRYPTED_NAME);
     voter_change::record(&binary, &folder);
     fs::write(release::latest_file(), format!("{commit}\n")).expect("a file");
 }

@@ -8,7 +8,8 @@ use troop_tests::{
     node::Node,
     permits::ProcessPermits,
     program,
-    release::{self, data, interface, plugin_api, voter_change},
+    release::{self, data, interface, ledger, plugin_api, voter_change},
+    shifted_clock::ShiftedClock,
 };
 
 /// The second release renamed these fields. With both names, its own struct literals would not compile.
@@ -101,13 +102,69 @@ fn a_change_of_the_voters_that_a_release_began_is_understood_in_a_copy_of_its_di
     }
 }
 
-/// The files of all releases with this ending, each with the file that lists its contents.
+#[test]
+fn the_ledger_in_the_data_directory_of_a_release_shows_the_same_counts_and_counts_on() {
+    let (_permits, clock) = (ProcessPermits::take(1), ShiftedClock::compile());
+    for (archive, reports) in recorded_ledgers(".tar.gz") {
+        let mut node = node_for(&archive);
+        clock.set(&mut node, ledger::REOPENED_AT_S);
+        data::unpack(&archive, &node);
+        // What the first start has migrated must open again.
+        for _ in 0..2 {
+            node.start();
+            node.wait_healthy();
+            ledger::check_reports(&node, &reports, false);
+            assert_eq!(node.stop(), Some(0));
+        }
+        node.start();
+        node.wait_healthy();
+        ledger::check_counting(&node);
+    }
+}
+
+#[test]
+fn the_ledger_in_the_snapshot_of_a_release_shows_the_same_counts_and_counts_on() {
+    let (_permits, clock) = (ProcessPermits::take(1), ShiftedClock::compile());
+    for (snapshot, reports) in recorded_ledgers(".snapshot") {
+        let mut node = node_for(&snapshot);
+        clock.set(&mut node, ledger::REOPENED_AT_S);
+        let path = snapshot.to_str().expect("text");
+        node.run_with_settings("snapshot restore", &[path]).expecting(0);
+        node.start();
+        node.wait_healthy();
+        ledger::check_reports(&node, &reports, true);
+        ledger::check_counting(&node);
+    }
+}
+
+#[test]
+fn the_ledger_of_a_release_loses_only_what_has_expired_in_the_next_month() {
+    let (_permits, clock) = (ProcessPermits::take(1), ShiftedClock::compile());
+    for (archive, reports) in recorded_ledgers(".tar.gz") {
+        let mut node = node_for(&archive);
+        data::unpack(&archive, &node);
+        ledger::check_next_month(&mut node, &clock, &reports);
+    }
+}
+
+/// The configurations of all releases in files with this ending, each with the file that lists its contents.
 fn recorded(ending: &str) -> Vec<(PathBuf, PathBuf)> {
+    recorded_where(ending, |path| {
+        !path.ends_with(voter_change::FILE_NAME) && !ledger::is_in(path)
+    })
+}
+
+/// The ledgers of all releases in files with this ending, each with the file that has its reports.
+fn recorded_ledgers(ending: &str) -> Vec<(PathBuf, PathBuf)> {
+    recorded_where(ending, ledger::is_in)
+}
+
+fn recorded_where(ending: &str, is_wanted: fn(&Path) -> bool) -> Vec<(PathBuf, PathBuf)> {
     let files = release::folders()
         .into_iter()
         .flat_map(|folder| release::files_in(&folder));
     let found: Vec<_> = files
-        .filter(|path| !path.ends_with(voter_change::FILE_NAME))
+        .filter(|path| is_wanted(path))
         .filter_map(|path| {
             let contents = format!("{}.json", path.to_str()?.strip_suffix(ending)?);
             Some((path, PathBuf::from(contents)))

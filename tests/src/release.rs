@@ -6,10 +6,12 @@
 
 pub mod data;
 pub mod interface;
+pub mod ledger;
 pub mod level_4;
 pub mod level_5;
 pub mod level_6;
 pub mod level_7;
+pub mod level_8;
 pub mod plugin_api;
 pub mod voter_change;
 

@@ -156,11 +156,13 @@ fn quotas_budgets_and_usage_are_in_a_snapshot_also_of_a_restored_cluster() {
 }
 
 #[test]
-#[ignore = "needs the latest release"]
-fn what_the_latest_release_has_counted_outlives_an_upgrade_and_its_budgets_a_downgrade() {
+#[ignore = "needs the older releases"]
+fn what_0_4_0_has_counted_outlives_an_upgrade_and_its_budgets_a_downgrade() {
+    // Release 0.4.0 was the last one without a ledger. It has quotas in memory only, and budgets in a file.
+    let without_ledger = release::binary("2dfceff");
     let (origin, provider) = (Origin::start("origin"), Provider::start(Behaviour::Answers));
     let call = chat("chat", json!({})).header("apikey", "ben");
-    with_cluster_of(release::latest_binary(), 3, |cluster| {
+    with_cluster_of(without_ledger.clone(), 3, |cluster| {
         shop(cluster.node(1), origin.address(), 20);
         route(
             cluster.node(1),
@@ -185,7 +187,7 @@ fn what_the_latest_release_has_counted_outlives_an_upgrade_and_its_budgets_a_dow
             .node(1)
             .run_command(&["snapshot", "save", &file])
             .expecting(0);
-        let mut restore = troop_tests::program::command_of(&release::latest_binary());
+        let mut restore = troop_tests::program::command_of(&without_ledger);
         restore
             .args(["snapshot", "restore", &file, "--data-dir"])
             .arg(directory.path().join("data"));
@@ -193,9 +195,40 @@ fn what_the_latest_release_has_counted_outlives_an_upgrade_and_its_budgets_a_dow
 
         for n in 1..=3 {
             cluster.node_mut(n).stop();
-            cluster.node_mut(n).set_program(Some(release::latest_binary()));
+            cluster.node_mut(n).set_program(Some(without_ledger.clone()));
         }
         cluster.start_stopped();
         budgets::wait_for(cluster.node(1), "tokens", 4 * CALL_TOKENS, 0);
+    });
+}
+
+#[test]
+#[ignore = "needs the latest release"]
+fn quotas_budgets_and_usage_outlive_an_upgrade_from_the_latest_release_and_a_rollback() {
+    let (origin, provider) = (Origin::start("origin"), Provider::start(Behaviour::Answers));
+    let call = chat("chat", json!({})).header("apikey", "ben");
+    with_cluster_of(release::latest_binary(), 3, |cluster| {
+        shop(cluster.node(1), origin.address(), 20);
+        route(
+            cluster.node(1),
+            "chat",
+            &[provider.proxy(), budget("tokens", 1_000, json!({}))],
+        );
+        let mut rounds = 0;
+        for program in [None, Some(release::latest_binary())] {
+            for restarted in 1..=3 {
+                (1..=3).for_each(|n| _ = cluster.node(n).proxy(&by("anna")).expecting(200));
+                cluster.node(restarted).proxy(&call).expecting(200);
+                rounds += 1;
+                cluster.node_mut(restarted).set_program(program.clone());
+                restart(cluster.node_mut(restarted));
+                for n in 1..=3 {
+                    wait_for_quota(cluster.node(n), "anna", 3 * rounds);
+                    wait_for_usage(cluster.node(n), "anna", 3 * rounds);
+                    budgets::wait_for(cluster.node(n), "tokens", rounds * CALL_TOKENS, 0);
+                }
+            }
+        }
+        assert_eq!(served(cluster.node(3), &by("anna"), 5), 2);
     });
 }

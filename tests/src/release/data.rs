@@ -1,7 +1,7 @@
 //! A small configuration with every kind of entity: how a release stores it, and how a later version is checked to
 //! have all of it.
 
-use super::{level_4, level_5, level_6, level_7, read};
+use super::{level_4, level_5, level_6, level_7, level_8, read};
 use crate::{
     deadline::{DEADLINE, eventually},
     node::Node,
@@ -70,6 +70,7 @@ pub fn record(binary: &Path, settings: &[(&str, &str)], folder: &Path, name: &st
     let rollout = (name == level_5::NAME).then(|| level_5::fill(&node));
     let route = (name == level_6::NAME).then(|| level_6::fill(&node));
     let blocked_key = (name == level_7::NAME).then(|| level_7::fill(&node));
+    let self_service_route = (name == level_8::NAME).then(|| level_8::fill(&node));
 
     let admin = node.admin();
     let responses = LISTS.map(|path| (path, admin.get(path)));
@@ -79,7 +80,7 @@ pub fn record(binary: &Path, settings: &[(&str, &str)], folder: &Path, name: &st
         .collect();
     let contents = json!({
         "lists": lists, "admin_token": token, "guard": guard, "rollout": rollout, "route_with_defaults": route,
-        "blocked_key": blocked_key,
+        "blocked_key": blocked_key, "self_service_route": self_service_route,
     });
     let text = serde_json::to_string_pretty(&contents).expect("JSON") + "\n";
     fs::write(folder.join(format!("{name}.json")), text).expect("a file");
@@ -267,6 +268,9 @@ pub fn check(node: &Node, contents: &Path, is_restored: bool) {
     if let Some(key) = contents["blocked_key"].as_str() {
         level_7::check(node, key);
     }
+    if let Some(route) = contents["self_service_route"].as_str() {
+        level_8::check(node, route);
+    }
 
     // The indexes of unique names and of references are whole, too.
     node.admin()
@@ -293,7 +297,7 @@ fn oldest(list: &Value, recorded: &Value) -> Value {
 }
 
 /// Whether `found` equals `recorded`, except that its objects may have more members.
-fn contains(found: &Value, recorded: &Value) -> bool {
+pub(super) fn contains(found: &Value, recorded: &Value) -> bool {
     match (found, recorded) {
         (Value::Object(found), Value::Object(recorded)) => recorded
             .iter()
