@@ -21,6 +21,7 @@ run_tests() { # [--all|--rest|--before-release] [ARGUMENTS OF CARGO TEST]
         --all | --rest | --before-release) tier=${1#--} && shift ;;
         --old-releases) tier=before-release && shift ;;
     esac
+    [[ " $* " != *' --changed '* ]] || die "test: --changed must be the first argument, and takes no tier"
     # A later tier does not delete what an earlier one failed with.
     logs+=/$tier
     install_test_tools
