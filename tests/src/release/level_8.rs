@@ -56,9 +56,8 @@ pub(super) fn check(node: &Node, self_service_route: &str) {
     assert_eq!(listed["data"][0]["id"], key["id"], "{listed}");
     // This client is excepted from the status 418, and the route has no service.
     node.fetch("/maintenance").expecting(503);
-    // The marks of the level are whole: each of these things prevents a downgrade. Level 6 is the highest that the
-    // command of release 0.5.0 accepts.
-    let refused = node.run_command(&["downgrade", "--level", "6"]).expecting(1);
+    // The marks of the level are whole: each of these things prevents a downgrade.
+    let refused = node.run_command(&["downgrade", "--level", "7"]).expecting(1);
     for thing in [
         "proxy_protocol",
         "country-restriction",

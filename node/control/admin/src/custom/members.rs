@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use troop_api_types::members::{ChangedVoters, Downgrade};
 use troop_store::{
     Store,
-    feature_level::{CLAIMS_LEVEL, read_level},
+    feature_level::{CLAIMS_LEVEL, KNOWN_LEVEL, read_level},
     read,
 };
 use troop_writer::{
@@ -131,14 +131,19 @@ async fn allow_downgrade(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             release_level(&api.whole_store, &request.actor, within).await?;
             api.cluster.allow_downgrade(true).await?
         }
-        Some(level @ 4..=6) => {
+        Some(level @ 4..KNOWN_LEVEL) => {
             refuse_if_in_use(api, level + 1).await?;
             drop_stored_defaults(api, request, level + 1).await?;
             leave_level(&api.whole_store, level + 1, &request.actor, within).await?;
             api.whole_store.linearize(within).await.map_err(no_change)?;
             read(&*api.whole_store, read_level)?.level
         }
-        _ => return Err(ApiError::bad("level: expected 1, 4, 5 or 6")),
+        _ => {
+            return Err(ApiError::bad(format!(
+                "level: expected 1, or 4 to {}",
+                KNOWN_LEVEL - 1
+            )));
+        }
     };
     if Some(level) > wanted.max(Some(CLAIMS_LEVEL)) {
         let text = format!("the cluster still has feature level {level}: try again");
