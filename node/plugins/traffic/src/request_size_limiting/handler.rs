@@ -29,15 +29,13 @@ pub(super) struct Options {
 
 impl SizeCheck {
     pub fn configure(options: Options) -> Result<Self, Misconfigured> {
-        let unit: i64 = match options.size_unit.as_str() {
-            "megabytes" => 1024 * 1024,
-            "kilobytes" => 1024,
-            "bytes" => 1,
-            _ => return Err(wrong("size_unit", "not one of megabytes, kilobytes, bytes")),
+        let Some((_, unit)) = super::UNITS.iter().find(|(name, _)| *name == options.size_unit) else {
+            return Err(wrong("size_unit", "not one of megabytes, kilobytes, bytes"));
         };
         Ok(SizeCheck {
             // A negative limit is like zero: any body is refused.
-            allowed_bytes: u64::try_from(options.allowed_payload_size.saturating_mul(unit)).unwrap_or(0),
+            allowed_bytes: u64::try_from(options.allowed_payload_size)
+                .map_or(0, |size| size.saturating_mul(*unit)),
             needs_length: options.require_content_length,
         })
     }
