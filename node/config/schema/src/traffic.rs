@@ -69,7 +69,7 @@ pub enum Bound {
 }
 
 /// The part of an exchange that a timeout limits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Span {
     Connect,
     /// The time between two writes to the service.
