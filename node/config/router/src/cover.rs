@@ -44,6 +44,17 @@ enum Rest {
     Regex(String),
 }
 
+/// How a part compares the path of a request with its literal prefix.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PathKind {
+    Exact,
+    /// The path is the prefix, or continues it with a slash.
+    Segments,
+    Prefix,
+    /// A regex decides what may follow the prefix.
+    Regex,
+}
+
 impl RoutePart {
     /// Returns the parts of a stored HTTP route, like [`RoutePart::all`].
     ///
@@ -166,6 +177,30 @@ impl RoutePart {
     /// Returns whether this part matches all paths that `other` matches.
     pub fn covers_path(&self, other: &Self) -> bool {
         self.path.covers(&other.path)
+    }
+
+    /// Returns the text with which every matching path begins, and what may follow it.
+    pub fn path(&self) -> (&str, PathKind) {
+        let text = self
+            .path
+            .prefix
+            .utf8_chunks()
+            .next()
+            .map_or("", |chunk| chunk.valid());
+        let kind = match self.path.rest {
+            Rest::Nothing => PathKind::Exact,
+            Rest::Segments => PathKind::Segments,
+            Rest::Anything => PathKind::Prefix,
+            Rest::Regex(_) => PathKind::Regex,
+        };
+        (text, kind)
+    }
+
+    /// Returns whether the part matches `path`, or `None` if only its regex can tell.
+    pub fn matches_path(&self, path: &str) -> Option<bool> {
+        let is_undecided =
+            matches!(self.path.rest, Rest::Regex(_)) && path.as_bytes().starts_with(&self.path.prefix);
+        (!is_undecided).then(|| self.path.covers(&Paths::new(path.as_bytes(), Rest::Nothing)))
     }
 
     pub fn has_any_host(&self) -> bool {

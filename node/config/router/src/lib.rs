@@ -59,7 +59,7 @@ mod stream;
 mod upstream_path;
 
 pub use crate::condition::Attribute;
-pub use crate::cover::RoutePart;
+pub use crate::cover::{PathKind, RoutePart};
 pub use crate::endpoint::{Channel, Endpoint};
 pub use crate::explain::{EvaluatedRoute, ExplainRequest, ExplainResult};
 pub use crate::fields::{RouteError, RouteFields};
