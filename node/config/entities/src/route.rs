@@ -14,6 +14,9 @@ use std::{borrow::Cow, collections::BTreeMap, fmt, sync::Arc};
 use troop_schema::handshake_protocol;
 use uuid::Uuid;
 
+/// The tag which declares that a route is public on purpose, although other routes to its server are protected.
+pub const PUBLIC_TAG: &str = "troop-public";
+
 #[derive(Default, Deserialize, Serialize)]
 pub struct RouteRecord {
     pub id: Uuid,
@@ -132,6 +135,61 @@ impl RouteRecord {
     pub fn is_ingress_nginx(&self) -> bool {
         let mut tags = self.tags.iter().flatten();
         tags.any(|tag| tag == troop_schema::managed::INGRESS_NGINX_TAG)
+    }
+
+    pub fn is_declared_public(&self) -> bool {
+        self.tags.iter().flatten().any(|tag| tag == PUBLIC_TAG)
+    }
+
+    /// Returns whether two versions of a route certainly match the same requests, at the same rank. Every field is named, so
+    /// that a new one cannot be forgotten.
+    pub fn matches_alike(&self, other: &RouteRecord) -> bool {
+        let RouteRecord {
+            protocols,
+            listeners,
+            methods,
+            hosts,
+            paths,
+            headers,
+            snis,
+            alpn,
+            sources,
+            destinations,
+            regex_priority,
+            expression,
+            priority,
+            r#match,
+            created_at,
+            id: _,
+            name: _,
+            service: _,
+            path_handling: _,
+            strip_path: _,
+            preserve_host: _,
+            preserve_port: _,
+            preserve_path: _,
+            request_buffering: _,
+            full_request_buffering: _,
+            response_buffering: _,
+            https_redirect_status_code: _,
+            https_redirect_port: _,
+            tags: _,
+            backends: _,
+            filters: _,
+            timeouts: _,
+            retry: _,
+        } = self;
+        // Of two routes that rank alike, the older one is tried first. A proposed route may not state its age.
+        let has_same_age = created_at
+            .zip(other.created_at)
+            .is_none_or(|(ours, theirs)| ours == theirs);
+        has_same_age
+            && (protocols, listeners, methods) == (&other.protocols, &other.listeners, &other.methods)
+            && (hosts, paths, headers) == (&other.hosts, &other.paths, &other.headers)
+            && (snis, alpn, sources, destinations)
+                == (&other.snis, &other.alpn, &other.sources, &other.destinations)
+            && (expression, r#match) == (&other.expression, &other.r#match)
+            && (priority, regex_priority) == (&other.priority, &other.regex_priority)
     }
 
     /// Returns the creation time in whole Unix seconds.
