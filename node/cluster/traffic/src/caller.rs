@@ -51,6 +51,11 @@ impl CallerCounts {
         }
     }
 
+    /// Returns the number of requests that the gateway has not refused.
+    pub(crate) fn admitted(&self) -> u64 {
+        self.requests.saturating_sub(self.refused)
+    }
+
     pub(crate) fn add(&mut self, later: &CallerCounts) {
         self.requests += later.requests;
         self.status_4xx += later.status_4xx;

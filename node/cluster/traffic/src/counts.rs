@@ -3,6 +3,7 @@
 use crate::{
     cause::{Cause, ErrorKind},
     latency::Latencies,
+    measures::Measures,
 };
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -26,6 +27,9 @@ pub(crate) struct Counts {
     pub late: Errors,
     #[serde(skip_serializing_if = "Signals::is_empty")]
     pub signals: Signals,
+    /// Only the rows of routes have measures.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub measures: Option<Box<Measures>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +42,9 @@ impl Counts {
         self.errors.add_all(&other.errors);
         self.late.add_all(&other.late);
         self.signals.add_all(&other.signals);
+        if let Some(measures) = &other.measures {
+            self.measures.get_or_insert_default().add(measures);
+        }
     }
 
     /// Returns the sort key of a row: most failures first, then most requests. Rows are listed in this order, and the
@@ -54,6 +61,7 @@ impl Counts {
             + self.errors.heap_bytes()
             + self.late.heap_bytes()
             + self.signals.heap_bytes()
+            + self.measures.as_deref().map_or(0, Measures::bytes)
     }
 
     pub fn sessions(&self) -> u64 {

@@ -43,9 +43,12 @@ impl History {
             if subject != Subject::Unrouted && has_exchanges {
                 slice.add(Subject::Service(service), &counts);
             }
-            if subject == Subject::Unrouted || has_exchanges || !counts.signals.is_empty() {
+            counts.measures.clone_from(&tally.measures);
+            let has_others = !counts.signals.is_empty() || counts.measures.is_some();
+            if subject == Subject::Unrouted || has_exchanges || has_others {
                 slice.add(subject, &counts);
             }
+            counts.measures = None;
             if let Some(address) = tally.backend {
                 counts.requests += tally.failed_attempts.total() + u64::from(tally.copies);
                 counts.errors.add_all(&tally.failed_attempts);
@@ -144,13 +147,22 @@ pub(crate) fn is_expired(start: u64, now_s: u64) -> bool {
     start + WINDOW_MAX_S + 2 * 60 < now_s || start > now_s + 60
 }
 
+/// Returns the number of seconds that the slice at `start` covers now.
+pub(crate) fn width_s(start: u64, now_s: u64) -> u64 {
+    merged_slice(start, now_s).map_or(1, |(_, width)| width)
+}
+
 /// Returns the start of the widest slice into which the slice at `start` may be merged now, or `None` if it is still
 /// too recent.
 pub(crate) fn merged_start(start: u64, now_s: u64) -> Option<u64> {
+    merged_slice(start, now_s).map(|(start, _)| start)
+}
+
+fn merged_slice(start: u64, now_s: u64) -> Option<(u64, u64)> {
     RESOLUTIONS_S.windows(2).rev().find_map(|pair| {
         let ((finer_window, finer), (_, width)) = (pair[0], pair[1]);
         let merged = start - start % width;
-        (merged + width + finer + finer_window + MARGIN_S <= now_s).then_some(merged)
+        (merged + width + finer + finer_window + MARGIN_S <= now_s).then_some((merged, width))
     })
 }
 

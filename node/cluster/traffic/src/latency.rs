@@ -62,6 +62,26 @@ impl Latencies {
         slow.map(|(_, count)| u64::from(*count)).sum()
     }
 
+    /// Returns the number of responses in the buckets above the bucket of `us`.
+    pub fn above(&self, us: u64) -> u64 {
+        let slow = self.0.iter().filter(|(own, _)| usize::from(*own) > class(us));
+        slow.map(|(_, count)| u64::from(*count)).sum()
+    }
+
+    /// Returns the least that the times of all responses can add up to.
+    pub fn sum_us(&self) -> u64 {
+        let lower = |class: u8| {
+            usize::from(class)
+                .min(CLASSES - 1)
+                .checked_sub(1)
+                .map_or(0, upper_bound)
+        };
+        self.0
+            .iter()
+            .map(|(class, count)| lower(*class) * u64::from(*count))
+            .sum()
+    }
+
     /// Returns the quantile `share` (0 to 1) in milliseconds. It assumes that the times within a bucket are evenly
     /// spread.
     pub fn quantile_ms(&self, share: f64) -> Option<f64> {

@@ -6,8 +6,9 @@
 use crate::{
     answer::Answer,
     baseline::NodeBaseline,
-    callers::{CallerHistory, CallerSlice},
+    callers::{CallerHistory, CallerSlice, add_callers},
     history::History,
+    load::{LOAD_WINDOW_S, LoadQuestion, NodeLoad},
     question::Question,
     served_routes::{LocalRoutes, RouteGroups, group_of},
     slice::Slice,
@@ -45,6 +46,7 @@ pub struct NodeCounts {
     undelivered_callers: CallerSlice,
     /// The kinds of callers that this node counts.
     caller_groups: Vec<TrafficGroup>,
+    workers: u64,
     delivered_at: u64,
     edges: BTreeMap<NodeId, Edge>,
     /// When counts from a worker were last lost before they reached this collector.
@@ -59,6 +61,8 @@ struct Edge {
     routes: Option<RouteGroups>,
     /// The kinds of callers that the edge counts. Release 0.3.0 neither counts nor relays any.
     caller_groups: Vec<TrafficGroup>,
+    /// The edge's number of workers. `None` if it or a relay runs a release that counts no [`crate::Measures`].
+    workers: Option<u64>,
 }
 
 /// A batch of traffic counts that an edge sends to the node that it follows.
@@ -75,6 +79,7 @@ pub struct Delivery {
     routes: BTreeMap<NodeId, RouteGroups>,
     callers: CallerSlice,
     caller_groups: BTreeMap<NodeId, Vec<TrafficGroup>>,
+    workers: BTreeMap<NodeId, u64>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -118,6 +123,7 @@ impl NodeCounts {
             callers: CallerHistory::default(),
             undelivered_callers: CallerSlice::default(),
             caller_groups: vec![TrafficGroup::Consumers, TrafficGroup::Clients],
+            workers: 1,
             delivered_at: 0,
             edges: BTreeMap::new(),
             lost_at: None,
@@ -128,6 +134,13 @@ impl NodeCounts {
     #[must_use]
     pub fn without_clients(mut self) -> Self {
         self.caller_groups.retain(|group| *group != TrafficGroup::Clients);
+        self
+    }
+
+    /// Sets the number of workers, each of which measures only its own part of a service's concurrency.
+    #[must_use]
+    pub fn with_workers(mut self, workers: usize) -> Self {
+        self.workers = workers as u64;
         self
     }
 
@@ -174,6 +187,7 @@ impl NodeCounts {
                     heard_at,
                     routes,
                     caller_groups: delivery.caller_groups.get(&id).cloned().unwrap_or_default(),
+                    workers: delivery.workers.get(&id).copied(),
                 },
             );
         }
@@ -229,6 +243,26 @@ impl NodeCounts {
         }
     }
 
+    pub fn load(&self, question: &LoadQuestion, now_s: u64) -> NodeLoad {
+        let groups = self.edges.values().map(|edge| &edge.caller_groups);
+        let has_clients = groups
+            .chain([&self.caller_groups])
+            .all(|groups| groups.contains(&TrafficGroup::Clients));
+        let mut load = NodeLoad::of(question, &self.history, has_clients, now_s);
+        add_callers(&mut load, question, &self.callers, now_s);
+        load.is_trimmed |= self.lost_at.is_some_and(|at| at + LOAD_WINDOW_S >= now_s);
+        load.workers = self.workers;
+        for (id, workers) in self
+            .edges
+            .iter()
+            .filter_map(|(id, edge)| Some((*id, edge.workers?)))
+        {
+            load.edges.push(id);
+            load.workers = load.workers.max(workers);
+        }
+        load
+    }
+
     /// Takes the counts that edge `me` has not delivered yet. Returns `None` if there are none and no heartbeat is due.
     pub fn take_delivery(&mut self, me: NodeId, now_s: u64) -> Option<Delivery> {
         let outbox = self.outbox.get_or_insert_with(|| History::new(OUTBOX_MAX_BYTES));
@@ -250,7 +284,12 @@ impl NodeCounts {
             .edges
             .iter()
             .map(|(id, edge)| (*id, edge.caller_groups.clone()));
+        let workers = self
+            .edges
+            .iter()
+            .filter_map(|(id, edge)| Some((*id, edge.workers?)));
         Some(Delivery {
+            workers: workers.chain([(me, self.workers)]).collect(),
             edges,
             slices,
             own_pasts,

@@ -6,6 +6,7 @@ use crate::{
     cause::ErrorKind,
     counts::{Counts, Errors},
     latency::{CLASSES, Latencies},
+    measures::Measures,
 };
 use std::net::SocketAddr;
 use troop_api_types::signals::Signals;
@@ -39,6 +40,7 @@ pub struct Tally {
     pub(crate) copies: u32,
     /// The failures of exchanges that no status shows.
     pub(crate) late: Errors,
+    pub(crate) measures: Option<Box<Measures>>,
 }
 
 impl Tally {
@@ -53,6 +55,7 @@ impl Tally {
             failed_attempts: Errors::default(),
             copies: 0,
             late: Errors::default(),
+            measures: None,
         }
     }
 
@@ -80,6 +83,10 @@ impl Tally {
         self.late.add(kind, 1);
     }
 
+    pub fn measures(&mut self) -> &mut Measures {
+        self.measures.get_or_insert_default()
+    }
+
     pub(crate) fn requests(&self) -> u32 {
         self.classes.iter().sum()
     }
@@ -92,6 +99,7 @@ impl Tally {
             errors: self.errors.clone(),
             late: self.late.clone(),
             signals: self.signals.clone(),
+            measures: None,
         }
     }
 }

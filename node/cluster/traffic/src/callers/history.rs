@@ -50,6 +50,8 @@ pub(crate) struct CallerSlice {
     summaries: BTreeMap<Scope, Summary>,
     /// The number of requests of routes whose summaries were dropped to stay within the memory limit.
     dropped: u64,
+    /// Whether the slice may cover several seconds, so that its entries have recorded their peaks.
+    has_peaks: bool,
 }
 
 /// The serialized form of a slice. It uses a list instead of a map, because JSON keys cannot be tuples.
@@ -85,14 +87,15 @@ impl CallerHistory {
     }
 
     pub fn age(&mut self, now_s: u64) {
-        for (start, slice) in std::mem::take(&mut self.slices) {
+        for (start, mut slice) in std::mem::take(&mut self.slices) {
             if is_expired(start, now_s) {
                 continue;
             }
-            let merged = self
-                .slices
-                .entry(merged_start(start, now_s).unwrap_or(start))
-                .or_default();
+            let merged_start = merged_start(start, now_s);
+            if merged_start.is_some() && !std::mem::replace(&mut slice.has_peaks, true) {
+                slice.summaries.values_mut().for_each(Summary::keep_peaks);
+            }
+            let merged = self.slices.entry(merged_start.unwrap_or(start)).or_default();
             match merged.is_empty() {
                 true => *merged = slice,
                 false => merged.add_all(&slice),
@@ -104,6 +107,11 @@ impl CallerHistory {
     pub fn resize(&mut self, bytes_max: usize) {
         self.bytes_max = bytes_max;
         self.trim();
+    }
+
+    /// Returns the slices with their starts, the oldest first.
+    pub(super) fn slices(&self) -> impl Iterator<Item = (u64, &CallerSlice)> {
+        self.slices.iter().map(|(start, slice)| (*start, slice))
     }
 
     pub fn bytes(&self) -> usize {
@@ -208,6 +216,16 @@ impl CallerSlice {
         self.summaries.is_empty()
     }
 
+    pub(super) fn has_dropped_routes(&self) -> bool {
+        self.dropped > 0
+    }
+
+    /// Returns the summaries of single routes, each with its kind of callers and its route.
+    pub(super) fn by_route(&self) -> impl Iterator<Item = (TrafficGroup, Uuid, &Summary)> {
+        let all = self.summaries.iter();
+        all.filter_map(|((group, routed), summary)| Some((*group, routed.as_ref()?.0, summary)))
+    }
+
     pub fn add_all(&mut self, later: &CallerSlice) {
         self.dropped += later.dropped;
         for (scope, summary) in &later.summaries {
@@ -284,12 +302,20 @@ impl CallerSlice {
 impl From<SentSlice> for CallerSlice {
     fn from(SentSlice { summaries, dropped }: SentSlice) -> Self {
         let summaries = summaries.into_iter().collect();
-        CallerSlice { summaries, dropped }
+        CallerSlice {
+            summaries,
+            dropped,
+            has_peaks: false,
+        }
     }
 }
 
 impl From<CallerSlice> for SentSlice {
-    fn from(CallerSlice { summaries, dropped }: CallerSlice) -> Self {
+    fn from(
+        CallerSlice {
+            summaries, dropped, ..
+        }: CallerSlice,
+    ) -> Self {
         let summaries = summaries.into_iter().collect();
         SentSlice { summaries, dropped }
     }

@@ -30,6 +30,9 @@ struct Entry {
     /// The entry's request count, minus what each compaction has subtracted from all entries. The entry is dropped when
     /// this reaches 0.
     weight: u64,
+    /// The most requests that were admitted in one second. It is 0 while the entry covers a single second.
+    #[serde(skip)]
+    peak: u32,
 }
 
 impl Summary {
@@ -39,6 +42,7 @@ impl Summary {
             caller,
             counts: *counts,
             weight: counts.requests,
+            peak: 0,
         });
         self.is_compact = false;
     }
@@ -76,6 +80,7 @@ impl Summary {
             if is_same {
                 first.counts.add(&later.counts);
                 first.weight += later.weight;
+                first.peak = first.peak.max(later.peak);
             }
             is_same
         });
@@ -90,6 +95,26 @@ impl Summary {
         }
         self.entries.shrink_to_fit();
         self.is_compact = true;
+    }
+
+    /// Records the peak of each entry. Call it before the summary of one second is added to that of other seconds.
+    pub fn keep_peaks(&mut self) {
+        for entry in self.entries.iter_mut().filter(|entry| entry.peak == 0) {
+            entry.peak = u32::try_from(entry.counts.admitted()).unwrap_or(u32::MAX);
+        }
+    }
+
+    /// Returns each caller with its admitted requests, and with the most of them that came in one second.
+    pub fn admitted(&self) -> impl Iterator<Item = (Caller, u64, u64)> {
+        self.entries.iter().map(|entry| {
+            let admitted = entry.counts.admitted();
+            let peak = if entry.peak == 0 {
+                admitted
+            } else {
+                entry.peak.into()
+            };
+            (entry.caller, admitted, peak)
+        })
     }
 
     pub fn callers(&self) -> impl ExactSizeIterator<Item = (Caller, &CallerCounts)> {
