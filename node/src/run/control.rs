@@ -21,7 +21,7 @@ use std::sync::Arc;
 use troop_admin::{LogLevel, Service, StatusApi, StatusParts};
 use troop_backup::Backups;
 use troop_cluster::freshness::FreshnessWatch;
-use troop_gateway::sharing::{cluster_tail, cluster_traffic, request_samples};
+use troop_gateway::sharing::{cluster_tail, cluster_traffic, recent_load, request_samples};
 use troop_kubernetes::supervision::Kubernetes;
 use troop_ledger::accounts;
 use troop_plugins::{EarlierReleases, counter_sync, recall};
@@ -138,6 +138,7 @@ impl Control<'_> {
             ));
         }
         let (traffic, me) = (gateway.status().traffic, cluster.node_id());
+        recent_load::connect(&mut handlers, Arc::clone(&traffic));
         self.exchange(cluster_traffic::connect(&mut handlers, traffic, me));
         self.exchange(cluster_tail::connect(&mut handlers, gateway.tail.clone(), me));
         let recent = gateway.recent_requests.clone();

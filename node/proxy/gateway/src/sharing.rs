@@ -3,5 +3,6 @@
 
 pub mod cluster_tail;
 pub mod cluster_traffic;
+pub mod recent_load;
 pub mod request_samples;
 pub mod rollout_reports;

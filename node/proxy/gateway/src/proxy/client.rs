@@ -8,6 +8,7 @@ pub(crate) mod flush_tracker;
 pub(crate) mod http3_hosts;
 mod min_rate;
 pub(crate) mod outcome;
+pub(crate) mod pauses;
 pub(crate) mod port_connection;
 pub(crate) mod tls;
 
@@ -423,6 +424,17 @@ impl Client {
             if let Some(kind) = outcome::of_grpc_status(status) {
                 self.exchange.fail(kind, None);
             }
+        }
+    }
+
+    /// Counts how long the body of the current response has paused, and how long its exchange has lasted so far.
+    #[cold]
+    pub fn count_pause(&self) {
+        if let (Some(growth), Some(begun)) = (self.exchange.pauses.resume(), self.exchange.begun.get()) {
+            let routing = self.timer.request.routing();
+            self.worker
+                .traffic
+                .count(&routing, &begun.backend, |tally| growth.count(tally.measures()));
         }
     }
 

@@ -121,6 +121,7 @@ impl RequestState<'_> {
             self.mark_event_stream(request, &parts);
         }
         self.count_response(parts.status, took);
+        self.count_measures(request);
         let after = parts.after;
         response_headers::add_gateway_headers(&mut parts.headers, client, &self.id, parts.origin, after);
         if client.announces_http3 {

@@ -21,7 +21,9 @@ use troop_stdx::{
     memory::{self, Part},
 };
 use troop_telemetry::incident::{self, IncidentKind};
-use troop_traffic::{Failures, NodeCounts, ResponseCounts, ServiceFacts, ServiceTotals, Tally};
+use troop_traffic::{
+    Failures, LoadQuestion, NodeCounts, NodeLoad, ResponseCounts, ServiceFacts, ServiceTotals, Tally,
+};
 use uuid::Uuid;
 
 /// The queue capacity per worker, in batches. A worker sends two batches per second, plus one for every thousand routes
@@ -32,6 +34,9 @@ const BATCHES_MAX: usize = 16;
 const DELIVERIES_MAX: usize = 64;
 /// Errors that begin within this many seconds after a change to their service are reported together with that change.
 const AFTER_CHANGE_S: u64 = 5;
+
+/// How long a preview waits for the latest counts. The workers tick every 100 ms.
+const FLUSH_TIME: Duration = Duration::from_millis(150);
 
 pub struct TrafficCollector {
     counts: Mutex<NodeCounts>,
@@ -44,6 +49,7 @@ pub struct TrafficCollector {
     upstream_problems: ArcSwap<UpstreamProblems>,
     deliveries: mpsc::Sender<Vec<u8>>,
     has_lost: Arc<AtomicBool>,
+    waiting_readers: Arc<AtomicUsize>,
     config: Arc<ArcSwap<CompiledConfig>>,
     resolver: Arc<Resolver>,
 }
@@ -64,7 +70,7 @@ impl TrafficCollector {
     ) -> (Arc<Self>, TallySender) {
         let (batches, from_workers) = mpsc::channel(BATCHES_MAX * workers);
         let (deliveries, from_edges) = mpsc::channel(DELIVERIES_MAX);
-        let mut counts = NodeCounts::new(now_s());
+        let mut counts = NodeCounts::new(now_s()).with_workers(workers);
         counts.resize_history(memory::max_bytes(Part::TrafficHistory));
         counts.resize_callers(memory::max_bytes(Part::CallerHistory));
         let collector = Arc::new(TrafficCollector {
@@ -81,6 +87,7 @@ impl TrafficCollector {
             upstream_problems: ArcSwap::default(),
             deliveries,
             has_lost: Arc::default(),
+            waiting_readers: Arc::default(),
             config: Arc::clone(config),
             resolver: Arc::clone(resolver),
         });
@@ -100,14 +107,26 @@ impl TrafficCollector {
             "count traffic",
             Arc::clone(&collector).run(from_workers, from_edges),
         );
-        let has_lost = Arc::clone(&collector.has_lost);
-        (collector, TallySender { batches, has_lost })
+        let sender = TallySender {
+            batches,
+            has_lost: Arc::clone(&collector.has_lost),
+            waiting_readers: Arc::clone(&collector.waiting_readers),
+        };
+        (collector, sender)
     }
 
     /// Locks this node's traffic counts. This may block behind a query that reads a whole hour of data, so do not call
     /// it on an async runtime thread.
     pub fn counts(&self) -> MutexGuard<'_, NodeCounts> {
         self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the recent load, up to the requests that have just been answered. It blocks while the workers hand those over.
+    pub(crate) fn load(&self, question: &LoadQuestion) -> NodeLoad {
+        self.waiting_readers.fetch_add(1, Relaxed);
+        std::thread::sleep(FLUSH_TIME);
+        self.waiting_readers.fetch_sub(1, Relaxed);
+        self.counts().load(question, now_s())
     }
 
     /// Services with 5xx on this node, as of the last second.

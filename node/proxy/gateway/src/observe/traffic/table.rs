@@ -10,7 +10,7 @@ use std::{
     rc::Rc,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
 };
 use tokio::sync::mpsc;
@@ -38,6 +38,8 @@ pub(crate) struct TallySender {
     pub batches: mpsc::Sender<Vec<Tally>>,
     /// Set when a batch was dropped because the queue was full.
     pub has_lost: Arc<AtomicBool>,
+    /// The number of previews that wait for the latest counts. Meanwhile the workers flush at every tick.
+    pub waiting_readers: Arc<AtomicUsize>,
 }
 
 pub(crate) struct TrafficTable(RefCell<Table>);
@@ -130,7 +132,8 @@ impl TrafficTable {
     pub fn tick(&self) {
         let mut table = self.0.borrow_mut();
         table.ticks = (table.ticks + 1) % TICKS;
-        if table.ticks == 0 && !table.tallies.is_empty() {
+        let is_awaited = |sender: &TallySender| sender.waiting_readers.load(Relaxed) > 0;
+        if (table.ticks == 0 || table.sender.as_ref().is_some_and(is_awaited)) && !table.tallies.is_empty() {
             table.flush();
         }
         table.usage.iter().for_each(|usage| usage.offer());
@@ -229,6 +232,7 @@ mod tests {
     fn table(batches_max: usize) -> (TrafficTable, mpsc::Receiver<Vec<Tally>>, Arc<AtomicBool>) {
         let ((batches, received), has_lost) = (mpsc::channel(batches_max), Arc::default());
         let sender = TallySender {
+            waiting_readers: Arc::default(),
             batches,
             has_lost: Arc::clone(&has_lost),
         };

@@ -61,6 +61,8 @@ pub(super) struct Load {
 pub(crate) struct Share {
     /// The request's permit, if the service has `max_concurrent_requests`.
     pub turn: Option<ConcurrencyPermit>,
+    /// How many requests of the service were open on this worker when this one arrived, including itself.
+    pub concurrency: u32,
     load: Rc<Load>,
     has_socket: bool,
     is_waiting: bool,
@@ -137,6 +139,7 @@ impl Load {
         self.totals.sockets.update(|count| count + u64::from(has_socket));
         Share {
             turn: None,
+            concurrency: self.requests.get() as u32,
             load: self,
             has_socket,
             is_waiting: false,

@@ -1,7 +1,7 @@
 //! How an exchange ends. A status says only how its response began, so this is the one place that counts and logs what
 //! goes wrong later. The access log and `troop tail` get the same value.
 
-use crate::proxy::worker::Worker;
+use crate::proxy::{client::pauses::Pauses, worker::Worker};
 use std::{cell::Cell, net::SocketAddr};
 use troop_api_types::signals::Signal;
 use troop_http::{ConnectionState, ConnectionTimer, RequestId};
@@ -40,6 +40,7 @@ pub(crate) struct OpenExchange {
     pub subject: Cell<Option<Subject>>,
     /// Whether the usage has counted the exchange as a success so far.
     pub is_success: Cell<bool>,
+    pub pauses: Pauses,
     error: Cell<Option<Box<LateError>>>,
 }
 

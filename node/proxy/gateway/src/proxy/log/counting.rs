@@ -44,6 +44,48 @@ impl RequestState<'_> {
         self.count_usage(self.consumer(), None);
     }
 
+    /// Counts what a preview compares with limits. Call it after [`count_response`](Self::count_response).
+    #[inline]
+    pub fn count_measures(&self, request: &ClientRequest) {
+        self.client.exchange.pauses.begin(self.started);
+        let concurrency = self
+            .client
+            .share
+            .borrow()
+            .as_ref()
+            .map_or(0, |share| share.concurrency);
+        if concurrency > 1 || self.received > 0 || request.headers.has_seen(&[KnownHeader::ContentLength]) {
+            self.count_size_and_concurrency(request, concurrency);
+        }
+    }
+
+    #[inline(never)]
+    fn count_size_and_concurrency(&self, request: &ClientRequest, concurrency: u32) {
+        // A request that was refused, or that has failed, cannot fare worse with a lower limit.
+        let Some(begun) = self.client.exchange.begun.get() else {
+            return;
+        };
+        if self.cause.as_deref().is_some_and(ErrorKind::is_refusal) {
+            return;
+        }
+        // The response may begin before the whole body has arrived.
+        let declared = request.headers.get(KnownHeader::ContentLength);
+        let declared = declared.and_then(|text| str::from_utf8(text).ok()?.parse().ok());
+        let bytes = self.received.max(declared.unwrap_or(0));
+        self.client
+            .worker
+            .traffic
+            .count(&self.routing, &begun.backend, |tally| {
+                let measures = tally.measures();
+                if bytes > 0 {
+                    measures.body_bytes.count(bytes);
+                }
+                if concurrency > 1 {
+                    measures.concurrency.count(concurrency.into());
+                }
+            });
+    }
+
     /// Counts a request that has a route for the ledger. `error` is the column of its outcome, unless it has succeeded.
     #[inline]
     fn count_usage(&self, consumer: Option<Uuid>, error: Option<Column>) {

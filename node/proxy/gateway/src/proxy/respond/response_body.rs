@@ -263,6 +263,7 @@ impl ResponseBody {
             if let Poll::Ready(Some(Ok(count))) = polled {
                 body.grow_reads(count, &*self.client);
             }
+            self.measure_pause(polled.is_pending());
             return polled;
         }
         while self.chunk.is_empty() {
@@ -288,6 +289,9 @@ impl ResponseBody {
         let count = body.splice_to(client, cx)?;
         body.grow_reads(count, &*self.client);
         self.sent += count as u64;
+        if count > 0 {
+            self.measure_pause(false);
+        }
         Ok(count)
     }
 
@@ -343,9 +347,21 @@ impl ResponseBody {
     }
 
     fn poll_filtered(&mut self, cx: &mut Context<'_>) -> PollChunk {
-        match &mut self.filters {
+        let polled = match &mut self.filters {
             None => self.source.poll_chunk(cx),
             Some(filters) => poll_compressed(&mut self.source, filters, cx),
+        };
+        self.measure_pause(polled.is_pending());
+        polled
+    }
+
+    #[inline]
+    fn measure_pause(&self, is_pending: bool) {
+        let pauses = &self.client.exchange.pauses;
+        if is_pending {
+            pauses.wait();
+        } else if pauses.is_waiting() {
+            self.client.count_pause();
         }
     }
 
@@ -516,6 +532,10 @@ impl ResponseBody {
 
 impl Drop for ResponseBody {
     fn drop(&mut self) {
+        // A large body can take long without a pause, if its client is slow.
+        if self.sent > FRAME_MAX_BYTES as u64 || self.client.exchange.pauses.is_waiting() {
+            self.client.count_pause();
+        }
         let is_whole = self.source.is_done()
             && self.chunk.is_empty()
             && self.splitter.as_ref().is_none_or(|splitter| splitter.is_empty());
