@@ -7,8 +7,13 @@
 mod request;
 mod starts;
 
-use crate::{health_checks::ActiveCheck, shortage, upstream::Upstream, verification::DefaultTls};
-use futures_util::{StreamExt, stream};
+use crate::{
+    health_checks::{ActiveCheck, HealthChecks},
+    shortage,
+    upstream::Upstream,
+    verification::DefaultTls,
+};
+use futures_util::{StreamExt, future::join_all, stream};
 use starts::Starts;
 use std::{
     net::SocketAddr,
@@ -20,7 +25,8 @@ use tokio::{
     time::{MissedTickBehavior, interval_at},
 };
 use troop_api_types::signals::{Signal, Signals};
-use troop_balancer::{BackendEntry, Fault};
+use troop_balancer::{BackendEntry, Fault, health::Report};
+use troop_entities::ChecksRecord;
 
 pub struct HealthChecker {
     tls: Arc<DefaultTls>,
@@ -84,6 +90,31 @@ impl HealthChecker {
             };
             self.check_all(&upstream, state).await;
         }
+    }
+
+    /// Sends the active check of `checks` to each of the backends once, and changes no backend's health. Each result is the
+    /// reason of a failure, or `None` if the check has passed. The whole result is `None` if `checks` has no such check.
+    pub async fn try_out(
+        &self,
+        upstream: &Upstream,
+        checks: &ChecksRecord,
+        entries: &[BackendEntry],
+    ) -> Option<Vec<Option<String>>> {
+        let active = HealthChecks::of(checks).active?;
+        let failures = entries.iter().map(|entry| async {
+            let _permit = self.permits.acquire().await;
+            let failed = request::run_check(&active, &entry.backend, upstream, &self.tls)
+                .await
+                .err()?;
+            let limits = active.rules.limits;
+            let limit = match failed.report() {
+                Report::HttpFailure => limits.http_failures,
+                Report::Timeout => limits.timeouts,
+                _ => limits.tcp_failures,
+            };
+            (limit > 0).then(|| failed.to_string())
+        });
+        Some(join_all(failures).await)
     }
 
     async fn check_all(&self, upstream: &Arc<Upstream>, state: TargetState) {
