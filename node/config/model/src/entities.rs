@@ -1,5 +1,6 @@
 //! What the model keeps of an entity: its shared typed form, and the facts that are derived from it once.
 
+use crate::servers::Server;
 use serde_json::Value;
 use std::{ops::Deref, sync::Arc};
 use troop_entities::{
@@ -27,10 +28,20 @@ pub struct Plugin {
     /// The kinds of traffic that the instance's `protocols` cover.
     pub traffic: Protocols,
     pub descriptor: Descriptor,
-    /// What this instance does to requests: the effect from the plugin's descriptor, unless the instance's
-    /// configuration changes it.
+    /// The effect from the plugin's descriptor.
     pub effect: Effect,
     pub has_anonymous: bool,
+}
+
+/// The requests to which a plugin responds instead of the service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Answered {
+    /// If this is set, only the requests that have a header or a query argument with this name are answered.
+    pub trigger: Option<String>,
+    /// The addresses and networks of the clients that are not answered.
+    pub exceptions: Vec<String>,
+    /// The status of the response, or `None` if it depends on the request.
+    pub status: Option<u64>,
 }
 
 pub struct Listener {
@@ -152,6 +163,48 @@ impl Plugin {
             .values(meaning, &self.config.get())
             .cloned()
             .collect()
+    }
+
+    /// Like [`Plugin::values`], for the values that are texts and not empty.
+    pub fn texts(&self, meaning: Meaning) -> Vec<String> {
+        let text = |value: Value| value.as_str().filter(|text| !text.is_empty()).map(str::to_owned);
+        self.values(meaning).into_iter().filter_map(text).collect()
+    }
+
+    /// Returns the server and the path of each URL to which the plugin sends requests.
+    pub fn urls(&self) -> Vec<(Server, String)> {
+        let split = |text: &String| {
+            let url = url::Url::parse(text).ok()?;
+            Some((
+                Server::new(url.host_str()?, url.port_or_known_default()?),
+                url.path().to_owned(),
+            ))
+        };
+        self.texts(Meaning::Url).iter().filter_map(split).collect()
+    }
+
+    /// Returns to which requests the instance responds instead of the service, or `None` if it is no plugin that does so.
+    pub fn answered(&self) -> Option<Answered> {
+        (self.effect == Effect::Terminates).then(|| Answered {
+            trigger: self.texts(Meaning::Trigger).pop(),
+            exceptions: self.texts(Meaning::Exception),
+            status: self.values(Meaning::Status).first().and_then(Value::as_u64),
+        })
+    }
+
+    /// Returns whether the instance responds to every request instead of the service.
+    pub fn answers_all(&self) -> bool {
+        self.answered()
+            .is_some_and(|which| which.trigger.is_none() && which.exceptions.is_empty())
+    }
+
+    /// Returns whether the instance can send requests to another server than that of their service.
+    pub(crate) fn chooses_servers(&self) -> bool {
+        let has = |meaning| self.descriptor.paths(meaning).next().is_some();
+        self.enabled
+            && [Meaning::Upstream, Meaning::Port, Meaning::Url]
+                .into_iter()
+                .any(has)
     }
 
     pub fn runs_for(&self, traffic: Traffic) -> bool {

@@ -5,17 +5,20 @@
 //! update is proportional to the change, and readers need no lock. Consumers and credentials are not in the model.
 
 mod affected;
+mod destinations;
 mod entities;
 mod model;
 mod places;
 mod references;
+mod servers;
 mod shares;
 mod snapshot;
 
 pub use affected::Affected;
-pub use entities::{Listener, PREFIXES_MAX, Plugin, Route};
+pub use entities::{Answered, Listener, PREFIXES_MAX, Plugin, Route};
 pub use model::{ENTITIES, Model};
 pub use references::{Reference, Subject};
+pub use servers::Server;
 pub use shares::Share;
 pub use snapshot::Snapshot;
 pub use troop_entities::{Protocols, Traffic};

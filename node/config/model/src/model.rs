@@ -7,6 +7,7 @@ use crate::{
     entities::{Kept, Listener, Plugin, Route},
     places::Places,
     references::{Kind, Link, Reference, Subject, may_have_loose_references, references},
+    servers::Server,
 };
 use imbl::{OrdMap, OrdSet};
 use std::{
@@ -51,6 +52,10 @@ struct Tables {
     /// An index of routes by path prefix and host, with one entry for each of a route's [`Route::prefixes`].
     paths: OrdSet<(Arc<str>, Arc<str>, Uuid)>,
     places: Places,
+    /// The services and the targets, by the [`Server::key`] of their address. A host may also be the name of an upstream.
+    servers: OrdSet<(u64, Uuid)>,
+    /// The plugin instances that can choose another server than that of the service.
+    rerouting: OrdSet<Uuid>,
     /// The number of routes that are attached to listener entities.
     attached_routes: usize,
     /// The number of plugin instances that are limited to a consumer or a group, other than limits on traffic.
@@ -336,6 +341,25 @@ impl Model {
         self.0.places.near_any(routes.iter().map(RouteRecord::shown))
     }
 
+    /// Returns the routes that match all clients of one of the hosts of `route`, and that may match a path which begins with
+    /// `prefix`.
+    pub fn routes_on_path(&self, route: &Route, prefix: &str) -> BTreeSet<Uuid> {
+        self.0.places.on_path(route, prefix)
+    }
+
+    /// Returns the services and the targets that may have the address of `server`.
+    pub(crate) fn with_address(&self, server: &Server) -> impl Iterator<Item = Uuid> + use<'_> {
+        let key = server.key();
+        self.0
+            .servers
+            .range((key, Uuid::nil())..=(key, Uuid::max()))
+            .map(|(_, id)| *id)
+    }
+
+    pub(crate) fn rerouting_plugins(&self) -> impl Iterator<Item = &Plugin> {
+        self.0.rerouting.iter().filter_map(|id| self.plugin(*id))
+    }
+
     /// Returns whether any plugin instance is limited to a consumer or a group. Limits on traffic do not count.
     pub fn has_client_plugins(&self) -> bool {
         self.0.client_plugins > 0
@@ -439,12 +463,29 @@ impl Tables {
         match &entry.kept {
             Kept::Plugin(plugin) => {
                 set(&mut self.plugins, (plugin.scope, id), is_in);
+                if plugin.chooses_servers() {
+                    set(&mut self.rerouting, id, is_in);
+                }
                 count(
                     &mut self.client_plugins,
                     !plugin.scope.is_for_all() && plugin.effect != Effect::Limits,
                 );
             }
-            Kept::Target(target) => set(&mut self.targets, (target.upstream.id, id), is_in),
+            Kept::Target(target) => {
+                set(&mut self.targets, (target.upstream.id, id), is_in);
+                set(
+                    &mut self.servers,
+                    (Server::of_target(&target.target).key(), id),
+                    is_in,
+                );
+            }
+            Kept::Service(service) => {
+                set(
+                    &mut self.servers,
+                    (Server::new(&service.host, service.port).key(), id),
+                    is_in,
+                );
+            }
             Kept::Route(route) => {
                 self.places.set(id, route, is_in);
                 count(&mut self.attached_routes, route.listeners.is_some());
@@ -452,7 +493,7 @@ impl Tables {
                     set(&mut self.paths, (path, host, id), is_in);
                 }
             }
-            Kept::Service(_) | Kept::Upstream(_) | Kept::Listener(_) | Kept::Other => {}
+            Kept::Upstream(_) | Kept::Listener(_) | Kept::Other => {}
         }
     }
 }

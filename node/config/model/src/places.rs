@@ -35,6 +35,16 @@ impl Places {
         self.near_keys(keys(route))
     }
 
+    pub(crate) fn on_path(&self, route: &RouteRecord, prefix: &str) -> BTreeSet<Uuid> {
+        // No route has this host, so that only the routes without a host are found for a route that has none.
+        let any_host = |host: Arc<str>| if host.is_empty() { Arc::from("-") } else { host };
+        let hosts = keys(route).0.into_iter().map(any_host).collect();
+        self.near_keys((
+            hosts,
+            vec![Arc::from(if prefix.is_empty() { "/" } else { prefix })],
+        ))
+    }
+
     /// Routes that differ only in other conditions, such as headers, are looked up once.
     pub(crate) fn near_any(&self, routes: impl Iterator<Item = RouteRecord>) -> BTreeSet<Uuid> {
         let distinct = BTreeSet::from_iter(routes.map(|route| keys(&route)));

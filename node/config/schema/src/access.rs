@@ -44,7 +44,7 @@ pub enum Access {
 }
 
 /// What the entries of a list are.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Entries {
     Names,
     /// The groups of consumers or of tokens.

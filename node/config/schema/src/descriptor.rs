@@ -27,8 +27,7 @@ pub enum Effect {
     Reroutes,
     /// Sends the request to an external provider, so the route needs no service.
     Forwards,
-    /// Responds instead of the service. If `config.trigger` is set, it does so only for requests that carry the
-    /// trigger.
+    /// Responds instead of the service. A [`Meaning::Trigger`] or a [`Meaning::Exception`] limits that to some requests.
     Terminates,
     Transforms,
     Observes,
@@ -94,6 +93,12 @@ pub enum Meaning {
     Port,
     /// The status with which the plugin responds instead of the service.
     Status,
+    /// The name of a header or query argument without which the plugin does not respond instead of the service.
+    Trigger,
+    /// The addresses of the clients to which the plugin does not respond instead of the service.
+    Exception,
+    /// A URL that receives requests instead of the service.
+    Url,
     /// Whether the lists of groups also apply to the names of consumer groups.
     ConsumerGroups,
     /// The id of a CA certificate.

@@ -17,13 +17,14 @@ use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::read_part;
 use troop_schema::{
-    Bound, Category, Check, Descriptor, Effect, Field, InstanceLint, Match, PluginSchema, Privilege,
+    Bound, Category, Check, Descriptor, Effect, Field, InstanceLint, Match, Meaning, PluginSchema, Privilege,
     TrafficEffect, values_at,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Forwards)
     .summary("One API for the models of several providers.")
     .privilege(Privilege::CloudIdentity)
+    .fields(&[("model.options.upstream_url", Meaning::Url)])
     .lint(lint);
 
 const FORMAT: &str = "config.llm_format";

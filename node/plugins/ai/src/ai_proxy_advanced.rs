@@ -19,14 +19,15 @@ use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::config::refuse_foreign;
 use troop_schema::{
-    Bound, Category, Descriptor, Effect, Field, FieldError, PluginSchema, Privilege, Property, Record, Shape,
-    TrafficEffect,
+    Bound, Category, Descriptor, Effect, Field, FieldError, Meaning, PluginSchema, Privilege, Property,
+    Record, Shape, TrafficEffect,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Forwards)
     .summary("Several models, with balancing and failover.")
     .level(4)
     .privilege(Privilege::CloudIdentity)
+    .fields(&[("targets.model.options.upstream_url", Meaning::Url)])
     .properties(&[Property::ProtectsByBody])
     .essential("targets balancer")
     .lint(crate::ai_proxy::lint);

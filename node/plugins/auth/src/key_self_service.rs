@@ -4,11 +4,12 @@ mod handler;
 
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, Privilege};
+use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, Privilege, Property};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Terminates)
     .summary("Consumers list and rotate their own API keys.")
     .level(8)
+    .properties(&[Property::NeedsCaller])
     .privilege(Privilege::Credentials);
 
 pub struct KeySelfService;

@@ -11,7 +11,11 @@ use troop_schema::{
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Terminates)
     .summary("The gateway responds by itself.")
-    .fields(&[("status_code", Meaning::Status)]);
+    .fields(&[
+        ("status_code", Meaning::Status),
+        ("trigger", Meaning::Trigger),
+        ("except_addresses", Meaning::Exception),
+    ]);
 
 pub struct RequestTermination;
 
