@@ -100,6 +100,7 @@ fn access(criterion: &mut Criterion<CpuClock>, routes: u128) {
             entities: &Records::new(),
             revoked: &Revoked::default(),
             reader: Reader::OF_EVERYTHING,
+            now_ms: 0,
         });
         assert_eq!(report.access(), AccessChange::Open);
     };

@@ -58,7 +58,7 @@ pub struct Finding {
 }
 
 /// How a change affects who is admitted. A greater value is graver.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AccessChange {
     /// The same clients are admitted, or fewer.

@@ -11,24 +11,24 @@ use troop_schema::{CALLER_BLOCKS, MEMBERSHIPS, Record};
 use uuid::Uuid;
 
 #[derive(Default)]
-pub(crate) struct Caller {
-    pub(crate) id: Uuid,
+pub struct Caller {
+    pub id: Uuid,
     /// The groups from the consumer's ACL entries.
-    pub(crate) acl_groups: BTreeSet<String>,
+    pub acl_groups: BTreeSet<String>,
     /// The consumer groups by name, which is their order of precedence.
-    pub(crate) groups: BTreeMap<String, Uuid>,
+    pub groups: BTreeMap<String, Uuid>,
     /// The types of the entities that belong to the consumer, such as `keyauth_credentials`.
-    pub(crate) has: BTreeSet<String>,
+    pub has: BTreeSet<String>,
 }
 
 /// Looks up consumers, each at most once.
-pub(crate) struct Callers<'a> {
+pub struct Callers<'a> {
     entities: &'a dyn Entities,
     known: RefCell<HashMap<String, Option<Rc<Caller>>>>,
 }
 
 impl<'a> Callers<'a> {
-    pub(crate) fn new(entities: &'a dyn Entities) -> Self {
+    pub fn new(entities: &'a dyn Entities) -> Self {
         Callers {
             entities,
             known: RefCell::default(),
@@ -36,7 +36,7 @@ impl<'a> Callers<'a> {
     }
 
     /// Finds a consumer by its id or its user name, as the field `anonymous` does.
-    pub(crate) fn find(&self, name: &str) -> Option<Rc<Caller>> {
+    pub fn find(&self, name: &str) -> Option<Rc<Caller>> {
         let mut known = self.known.borrow_mut();
         let read = || Caller::read(self.entities, name).map(Rc::new);
         known.entry(name.to_owned()).or_insert_with(read).clone()

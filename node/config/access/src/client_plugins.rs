@@ -5,10 +5,11 @@ use crate::{
     entities::Entities as _,
     gate::concerns_access,
     protections::{Protections, lost_by_client},
-    report::{Report, Widening},
+    report::{Report, What, Widening},
 };
+use serde_json::Value;
 use troop_model::{Model, Plugin, Scope, Traffic};
-use troop_schema::Effect;
+use troop_schema::{Effect, Meaning};
 use uuid::Uuid;
 
 const TRAFFIC: [Traffic; 3] = [Traffic::Http, Traffic::WebSocket, Traffic::Stream];
@@ -32,6 +33,16 @@ pub(crate) fn compare(protections: &Protections<'_>, id: Uuid, report: &mut Repo
             }
         }
     };
+    let rerouting = after
+        .plugin(id)
+        .filter(|new| new.enabled && !new.scope.is_for_all());
+    if let Some(new) = rerouting.filter(|new| !destination(new).is_empty())
+        && !before
+            .plugin(id)
+            .is_some_and(|old| old.enabled && old.scope == new.scope && destination(old) == destination(new))
+    {
+        add(new, vec![What::ReachesAnyServer.by(&new.name)]);
+    }
     for traffic in TRAFFIC {
         let runs = |plugin: &&Plugin| plugin.runs_for(traffic);
         if let Some(old) = before
@@ -68,11 +79,18 @@ fn gained(protections: &Protections<'_>, new: &Plugin, traffic: Traffic) -> Vec<
     };
     // The instance may also take the place of one on some route, or of one of the consumer's groups.
     if found.is_empty() && new.effect != Effect::Terminates {
-        found.push(
-            Widening::wider(format!("would have its own {} in place of any other", new.name)).by(&new.name),
-        );
+        found.push(What::OwnInstance.by(&new.name));
     }
     found
+}
+
+/// Returns the values with which an instance chooses a server or a path. For single consumers, these are not followed.
+fn destination(plugin: &Plugin) -> Vec<Value> {
+    let meanings = [Meaning::Upstream, Meaning::Port, Meaning::Url, Meaning::Path];
+    meanings
+        .into_iter()
+        .flat_map(|meaning| plugin.values(meaning))
+        .collect()
 }
 
 fn same_scope<'m>(model: &'m Model, plugin: &Plugin, traffic: Traffic) -> Option<&'m Plugin> {

@@ -2,13 +2,15 @@
 
 use crate::{
     caller::Callers,
+    change::Change,
     client_plugins,
     entities::ChangedEntities,
     gate::concerns_access,
     grants::Grants,
     protections::Protections,
-    report::{Report, Widening},
+    report::{Report, What},
     routes::Routes,
+    side::Side,
     sides::{Proposal, Sides},
 };
 use std::collections::BTreeSet;
@@ -32,9 +34,10 @@ pub fn compare(proposal: &Proposal<'_>) -> Report {
     for change in proposal.changes {
         match change.entity.as_str() {
             "routes" => _ = subjects.insert(("routes", change.id)),
-            "services" if has_other_routes(proposal, change.id) => {
+            "services" if leads_elsewhere(proposal, change.id) => {
                 _ = subjects.insert(("services", change.id))
             }
+            "upstreams" | "targets" => subjects.extend(upstreams_with_other_servers(proposal, change)),
             "plugins" => {
                 client_plugins::compare(&protections, change.id, &mut report);
                 subjects.extend(plugin_subjects(&sides, change.id));
@@ -43,7 +46,9 @@ pub fn compare(proposal: &Proposal<'_>) -> Report {
             _ => {}
         }
     }
-    let routes = Routes::new(&protections);
+    let [before, after] =
+        [proposal.before, proposal.after].map(|model| Side::new(model, proposal.registry.flavor()));
+    let routes = Routes::new(&protections, &before, &after);
     for id in affected_routes(proposal, &subjects) {
         routes.compare(id, &mut report);
     }
@@ -51,20 +56,50 @@ pub fn compare(proposal: &Proposal<'_>) -> Report {
         .of_requests
         .retain(|(from, _), _| !(proposal.reader.is_hidden)("routes", *from));
     if proposal.entities.has_failed() {
-        let widening = Widening::unknown("may admit anybody, because some of its entities could not be read");
-        report.add_entity(widening, "the", Uuid::nil(), || "change".to_owned());
+        report.add_entity(What::Unreadable, "the", Uuid::nil(), || "change".to_owned());
     }
     report
 }
 
-/// Returns whether the change of a service can alter which routes are served, or which of them lead to it.
-fn has_other_routes(proposal: &Proposal<'_>, id: Uuid) -> bool {
+/// Returns whether the change of a service can alter which routes are served, or where they lead.
+fn leads_elsewhere(proposal: &Proposal<'_>, id: Uuid) -> bool {
     let facts = |model: &Model| {
-        model
-            .service(id)
-            .map(|service| (service.name.clone(), service.enabled, service.traffic()))
+        let service = model.service(id)?;
+        let destination = (service.host.clone(), service.port, service.path.clone());
+        Some((
+            service.name.clone(),
+            service.enabled,
+            service.traffic(),
+            destination,
+        ))
     };
     facts(proposal.before) != facts(proposal.after)
+}
+
+/// Returns the upstreams whose name stands for other servers because of a changed upstream or target.
+fn upstreams_with_other_servers(proposal: &Proposal<'_>, change: &Change) -> Vec<Subject> {
+    let models = [proposal.before, proposal.after];
+    let differs = match change.entity.as_str() {
+        "upstreams" => models[0].name(("upstreams", change.id)) != models[1].name(("upstreams", change.id)),
+        _ => {
+            let facts = |model: &Model| {
+                model
+                    .target(change.id)
+                    .map(|one| (one.upstream.id, one.target.clone(), one.weight > 0))
+            };
+            facts(models[0]) != facts(models[1])
+        }
+    };
+    let upstream = |model: &Model| {
+        model
+            .target(change.id)
+            .map_or(change.id, |target| target.upstream.id)
+    };
+    models
+        .into_iter()
+        .filter(|_| differs)
+        .map(|model| ("upstreams", upstream(model)))
+        .collect()
 }
 
 /// Returns the entities whose routes must be compared because of a changed plugin instance. An instance of one consumer or
@@ -81,7 +116,7 @@ fn plugin_subjects(sides: &Sides<'_>, id: Uuid) -> Vec<Subject> {
         } else if let Some(consumer) = plugin
             .scope
             .consumer
-            .filter(|_| plugin.descriptor.effect == Effect::Terminates)
+            .filter(|_| plugin.effect == Effect::Terminates)
         {
             let named = model.referrers("consumers", &sides.name("consumers", consumer));
             let referrers = model.referrers_of(("consumers", consumer)).chain(named);
@@ -111,11 +146,7 @@ fn report_precedence(sides: &Sides<'_>, id: Uuid, report: &mut Report) {
         .route
         .filter(|_| !is_known && proposal.after.has_client_plugins() && concerns_access(proposal.after, new))
     {
-        let text = format!(
-            "would have its {} in place of those of single consumers",
-            new.name
-        );
-        report.add_requests(route, route, [Widening::wider(text).by(&new.name)]);
+        report.add_requests(route, route, [What::OverridesClients.by(&new.name)]);
     }
 }
 

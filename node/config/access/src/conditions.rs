@@ -3,7 +3,7 @@
 
 use std::{cmp::Ordering, collections::BTreeSet};
 use troop_entities::{EndpointRecord, RouteRecord, RuleFields, Traffic, ValueFields};
-use troop_router::{Area, NamePattern, Reach, RoutePart};
+use troop_router::{Area, NamePattern, PathKind, Reach, RoutePart};
 use troop_schema::{Flavor, handshake_protocol};
 use troop_stdx::Network;
 
@@ -54,39 +54,44 @@ pub(crate) enum Overlap {
     Likely,
 }
 
-/// Returns whether two versions of a route certainly match the same requests, at the same rank.
-pub(crate) fn matches_alike(one: &RouteRecord, other: &RouteRecord) -> bool {
-    (
-        &one.protocols,
-        &one.listeners,
-        &one.methods,
-        &one.hosts,
-        &one.paths,
-        &one.headers,
-        &one.snis,
-    ) == (
-        &other.protocols,
-        &other.listeners,
-        &other.methods,
-        &other.hosts,
-        &other.paths,
-        &other.headers,
-        &other.snis,
-    ) && (
-        &one.sources,
-        &one.destinations,
-        &one.expression,
-        &one.r#match,
-        one.priority,
-        one.regex_priority,
-    ) == (
-        &other.sources,
-        &other.destinations,
-        &other.expression,
-        &other.r#match,
-        other.priority,
-        other.regex_priority,
-    )
+/// A set of HTTP methods. One member stands for all methods that are not in [`KNOWN_METHODS`].
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(crate) struct Methods(u8);
+
+const KNOWN_METHODS: [&str; 7] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
+
+impl Methods {
+    pub(crate) const ALL: Methods = Methods(u8::MAX);
+
+    fn of(name: &str) -> Methods {
+        let known = KNOWN_METHODS.iter().position(|known| *known == name);
+        Methods(1 << known.unwrap_or(KNOWN_METHODS.len()))
+    }
+
+    pub(crate) fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
+    pub(crate) fn with(self, other: Methods) -> Methods {
+        Methods(self.0 | other.0)
+    }
+
+    pub(crate) fn within(self, other: Methods) -> Methods {
+        Methods(self.0 & other.0)
+    }
+
+    pub(crate) fn without(self, other: Methods) -> Methods {
+        Methods(self.0 & !other.0)
+    }
+
+    /// Returns the methods that are in the set for certain.
+    pub(crate) fn known(self) -> Methods {
+        if self == Methods::ALL {
+            self
+        } else {
+            self.without(Methods::of(""))
+        }
+    }
 }
 
 impl Part {
@@ -137,6 +142,105 @@ impl Part {
 
     pub(crate) fn is_expression(&self) -> bool {
         matches!(self.place, Place::Expression { .. })
+    }
+
+    pub(crate) fn is_stream(&self) -> bool {
+        matches!(self.place, Place::Stream(_))
+    }
+
+    /// Returns the text with which every matching path begins, and what may follow it.
+    pub(crate) fn path(&self) -> (&str, PathKind) {
+        match &self.place {
+            Place::Http(part) => part.path(),
+            Place::Expression { .. } => ("/", PathKind::Regex),
+            Place::Stream(_) => ("/", PathKind::Prefix),
+        }
+    }
+
+    pub(crate) fn matches_path(&self, path: &str) -> bool {
+        self.place
+            .http()
+            .is_some_and(|part| part.matches_path(path) == Some(true))
+    }
+
+    pub(crate) fn may_match_path(&self, path: &str) -> bool {
+        self.place
+            .http()
+            .is_none_or(|part| part.matches_path(path) != Some(false))
+    }
+
+    /// Returns whether this part matches all paths that `other` matches.
+    pub(crate) fn covers_path_of(&self, other: &Part) -> bool {
+        match (&self.place, &other.place) {
+            (Place::Http(ours), Place::Http(theirs)) => ours.covers_path(theirs),
+            (Place::Expression { text, .. }, Place::Expression { text: theirs, .. }) => text == theirs,
+            _ => self.is_stream() && other.is_stream(),
+        }
+    }
+
+    pub(crate) fn has_path_of(&self, other: &Part) -> bool {
+        self.covers_path_of(other) && other.covers_path_of(self)
+    }
+
+    pub(crate) fn covers_host(&self, other: &Part) -> bool {
+        match (self.place.http(), other.place.http()) {
+            (Some(ours), Some(theirs)) => ours.covers_host(theirs),
+            (ours, _) => ours.is_some_and(RoutePart::has_any_host),
+        }
+    }
+
+    pub(crate) fn may_share_host(&self, other: &Part) -> bool {
+        let both = self.place.http().zip(other.place.http());
+        both.is_none_or(|(ours, theirs)| ours.area().host.overlaps(&theirs.area().host))
+    }
+
+    pub(crate) fn methods(&self) -> Methods {
+        let of_value = |value: &Accepted| match value {
+            Accepted::Text(name) => Methods::of(name),
+            _ => Methods::ALL,
+        };
+        let of_list = |list: &Condition| {
+            list.values
+                .iter()
+                .map(of_value)
+                .fold(Methods::default(), Methods::with)
+        };
+        self.named("methods")
+            .map(of_list)
+            .fold(Methods::ALL, Methods::within)
+    }
+
+    /// Returns whether this part is served on every listener of `other`.
+    pub(crate) fn is_on_listeners_of(&self, other: &Part) -> bool {
+        self.named("listeners").all(|ours| other.implies(ours))
+    }
+
+    /// Returns whether this part admits every client address that `other` admits.
+    pub(crate) fn has_sources_of(&self, other: &Part) -> bool {
+        let is_restricted = |ours: &&Condition| !ours.values.iter().any(Accepted::is_everybody);
+        self.named("sources")
+            .filter(is_restricted)
+            .all(|ours| other.implies(ours))
+    }
+
+    /// Returns whether this part may take the requests of `other` for `path` that have one of its methods, and no client can
+    /// avoid that by choosing another host or other headers.
+    pub(crate) fn may_take(&self, other: &Part, path: &str) -> bool {
+        let mut conditions = self.conditions.iter().filter(|one| one.field != "methods");
+        !self.is_stream()
+            && !other.precedes(self)
+            && self.may_match_path(path)
+            && match self.is_expression() {
+                true => self.overlap(other) > Overlap::None,
+                false => self.covers_host(other) && conditions.all(|ours| other.implies(ours)),
+            }
+    }
+
+    /// Returns whether every request of this part meets the condition.
+    fn implies(&self, condition: &Condition) -> bool {
+        let is_covered = |value: &Accepted| condition.values.iter().any(|one| one.covers(value));
+        self.named(&condition.field)
+            .any(|own| own.values.iter().all(is_covered))
     }
 
     pub(crate) fn overlap(&self, other: &Part) -> Overlap {

@@ -110,7 +110,7 @@ impl Entities for Records {
 }
 
 /// The entities as they would be after a change.
-pub(crate) struct ChangedEntities<'a> {
+pub struct ChangedEntities<'a> {
     before: &'a dyn Entities,
     changes: HashMap<(&'a str, Uuid), &'a Change>,
     /// The written entities by their consumer. Few changes need this index, so it is built on first use.
@@ -118,7 +118,7 @@ pub(crate) struct ChangedEntities<'a> {
 }
 
 impl<'a> ChangedEntities<'a> {
-    pub(crate) fn new(before: &'a dyn Entities, changes: &'a [Change]) -> Self {
+    pub fn new(before: &'a dyn Entities, changes: &'a [Change]) -> Self {
         ChangedEntities {
             before,
             changes: changes

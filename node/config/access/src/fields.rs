@@ -2,17 +2,14 @@
 //! field has its default. No message quotes the value of a field that may hold a secret.
 
 use crate::{
-    lists::{Extent, beyond, entries, extent, named, text},
-    report::Widening,
+    lists::{beyond, entries, extent, text},
+    report::{FieldChange, List, What},
 };
 use serde_json::Value;
-use troop_api_types::impact::FindingKind;
 use troop_schema::{Access, AccessRule, Entries, Record};
 
 pub(crate) struct Fields<'a> {
     pub(crate) rules: &'a [AccessRule],
-    /// The beginning of a field's name in messages, such as `acl's config.`.
-    pub(crate) prefix: &'a str,
     /// Whether the reader may not see secrets. Every masked field then counts as changed, because reporting "unchanged"
     /// would confirm a guess, and no value is quoted.
     pub(crate) is_blind: bool,
@@ -20,9 +17,9 @@ pub(crate) struct Fields<'a> {
 
 #[derive(Default)]
 pub(crate) struct Difference {
-    pub(crate) widenings: Vec<Widening>,
-    /// Whether a request that was admitted may now be refused.
-    pub(crate) may_refuse: bool,
+    pub(crate) widenings: Vec<What>,
+    /// The fields that may now refuse a request which was admitted.
+    pub(crate) may_refuse: Vec<&'static str>,
     /// Whether a field that is neutral to access differs.
     pub(crate) has_others: bool,
 }
@@ -31,8 +28,6 @@ pub(crate) struct Difference {
 struct Values<'a> {
     old: &'a Value,
     new: &'a Value,
-    /// The field as messages name it.
-    name: String,
     is_secret: bool,
 }
 
@@ -55,14 +50,17 @@ impl Fields<'_> {
             if old == new && !is_hidden {
                 continue;
             }
-            let name = format!("{}{}", self.prefix, rule.field);
             let values = Values {
                 old,
                 new,
-                name,
                 is_secret: self.is_blind || rule.is_masked,
             };
-            let (widening, may_refuse) = match rule.access {
+            let (change, may_refuse) = match rule.access {
+                Some(Access::Anonymous) if !entries(new).is_empty() && !is_hidden => {
+                    let is_replaced = !old.is_null();
+                    difference.widenings.push(What::Anonymous { is_replaced });
+                    (None, is_replaced)
+                }
                 Some(Access::Neutral) => {
                     difference.has_others = true;
                     continue;
@@ -70,23 +68,23 @@ impl Fields<'_> {
                 Some(Access::Exposes(exposes, _)) if exposes(new_record) || exposes(old_record) => {
                     (None, true)
                 }
-                Some(Access::Opaque | Access::Requirement | Access::Exemption) | None if is_hidden => {
-                    values.opaque()
-                }
-                Some(_) if is_hidden => values.selected(),
+                Some(Access::Opaque | Access::Requirement | Access::Exemption) | None if is_hidden => OPAQUE,
+                Some(_) if is_hidden => SELECTED,
                 access => values.compare(access),
             };
-            difference.widenings.extend(widening);
-            difference.may_refuse |= may_refuse;
+            difference
+                .widenings
+                .extend(change.map(|change| What::Field(rule.field, change)));
+            difference.may_refuse.extend(may_refuse.then_some(rule.field));
         }
         difference
     }
 
     /// Returns what the configuration `new` exposes and `old` did not. `old` is `None` for a new plugin.
-    pub(crate) fn exposed(&self, old: Option<&Record>, new: &Record) -> Vec<Widening> {
+    pub(crate) fn exposed(&self, old: Option<&Record>, new: &Record) -> Vec<What> {
         let exposed = self.rules.iter().filter_map(|rule| match rule.access {
             Some(Access::Exposes(exposes, what)) if exposes(new) && !old.is_some_and(exposes) => {
-                Some(Widening::open(format!("would {what}")))
+                Some(What::Exposes(what))
             }
             _ => None,
         });
@@ -94,125 +92,67 @@ impl Fields<'_> {
     }
 }
 
-/// Each method returns how the change admits more clients, and whether it may also refuse some.
+/// How a change of one field admits more clients, and whether it may also refuse some.
+type Compared = (Option<FieldChange>, bool);
+
+const SELECTED: Compared = (Some(FieldChange::Selects), true);
+const OPAQUE: Compared = (Some(FieldChange::Opaque), true);
+
 impl Values<'_> {
-    fn compare(&self, access: Option<Access>) -> (Option<Widening>, bool) {
+    fn compare(&self, access: Option<Access>) -> Compared {
         match access {
             Some(Access::Neutral) => (None, false),
             Some(Access::Credential(_)) => self.credentials(),
-            Some(Access::AllowList(kind) | Access::Alternatives(kind)) => self.allowed(kind, true),
-            Some(Access::TrustList(kind)) => self.allowed(kind, false),
+            Some(Access::AllowList(kind) | Access::Alternatives(kind)) => {
+                self.allowed(kind, List::Allowed(kind), true)
+            }
+            Some(Access::TrustList(kind)) => self.allowed(kind, List::Allowed(kind), false),
             Some(Access::DenyList(kind)) => self.denied(kind),
             Some(Access::Accepts | Access::Exposes(..)) => match self.new.as_bool() {
-                Some(true) => (
-                    Some(Widening::wider(format!(
-                        "would accept more, with {} on",
-                        self.name
-                    ))),
-                    false,
-                ),
+                Some(true) => (Some(FieldChange::SwitchedOn), false),
                 _ if self.old.is_boolean() || self.new.is_boolean() => (None, true),
-                _ => self.allowed(Entries::Names, false),
+                _ => self.allowed(Entries::Names, List::Presentations, false),
             },
-            Some(Access::Selects) => self.selected(),
+            Some(Access::Selects) => SELECTED,
             Some(Access::Maximum { can_be_lifted }) => self.maximum(can_be_lifted),
             Some(Access::Strictness(order) | Access::Verification(order)) => self.strictness(order),
             Some(Access::Requirement) => self.required(),
-            Some(Access::Exemption | Access::Anonymous) if entries(self.new).is_empty() => (None, true),
-            Some(Access::Exemption) => (
-                Some(Widening::open(format!(
-                    "would exempt more clients through {}",
-                    self.name
-                ))),
-                !self.old.is_null(),
-            ),
-            Some(Access::Anonymous) => {
-                let plugin = self.name.split('\'').next().unwrap_or_default();
-                let which = if self.old.is_null() { "an" } else { "another" };
-                let text = format!(
-                    "would get {which} anonymous consumer in {plugin}, so that no credentials are needed"
-                );
-                (
-                    Some(Widening::new(FindingKind::LosesProtection, text)),
-                    !self.old.is_null(),
-                )
+            Some(Access::Exemption) if !entries(self.new).is_empty() => {
+                (Some(FieldChange::Exempts), !self.old.is_null())
             }
-            Some(Access::Opaque) | None => self.opaque(),
+            Some(Access::Exemption | Access::Anonymous) => (None, true),
+            Some(Access::Opaque) | None => OPAQUE,
         }
     }
 
-    fn selected(&self) -> (Option<Widening>, bool) {
-        (
-            Some(Widening::wider(format!(
-                "may admit other clients, because {} changes",
-                self.name
-            ))),
-            true,
-        )
-    }
-
-    fn opaque(&self) -> (Option<Widening>, bool) {
-        let text = format!(
-            "may admit anybody, because a change of {} cannot be evaluated",
-            self.name
-        );
-        (Some(Widening::unknown(text)), true)
-    }
-
-    fn credentials(&self) -> (Option<Widening>, bool) {
+    fn credentials(&self) -> Compared {
         let (old, new) = (entries(self.old), entries(self.new));
         let has_more = new.is_empty() || !beyond(Entries::Names, &new, &old).is_empty();
-        let widening =
-            has_more.then(|| Widening::wider(format!("would accept a new secret in {}", self.name)));
-        (
-            widening,
-            old.is_empty() || !beyond(Entries::Names, &old, &new).is_empty(),
-        )
+        let has_fewer = old.is_empty() || !beyond(Entries::Names, &old, &new).is_empty();
+        (has_more.then_some(FieldChange::NewSecret), has_fewer)
     }
 
-    fn allowed(&self, kind: Entries, empty_admits_all: bool) -> (Option<Widening>, bool) {
-        let (old, new, name) = (entries(self.old), entries(self.new), &self.name);
+    fn allowed(&self, kind: Entries, list: List, empty_admits_all: bool) -> Compared {
+        let (old, new) = (entries(self.old), entries(self.new));
         let admitted_all =
             (empty_admits_all && old.is_empty()) || (kind == Entries::Origins && old.contains(&"*".into()));
         if admitted_all {
             return (None, !new.is_empty());
         }
         if empty_admits_all && new.is_empty() {
-            return (
-                Some(Widening::open(format!(
-                    "would be open to everybody, because {name} would be empty"
-                ))),
-                false,
-            );
+            return (Some(FieldChange::Emptied), false);
         }
-        let added = beyond(kind, &new, &old);
-        let widening = self.about(kind, &added, ["also accept", "accept everybody"]);
-        (widening, !beyond(kind, &old, &new).is_empty())
+        let change = listed(kind, list, &beyond(kind, &new, &old), self.is_secret);
+        (change, !beyond(kind, &old, &new).is_empty())
     }
 
-    fn denied(&self, kind: Entries) -> (Option<Widening>, bool) {
+    fn denied(&self, kind: Entries) -> Compared {
         let (old, new) = (entries(self.old), entries(self.new));
-        let removed = beyond(kind, &old, &new);
-        let widening = self.about(kind, &removed, ["no longer refuse", "no longer refuse everybody"]);
-        (widening, !beyond(kind, &new, &old).is_empty())
+        let change = listed(kind, List::Denied, &beyond(kind, &old, &new), self.is_secret);
+        (change, !beyond(kind, &new, &old).is_empty())
     }
 
-    /// Describes the entries that the change admits.
-    fn about(&self, kind: Entries, admitted: &[&str], [some, all]: [&str; 2]) -> Option<Widening> {
-        let name = &self.name;
-        let which = if self.is_secret {
-            "other entries".to_owned()
-        } else {
-            named(admitted)
-        };
-        Some(match admitted.iter().map(|entry| extent(kind, entry)).max()? {
-            Extent::Named => Widening::wider(format!("would {some} {which} in {name}")),
-            Extent::Pattern => Widening::unknown(format!("would {some} whatever matches {which} in {name}")),
-            Extent::Everybody => Widening::open(format!("would {all}, through {which} in {name}")),
-        })
-    }
-
-    fn maximum(&self, can_be_lifted: bool) -> (Option<Widening>, bool) {
+    fn maximum(&self, can_be_lifted: bool) -> Compared {
         let limit = |value: &Value| {
             value
                 .as_f64()
@@ -221,36 +161,21 @@ impl Values<'_> {
         };
         match limit(self.new) {
             new if new <= limit(self.old) => (None, true),
-            f64::INFINITY => (
-                Some(Widening::open(format!("would have no limit in {}", self.name))),
-                false,
-            ),
-            _ => (
-                Some(Widening::wider(format!(
-                    "would have a higher limit in {}",
-                    self.name
-                ))),
-                false,
-            ),
+            f64::INFINITY => (Some(FieldChange::NoLimit), false),
+            _ => (Some(FieldChange::HigherLimit), false),
         }
     }
 
-    fn strictness(&self, order: &[&str]) -> (Option<Widening>, bool) {
+    fn strictness(&self, order: &[&'static str]) -> Compared {
         let rank = |value: &Value| order.iter().position(|one| *one == text(value));
         match (rank(self.old), rank(self.new)) {
             (Some(old), Some(new)) if new <= old => (None, true),
-            (Some(_), Some(new)) => (
-                Some(Widening::open(format!(
-                    "would check less, with {} set to {}",
-                    self.name, order[new]
-                ))),
-                false,
-            ),
-            _ => self.opaque(),
+            (Some(_), Some(new)) => (Some(FieldChange::ChecksLess(order[new])), false),
+            _ => OPAQUE,
         }
     }
 
-    fn required(&self) -> (Option<Widening>, bool) {
+    fn required(&self) -> Compared {
         let (old, new) = (entries(self.old), entries(self.new));
         let is_list_of_names = self
             .old
@@ -263,11 +188,19 @@ impl Values<'_> {
         };
         match is_kept {
             true => (None, true),
-            false if new.is_empty() || (is_list_of_names && !is_added) => (
-                Some(Widening::open(format!("would lose a check of {}", self.name))),
-                false,
-            ),
-            false => self.opaque(),
+            false if new.is_empty() || (is_list_of_names && !is_added) => {
+                (Some(FieldChange::LosesCheck), false)
+            }
+            false => OPAQUE,
         }
     }
+}
+
+/// Describes the entries that a change of a list admits. Returns `None` if there are none.
+pub(crate) fn listed(kind: Entries, list: List, admitted: &[&str], is_secret: bool) -> Option<FieldChange> {
+    Some(FieldChange::Listed {
+        list,
+        extent: admitted.iter().map(|entry| extent(kind, entry)).max()?,
+        entries: (!is_secret).then(|| admitted.iter().map(|entry| (*entry).to_owned()).collect()),
+    })
 }

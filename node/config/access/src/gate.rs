@@ -6,13 +6,11 @@ use crate::{
     lists::{Extent, entries, extent, text},
 };
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 use troop_api_types::route_access::Audience;
-use troop_entities::CorsRecord;
+use troop_entities::FiltersRecord;
 use troop_model::{Model, Plugin, Route, Scope, Share, Traffic};
-use troop_schema::{
-    Access, AccessRule, Effect, Entries, Meaning, Privilege, Property, Record, handshake_protocol,
-};
+use troop_schema::{Access, AccessRule, Effect, Entries, Meaning, Property, Record, handshake_protocol};
 use uuid::Uuid;
 
 pub(crate) struct Gate<'m> {
@@ -21,7 +19,8 @@ pub(crate) struct Gate<'m> {
     pub(crate) traffic: Traffic,
     /// The instances that run for requests without a consumer, by the name of their plugin.
     pub(crate) plugins: BTreeMap<&'m str, &'m Plugin>,
-    pub(crate) cors: Option<&'m CorsRecord>,
+    /// The filters whose rules for CORS apply.
+    pub(crate) cors: Option<Arc<FiltersRecord>>,
     pub(crate) is_redirected: bool,
     pub(crate) needs_tls: bool,
     /// Whether all listeners of the route demand a client certificate.
@@ -29,15 +28,21 @@ pub(crate) struct Gate<'m> {
 }
 
 impl<'m> Gate<'m> {
-    pub(crate) fn of(model: &'m Model, route: &'m Route, share: &'m Share) -> Self {
+    pub(crate) fn of(model: &'m Model, route: &'m Route, share: &Share) -> Self {
         let is_plain =
             |protocol: &String| matches!(handshake_protocol(protocol), "http" | "grpc" | "tcp" | "udp");
-        let verifies = |name: &std::sync::Arc<str>| {
+        let verifies = |name: &Arc<str>| {
             let listener = model.find("listeners", name).and_then(|id| model.listener(id));
             listener.is_none_or(|listener| listener.verifies_clients)
         };
         Gate {
-            cors: share.filter(|filters| &filters.cors),
+            cors: share
+                .filters
+                .iter()
+                .rev()
+                .flatten()
+                .find(|filters| filters.cors.is_some())
+                .cloned(),
             is_redirected: share.filter(|filters| &filters.redirect).is_some(),
             needs_tls: !route.protocols.iter().any(is_plain),
             verifies_clients: route
@@ -69,11 +74,24 @@ impl<'m> Gate<'m> {
     /// Returns whether the gateway responds to every request itself.
     pub(crate) fn ends_requests(&self) -> bool {
         self.is_redirected
-            || (self.any(|one| one.effect == Effect::Terminates)
-                && !self.any(|one| one.effect == Effect::Forwards))
+            || (self.any(Plugin::answers_all) && !self.any(|one| one.effect == Effect::Forwards))
+    }
+
+    /// Returns whether the gateway responds to every request with a client error.
+    pub(crate) fn refuses_everybody(&self) -> bool {
+        self.any(|one| one.answers_all() && refuses(one))
     }
 
     pub(crate) fn audience(&self, callers: &Callers<'_>) -> Audience {
+        if self.any(is_script) {
+            Audience::Unknown
+        } else {
+            self.known_audience(callers)
+        }
+    }
+
+    /// Like [`Gate::audience`], but scripts are taken to admit everybody.
+    pub(crate) fn known_audience(&self, callers: &Callers<'_>) -> Audience {
         let has_login = self.verifies_clients
             || self.any(|one| one.effect == Effect::Authenticates || self.demands_credential(one));
         let route = self.scope.route.and_then(|id| self.model.route(id));
@@ -82,8 +100,9 @@ impl<'m> Gate<'m> {
         let has_sources =
             sources.clone().next().is_some() && sources.all(|one| one.ip.as_ref().is_some_and(is_named));
         match self.admits_strangers(callers) {
-            _ if self.any(is_script) => Audience::Unknown,
-            _ if self.ends_requests() => Audience::Nobody,
+            _ if self.ends_requests() && (self.is_redirected || self.any(closes_route)) => Audience::Nobody,
+            // Such a plugin serves no anonymous consumer.
+            _ if self.any(serves_callers) && has_login => Audience::Authenticated,
             true if has_sources || self.any(|plugin| self.restricts_clients(plugin)) => Audience::Restricted,
             true => Audience::Everybody,
             false if has_login => Audience::Authenticated,
@@ -171,7 +190,7 @@ impl<'m> Gate<'m> {
     /// Returns whether the instance admits only clients that it lists, or that another server approves.
     fn restricts_clients(&self, plugin: &Plugin) -> bool {
         if plugin.effect != Effect::Authorizes {
-            return false;
+            return spares_only_some(plugin);
         }
         let config = plugin.config.to_record();
         let lists_some = |rule: &AccessRule| {
@@ -202,7 +221,7 @@ impl<'m> Gate<'m> {
             ..self.scope
         };
         let passes = |plugin: &Plugin| match plugin.effect {
-            Effect::Terminates => plugin.scope.is_for_all(),
+            Effect::Terminates => plugin.scope.is_for_all() || !closes_route(plugin),
             Effect::Authorizes => self.passes_groups(plugin, caller),
             _ => true,
         };
@@ -245,22 +264,50 @@ pub(crate) fn is_relaxed(rule: &AccessRule, config: &Record) -> bool {
     }
 }
 
-/// Returns whether the instance runs code whose effect on access is unknown.
+/// Returns whether the instance runs code whose effect on access is unknown. Code that only transforms the gateway's own
+/// responses admits nobody.
 pub(crate) fn is_script(plugin: &Plugin) -> bool {
-    plugin.effect == Effect::Unknown || plugin.descriptor.privilege == Some(Privilege::RunsCode)
+    plugin.effect == Effect::Unknown
 }
 
-/// Returns whether the instance answers every request with a client error. It then closes its route, whereas another status
-/// belongs to a maintenance page or a redirect.
-pub(crate) fn refuses_all(plugin: &Plugin) -> bool {
-    let is_client_error = |status: &Value| status.as_u64().is_some_and(|status| (400..500).contains(&status));
-    plugin.effect == Effect::Terminates && plugin.values(Meaning::Status).iter().any(is_client_error)
+/// Returns whether the instance answers with a client error, and spares no more than the clients that it names. It then protects
+/// its route, whereas another status belongs to a maintenance page or a redirect.
+pub(crate) fn refuses(plugin: &Plugin) -> bool {
+    let status = plugin.answered().and_then(|answered| answered.status);
+    status.is_some_and(|status| (400..500).contains(&status)) && spares_only_some(plugin)
+}
+
+/// Returns whether the instance responds instead of the service, at least to all clients that it does not name.
+fn spares_only_some(plugin: &Plugin) -> bool {
+    let is_named = |entry: &String| extent(Entries::Addresses, entry) == Extent::Named;
+    plugin
+        .answered()
+        .is_some_and(|answered| answered.trigger.is_none() && answered.exceptions.iter().all(is_named))
+}
+
+/// Returns whether the instance is itself the application that authenticated callers come for.
+fn serves_callers(plugin: &Plugin) -> bool {
+    plugin.effect == Effect::Terminates && plugin.descriptor.has(Property::NeedsCaller)
+}
+
+fn closes_route(plugin: &Plugin) -> bool {
+    plugin.answers_all() && !serves_callers(plugin)
+}
+
+/// Returns whether a request of the consumer passes the lists of groups and the consumer's own plugins on every way of a route.
+pub fn passes_checks(model: &Model, id: Uuid, caller: &Caller) -> bool {
+    let shares = model.shares(id);
+    model.route(id).is_some_and(|route| {
+        shares
+            .iter()
+            .all(|share| Gate::of(model, route, share).lets_pass(caller))
+    })
 }
 
 /// Returns whether the instance has any influence on who is admitted.
 pub(crate) fn concerns_access(model: &Model, plugin: &Plugin) -> bool {
     plugin.effect.protects()
-        || plugin.descriptor.effect == Effect::Terminates
+        || plugin.effect == Effect::Terminates
         || is_script(plugin)
         || model.descriptors().access_rules(&plugin.name).iter().any(|rule| {
             rule.access

@@ -6,13 +6,12 @@ use crate::{
     entities::Entities as _,
     fields::Fields,
     gate::concerns_access,
-    report::{Report, Widening},
-    revoked::Revoked,
+    report::{CredentialChange, Report, What},
+    revoked::{Revoked, ends_sooner, valid_until_ms},
     sides::Sides,
 };
 use serde_json::Value;
-use std::collections::{BTreeSet, HashSet};
-use troop_api_types::impact::FindingKind;
+use std::collections::{BTreeSet, HashMap};
 use troop_catalog::{PLUGIN_CODE, parent_id};
 use troop_model::Subject;
 use troop_schema::{
@@ -29,10 +28,10 @@ pub(crate) struct Grants<'a, 'r> {
     report: &'r mut Report,
     /// The plugin instances whose anonymous consumer changes.
     anonymous: BTreeSet<Subject>,
-    /// The revoked secrets that the change writes, each with the change and whether the new credential expires.
-    returning: Vec<(u64, &'a Change, bool)>,
-    /// The revoked secrets that are in use again before the change, each with whether its credential expires.
-    in_use: HashSet<(u64, bool)>,
+    /// The revoked secrets that the change writes, each with the change and with the end of its validity.
+    returning: Vec<(u64, &'a Change, u64)>,
+    /// The revoked secrets that are still or again in use before the change, each with the end of its validity.
+    in_use: HashMap<u64, u64>,
 }
 
 /// One entity before and after the change.
@@ -50,7 +49,7 @@ impl<'a, 'r> Grants<'a, 'r> {
             report,
             anonymous: BTreeSet::new(),
             returning: Vec::new(),
-            in_use: HashSet::new(),
+            in_use: HashMap::new(),
         }
     }
 
@@ -58,11 +57,11 @@ impl<'a, 'r> Grants<'a, 'r> {
         let (proposal, name) = (self.sides.proposal, change.entity.as_str());
         let entity = proposal.registry.entity(name).filter(|_| name != PLUGIN_CODE);
         let Some(entity) = entity.filter(|entity| !proposal.registry.is_of_plugin(entity.name())) else {
-            let widening =
-                Widening::unknown("may admit anybody, because its code or its own entities change");
             return self
                 .report
-                .add_entity(widening, "plugin", Uuid::nil(), || format!("with {name}"));
+                .add_entity(What::CodeChanges, "plugin", Uuid::nil(), || {
+                    format!("with {name}")
+                });
         };
         if change.is_evaluated() && name != "plugins" {
             return;
@@ -89,27 +88,26 @@ impl<'a, 'r> Grants<'a, 'r> {
 
     /// Reports the secrets that return, and returns the plugin instances whose anonymous consumer changes.
     pub(crate) fn finish(mut self) -> BTreeSet<Subject> {
-        for (hash, change, expires) in std::mem::take(&mut self.returning) {
-            if self.in_use.contains(&(hash, false)) || (expires && self.in_use.contains(&(hash, true))) {
+        for (hash, change, until_ms) in std::mem::take(&mut self.returning) {
+            if self
+                .in_use
+                .get(&hash)
+                .is_some_and(|known_ms| !ends_sooner(*known_ms, until_ms))
+            {
                 continue;
             }
-            let (record, kind) = (
-                change.record().unwrap_or_default(),
-                FindingKind::RevivesCredential,
-            );
+            let record = change.record().unwrap_or_default();
             match (parent_id(&record, "consumer"), change.entity.as_str()) {
-                (Some(consumer), entity) if entity != "plugins" => {
-                    // The name is part of the predicate, so that no consumer is hidden behind "and 5 more".
-                    let name = self.sides.name("consumers", consumer);
-                    let text = format!("{name} would get back a revoked {}", self.noun(entity));
-                    self.report
-                        .add_entity(Widening::new(kind, text), "consumer", consumer, String::new);
+                (Some(id), entity) if entity != "plugins" => {
+                    let (consumer, noun) = (self.sides.name("consumers", id), self.noun(entity));
+                    self.report.add_entity(
+                        What::RevivedCredential { consumer, noun },
+                        "consumer",
+                        id,
+                        String::new,
+                    );
                 }
-                (_, entity) => self.add_named(
-                    Widening::new(kind, "would accept a revoked secret again"),
-                    entity,
-                    change.id,
-                ),
+                (_, entity) => self.add_named(What::RevivedSecret, entity, change.id),
             }
         }
         self.anonymous
@@ -117,20 +115,24 @@ impl<'a, 'r> Grants<'a, 'r> {
 
     fn note_secrets(&mut self, versions: &Versions<'a>) {
         let (registry, revoked) = (self.sides.proposal.registry, self.sides.proposal.revoked);
+        let now_ms = self.sides.proposal.now_ms;
         let revoked_in = |record: &Record| {
-            let (hashes, expires) = (
+            let (hashes, until_ms) = (
                 revoked.hashes_of(registry, versions.entity, record),
-                expiry(record).is_some(),
+                valid_until_ms(record, now_ms),
             );
             hashes
                 .into_iter()
                 .filter(|hash| revoked.contains(*hash))
-                .map(move |hash| (hash, expires))
+                .map(move |hash| (hash, until_ms))
         };
-        self.in_use.extend(versions.before.iter().flat_map(revoked_in));
+        for (hash, until_ms) in versions.before.iter().flat_map(revoked_in) {
+            let known_ms = self.in_use.entry(hash).or_default();
+            *known_ms = until_ms.max(*known_ms);
+        }
         let written = versions.after.iter().flat_map(revoked_in);
         self.returning
-            .extend(written.map(|(hash, expires)| (hash, versions.change, expires)));
+            .extend(written.map(|(hash, until_ms)| (hash, versions.change, until_ms)));
     }
 
     fn caller(&mut self, versions: &Versions<'_>) {
@@ -141,9 +143,9 @@ impl<'a, 'r> Grants<'a, 'r> {
             }
         }
         match (&versions.before, &versions.after) {
-            (None, Some(_)) => self.add_named(Widening::wider("would be new"), entity, id),
+            (None, Some(_)) => self.add_named(What::NewCaller, entity, id),
             (Some(_), Some(_)) if self.differs(versions) => {
-                self.add_named(Widening::wider("would be recognized by another name"), entity, id);
+                self.add_named(What::Renamed, entity, id);
             }
             _ => {}
         }
@@ -153,26 +155,21 @@ impl<'a, 'r> Grants<'a, 'r> {
         let Some(after) = &versions.after else { return };
         let noun = self.noun(versions.entity.name());
         let lasts_longer = |before: &Record| expiry(before).is_some() && expiry(before) != expiry(after);
-        let text = match &versions.before {
-            None => format!("would get a new {noun}"),
-            Some(_) if self.differs(versions) => format!("would get a changed {noun}"),
-            Some(before) if lasts_longer(before) => format!("may keep a {noun} for longer"),
+        let change = match &versions.before {
+            None => CredentialChange::New,
+            Some(_) if self.differs(versions) => CredentialChange::Changed,
+            Some(before) if lasts_longer(before) => CredentialChange::LastsLonger,
             Some(_) => return,
         };
-        let mut found = vec![Widening::wider(text)];
-        if self.sides.proposal.revoked.is_full() {
-            found.push(Widening::unknown(format!(
-                "may get back a revoked {noun}, because too many were revoked to tell"
-            )));
-        }
+        let is_undecided = self.sides.proposal.revoked.is_full();
+        let changes = [change]
+            .into_iter()
+            .chain(is_undecided.then_some(CredentialChange::PerhapsRevived));
+        let found = changes.map(|change| What::Credential(noun.clone(), change));
         for widening in found {
             match parent_id(after, "consumer") {
                 Some(consumer) => self.add_named(widening, "consumers", consumer),
-                None => self.add_named(
-                    Widening::wider("would be trusted"),
-                    versions.entity.name(),
-                    versions.change.id,
-                ),
+                None => self.add_named(What::Trusted, versions.entity.name(), versions.change.id),
             }
         }
     }
@@ -182,10 +179,7 @@ impl<'a, 'r> Grants<'a, 'r> {
         if versions.before.is_some() && versions.after.is_some() && !self.differs(versions) {
             return;
         }
-        for (record, verb) in [
-            (&versions.before, "would no longer be refused as a member of"),
-            (&versions.after, "would join"),
-        ] {
+        for (record, joins) in [(&versions.before, false), (&versions.after, true)] {
             let Some((record, consumer)) = record
                 .as_ref()
                 .and_then(|one| Some((one, parent_id(one, "consumer")?)))
@@ -205,7 +199,11 @@ impl<'a, 'r> Grants<'a, 'r> {
                     .to_owned(),
             };
             self.add_named(
-                Widening::wider(format!("{verb} the group {group}")),
+                if joins {
+                    What::Joins(group)
+                } else {
+                    What::Leaves(group)
+                },
                 "consumers",
                 consumer,
             );
@@ -222,7 +220,7 @@ impl<'a, 'r> Grants<'a, 'r> {
         {
             return;
         }
-        let widening = Widening::wider("may no longer be blocked");
+        let widening = What::Unblocked;
         match parent_id(before, "consumer") {
             None => self.add_named(widening, CALLER_BLOCKS, versions.change.id),
             Some(consumer) => {
@@ -240,17 +238,14 @@ impl<'a, 'r> Grants<'a, 'r> {
             (Some(old), Some(new)) => {
                 Fields {
                     rules: &rules,
-                    prefix: "its ",
                     is_blind: false,
                 }
                 .compare(old, new)
                 .widenings
             }
-            (None, Some(_)) => vec![Widening::wider("would be new, and serve the routes that name it")],
+            (None, Some(_)) => vec![What::NewListener],
             (Some(old), None) if old.get("hostname").is_some_and(Value::is_string) => {
-                vec![Widening::wider(
-                    "would leave its host name to the other listeners of its port",
-                )]
+                vec![What::LeavesHostName]
             }
             _ => Vec::new(),
         };
@@ -272,8 +267,8 @@ impl<'a, 'r> Grants<'a, 'r> {
         let is_changed = versions.after.is_some() && (versions.before.is_none() || self.differs(versions));
         if is_changed && proposal.after.referrers_of((entity, id)).any(checks_access) {
             let widening = match entity {
-                "vaults" => Widening::unknown("may give other secrets to plugins that decide about access"),
-                _ => Widening::wider("would vouch for the certificates of other clients"),
+                "vaults" => What::OtherSecrets,
+                _ => What::VouchesForOthers,
             };
             self.add_named(widening, entity, id);
         }
@@ -309,7 +304,7 @@ impl<'a, 'r> Grants<'a, 'r> {
             || fields.any(|field| value(before, field) != value(after, field))
     }
 
-    fn add_named(&mut self, widening: Widening, entity: &str, id: Uuid) {
+    fn add_named(&mut self, widening: What, entity: &str, id: Uuid) {
         let noun = match entity {
             "consumers" => "consumer",
             "consumer_groups" => "consumer group",

@@ -11,7 +11,7 @@ const NAMED_MAX: usize = 3;
 const UNRELATED: [&str; 3] = ["qzx.invalid", "https://qzx.invalid", "http://qzx.invalid"];
 
 /// How many clients an entry stands for. A greater value is more.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Extent {
     Named,
     /// The entry is a regular expression, whose extent is not computed.

@@ -1,17 +1,17 @@
 //! Compares the checks that requests pass before a change with the checks that they pass after it.
 
 use crate::{
-    fields::{Difference, Fields},
-    gate::{Gate, concerns_access, is_script, refuses_all},
-    lists::{beyond, named},
-    report::Widening,
+    fields::{Difference, Fields, listed},
+    gate::{Gate, concerns_access, is_script, refuses},
+    lists::beyond,
+    report::{FieldChange, List, ScriptChange, What, Widening},
     sides::Sides,
 };
 use std::{cell::RefCell, collections::HashMap};
-use troop_api_types::impact::{AccessChange, FindingKind};
+use troop_api_types::impact::AccessChange;
 use troop_entities::CorsRecord;
 use troop_model::{Model, Plugin};
-use troop_schema::{Effect, Entries, Meaning, Property};
+use troop_schema::{Bounds, Effect, Entries, Meaning, Property, TrafficEffect, differences};
 use uuid::Uuid;
 
 pub(crate) struct Protections<'a> {
@@ -51,10 +51,7 @@ impl<'a> Protections<'a> {
             if new.descriptor.has(Property::NamesCaller)
                 && (from.any(depends_on_caller) || to.model.has_client_plugins())
             {
-                found.push(
-                    Widening::wider(format!("may admit other clients, whom {} identifies", new.name))
-                        .by(&new.name),
-                );
+                found.push(What::IdentifiesOthers.by(&new.name));
             }
         }
         found.extend(self.passed_on(from, to));
@@ -68,9 +65,41 @@ impl<'a> Protections<'a> {
             && !from.admits_strangers(&self.sides.callers_before)
             && to.admits_strangers(&self.sides.callers_after)
         {
-            found.push(Widening::open("would admit clients without a credential"));
+            found.push(What::AdmitsStrangers.into());
         }
         found
+    }
+
+    /// Returns the checks of `from` that some clients of `to` do not pass, if both lead to the same pages. Unlike an edit of one
+    /// route, a second route does not name the clients that it lets in to those pages, so these count too.
+    pub(crate) fn lacking(&self, from: &Gate<'_>, to: &Gate<'_>) -> Vec<Widening> {
+        let is_blind = !self.sides.proposal.reader.sees_secrets;
+        let rated = |one: Widening| {
+            let plugin = one.plugin.as_deref().and_then(|name| from.plugins.get(name));
+            let decides = |plugin: &Plugin| {
+                plugin.effect.controls_access() || plugin.effect == Effect::Terminates || is_script(plugin)
+            };
+            let is_check = plugin
+                .is_none_or(|plugin| decides(plugin) && !plugin.descriptor.has(Property::SkipsEnvelopes));
+            let access = match &one.what {
+                _ if !is_check || !one.is_missing_check() => return None,
+                What::LosesPlugin if is_replaced(&one, from, to) => AccessChange::Unknown,
+                What::Field(_, FieldChange::Listed { list, .. }) => match list {
+                    List::Presentations => return None,
+                    List::Allowed(Entries::Names | Entries::Patterns | Entries::Origins) => {
+                        AccessChange::Unknown
+                    }
+                    List::Allowed(Entries::Groups | Entries::Addresses) | List::Denied => AccessChange::Open,
+                },
+                What::Field(_, FieldChange::NewSecret | FieldChange::Selects) if !is_blind => {
+                    AccessChange::Unknown
+                }
+                What::WithoutTls => return None,
+                _ => one.access(),
+            };
+            (access > AccessChange::Wider).then(|| one.rated(access))
+        };
+        self.compare(from, to).into_iter().filter_map(rated).collect()
     }
 
     /// Compares two instances of the same plugin.
@@ -94,17 +123,13 @@ impl<'a> Protections<'a> {
         }
         let fields = Fields {
             rules: model.descriptors().access_rules(&new.name),
-            prefix: "",
             is_blind: false,
         };
         let mut found = fields.exposed(None, &new.config.to_record());
         if is_script(new) {
-            found.push(unknown_effect("passing", new));
+            found.push(What::Script(ScriptChange::Added));
         } else if found.is_empty() && new.descriptor.paths(Meaning::Origins).next().is_some() {
-            found.push(Widening::wider(format!(
-                "would let pages of other origins read responses, through {}",
-                new.name
-            )));
+            found.push(What::AllowsOrigins);
         }
         found.into_iter().map(|one| one.by(&new.name)).collect()
     }
@@ -127,40 +152,30 @@ impl<'a> Protections<'a> {
                 difference(proposal.after, old, new, !proposal.reader.sees_secrets).has_others
             })
         };
-        let name = &logins.clone().find(is_changed)?.name;
-        Some(
-            Widening::wider(format!(
-                "may admit other clients, because {name} passes other requests on to a second login"
-            ))
-            .by(name),
-        )
+        Some(What::PassesToSecondLogin.by(&logins.clone().find(is_changed)?.name))
     }
 
     fn differences(&self, old: &Plugin, new: &Plugin) -> Vec<Widening> {
-        let (proposal, name) = (self.sides.proposal, &new.name);
+        let proposal = self.sides.proposal;
         let is_blind = !proposal.reader.sees_secrets;
         if !is_blind && old.config.get() == new.config.get() {
             return Vec::new();
         }
-        if is_script(new) {
-            let anonymous = new.likely_effect().controls_access() && new.has_anonymous && !old.has_anonymous;
-            let text =
-                format!("would get an anonymous consumer in {name}, so that no credentials are needed");
-            let lost = anonymous.then(|| Widening::new(FindingKind::LosesProtection, text));
-            return vec![lost.unwrap_or_else(|| unknown_effect("passing a changed", new))];
-        }
-        if new.descriptor.effect == Effect::Terminates {
-            let is_ended = new.effect == Effect::Terminates && (refuses_all(new) || !refuses_all(old));
-            return Vec::from_iter(lost(old).filter(|_| !is_ended));
-        }
-        let found = difference(proposal.after, old, new, is_blind).widenings;
-        // A limit protects a service from load and not from strangers, so only its removal is harmful.
-        match new.effect == Effect::Limits && !found.is_empty() {
-            true => vec![Widening::wider(format!(
-                "may let more requests pass a changed {name}"
-            ))],
-            false => found,
-        }
+        let found = match new.effect {
+            _ if is_script(new) => {
+                match new.likely_effect().controls_access() && new.has_anonymous && !old.has_anonymous {
+                    true => vec![What::Anonymous { is_replaced: false }],
+                    false => vec![What::Script(ScriptChange::Changed)],
+                }
+            }
+            Effect::Terminates => return Vec::from_iter(answers_fewer(old, new, is_blind)),
+            // A limit protects a service from load and not from strangers, so only its removal is harmful.
+            Effect::Limits => {
+                Vec::from_iter(may_admit_more(proposal.after, old, new).then_some(What::HigherLimit))
+            }
+            _ => difference(proposal.after, old, new, is_blind).widenings,
+        };
+        found.into_iter().map(Widening::from).collect()
     }
 
     /// Reports a change among plugins that run in an order of their own, because one of them may then respond before a
@@ -182,7 +197,7 @@ impl<'a> Protections<'a> {
         };
         let is_changed = from.any(|old| can_act(old) && differs(old, to))
             || to.any(|new| can_act(new) && differs(new, from));
-        is_changed.then(|| Widening::unknown("may admit anybody, because plugins with an `ordering` change"))
+        is_changed.then(|| What::Reordered.into())
     }
 
     /// Compares the instances for single consumers and groups, for requests that go to another route or service.
@@ -210,36 +225,79 @@ impl<'a> Protections<'a> {
         let overriding = new
             .keys()
             .filter(|client| !old.contains_key(client) && from.plugins.contains_key(client.0.as_str()));
-        found.extend(
-            overriding.map(|(name, ..)| Widening::wider(format!("would have another {name}")).by(name)),
-        );
+        found.extend(overriding.map(|(name, ..)| What::AnotherInstance.by(name)));
+        found.iter_mut().for_each(|one| one.is_for_some_consumers = true);
         found
-            .into_iter()
-            .map(|one| one.with_suffix(" for some consumers"))
-            .collect()
     }
 }
 
-/// Returns whether the instance `new` admits every request that `old` admitted, and if so, whether the two differ in nothing
-/// but whom they admit.
-pub fn keeps_admitting(model: &Model, old: &Plugin, new: &Plugin, sees_secrets: bool) -> Option<bool> {
-    let is_comparable = !is_script(new) && old.name == new.name && old.ordering == new.ordering;
-    let difference = is_comparable.then(|| difference(model, old, new, !sees_secrets))?;
-    (!difference.may_refuse).then_some(!difference.has_others)
+/// Returns whether the field of `config` admits every request in the instance `new` that it admitted in `old`.
+pub fn keeps_admitting(
+    model: &Model,
+    (old, new): (&Plugin, &Plugin),
+    field: &str,
+    sees_secrets: bool,
+) -> bool {
+    !difference(model, old, new, !sees_secrets)
+        .may_refuse
+        .contains(&field)
+}
+
+/// Returns whether the finding is about a login for which `to` has another login.
+pub(crate) fn is_replaced(found: &Widening, from: &Gate<'_>, to: &Gate<'_>) -> bool {
+    let name = found.plugin.as_deref().unwrap_or_default();
+    from.plugins
+        .get(name)
+        .is_some_and(|old| old.effect == Effect::Authenticates)
+        && !to.plugins.contains_key(name)
+        && to.any(|new| !from.plugins.contains_key(new.name.as_str()) && to.demands_credential(new))
+}
+
+/// Returns whether a changed limit may admit a request that it refused. Only public numbers decide that.
+fn may_admit_more(model: &Model, old: &Plugin, new: &Plugin) -> bool {
+    let (rules, old, new) = (
+        model.descriptors().traffic_rules(&new.name),
+        old.config.get(),
+        new.config.get(),
+    );
+    let changed = differences(rules, &old, &new, true);
+    changed.iter().any(|one| {
+        !matches!(
+            one.effect,
+            Some(TrafficEffect::None | TrafficEffect::Bounds(_) | TrafficEffect::HidesInResponses)
+        ) && !one.is_masked
+    }) || !Bounds::of(rules, &old).admit_all_of(&Bounds::of(rules, &new))
+}
+
+/// Compares two instances that respond instead of the service.
+fn answers_fewer(old: &Plugin, new: &Plugin, is_blind: bool) -> Option<Widening> {
+    let (before, after) = (old.answered()?, new.answered()?);
+    if (refuses(old) && !refuses(new)) || (after.trigger.is_some() && before.trigger != after.trigger) {
+        return lost(old);
+    }
+    let spared = beyond(Entries::Addresses, &after.exceptions, &before.exceptions);
+    let change = listed(
+        Entries::Addresses,
+        List::Allowed(Entries::Addresses),
+        &spared,
+        is_blind,
+    )?;
+    let found = Widening::from(What::Field(
+        new.descriptor.paths(Meaning::Exception).next()?,
+        change,
+    ));
+    // The end of a maintenance page opens nothing.
+    Some(if refuses(old) {
+        found
+    } else {
+        Widening::from(What::NoLongerAnswered)
+    })
 }
 
 fn difference(model: &Model, old: &Plugin, new: &Plugin, is_blind: bool) -> Difference {
-    let (rules, prefix) = (
-        model.descriptors().access_rules(&new.name),
-        format!("{}'s config.", new.name),
-    );
+    let rules = model.descriptors().access_rules(&new.name);
     let (old, new) = (old.config.to_record(), new.config.to_record());
-    let mut difference = Fields {
-        rules,
-        prefix: &prefix,
-        is_blind,
-    }
-    .compare(&old, &new);
+    let mut difference = Fields { rules, is_blind }.compare(&old, &new);
     let is_unlisted = |field: &&String| rules.iter().all(|rule| rule.field != *field);
     if old
         .keys()
@@ -247,65 +305,47 @@ fn difference(model: &Model, old: &Plugin, new: &Plugin, is_blind: bool) -> Diff
         .filter(is_unlisted)
         .any(|field| old.get(field) != new.get(field))
     {
-        difference.widenings.push(Widening::unknown(format!(
-            "may admit anybody, because {prefix}* has a field that this node does not know"
-        )));
-        difference.may_refuse = true;
+        difference.widenings.push(What::UnknownField);
     }
     difference
 }
 
 /// Returns what requests lose when the instance no longer runs for them.
 pub(crate) fn lost(old: &Plugin) -> Option<Widening> {
-    let name = &old.name;
-    let widening = if old.likely_effect().protects() || refuses_all(old) {
-        Widening::new(FindingKind::LosesProtection, format!("would lose {name}"))
-    } else if old.descriptor.effect == Effect::Terminates {
-        Widening::wider(format!("would no longer be answered by {name}"))
+    let what = if old.likely_effect().protects() || refuses(old) {
+        What::LosesPlugin
+    } else if old.effect == Effect::Terminates {
+        What::NoLongerAnswered
     } else if is_script(old) {
-        unknown_effect("no longer passing", old)
+        What::Script(ScriptChange::Removed)
     } else {
         return None;
     };
-    Some(widening.by(name))
+    Some(what.by(&old.name))
 }
 
 /// Like [`lost`], for an instance of one consumer or group. Without its own limit, such a client has the limit of everybody.
 pub(crate) fn lost_by_client(old: &Plugin) -> Option<Widening> {
     let widening = lost(old)?;
     Some(match old.effect {
-        Effect::Limits => Widening::wider(widening.predicate).by(&old.name),
+        Effect::Limits => widening.rated(AccessChange::Wider),
         _ => widening,
     })
 }
 
-fn unknown_effect(doing: &str, plugin: &Plugin) -> Widening {
-    Widening::unknown(format!(
-        "may admit anybody by {doing} {}, whose effect is unknown",
-        plugin.name
-    ))
-}
-
 /// Compares the restrictions that are fields of the route.
-fn of_filters(from: &Gate<'_>, to: &Gate<'_>) -> Vec<Widening> {
-    let mut found = Vec::from_iter(to.cors.and_then(|new| of_cors(from.cors, new)));
-    if from.is_redirected && !to.is_redirected {
-        found.push(Widening::wider("would no longer be redirected"));
-    }
-    if from.needs_tls && !to.needs_tls {
-        found.push(Widening::open(WITHOUT_TLS));
-    }
-    if from.verifies_clients && !to.verifies_clients {
-        found.push(Widening::open(
-            "would be served on a port that demands no client certificate",
-        ));
-    }
-    found
+fn of_filters(from: &Gate<'_>, to: &Gate<'_>) -> impl Iterator<Item = Widening> {
+    let [old, new] = [from, to].map(|gate| gate.cors.as_ref().and_then(|filters| filters.cors.as_deref()));
+    let found = [
+        new.and_then(|new| of_cors(old, new)),
+        (from.is_redirected && !to.is_redirected).then_some(What::NoLongerRedirected),
+        (from.needs_tls && !to.needs_tls).then_some(What::WithoutTls),
+        (from.verifies_clients && !to.verifies_clients).then_some(What::WithoutClientCertificate),
+    ];
+    found.into_iter().flatten().map(Widening::from)
 }
 
-pub(crate) const WITHOUT_TLS: &str = "would also be served without TLS";
-
-fn of_cors(old: Option<&CorsRecord>, new: &CorsRecord) -> Option<Widening> {
+fn of_cors(old: Option<&CorsRecord>, new: &CorsRecord) -> Option<What> {
     let origins = |cors: &CorsRecord| cors.origins.clone().unwrap_or_default();
     let allows_all = |cors: &CorsRecord| {
         origins(cors)
@@ -316,15 +356,10 @@ fn of_cors(old: Option<&CorsRecord>, new: &CorsRecord) -> Option<Widening> {
     let added = beyond(Entries::Names, &after, &before);
     let gains_cookies = new.credentials && !old.is_some_and(|old| old.credentials);
     if allows_all(new) && (gains_cookies || old.is_some_and(|old| !allows_all(old))) {
-        Some(Widening::open(
-            "would let the pages of every origin read responses, through filters.cors",
-        ))
+        Some(What::EveryOrigin)
     } else if !added.is_empty() && !old.is_some_and(allows_all) {
-        Some(Widening::wider(format!(
-            "would also accept {} in filters.cors.origins",
-            named(&added)
-        )))
+        Some(What::MoreOrigins(added.into_iter().map(str::to_owned).collect()))
     } else {
-        gains_cookies.then(|| Widening::wider("would accept more, with filters.cors.credentials on"))
+        gains_cookies.then_some(What::OriginsWithCookies)
     }
 }

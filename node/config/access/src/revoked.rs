@@ -5,10 +5,17 @@ use std::{
     collections::HashSet,
     hash::{BuildHasher, RandomState},
 };
-use troop_schema::{Admission, Entity, Record, Registry, ttl::expires_at_ms};
+use troop_schema::{
+    Admission, Entity, Record, Registry,
+    ttl::{TTL, expires_at_ms},
+};
 
 /// The maximum number of revoked secrets, which then take about 20 MiB.
 const SECRETS_MAX: usize = 2_000_000;
+
+/// Two times of expiry are the same if they differ by no more than this. A `ttl` is rounded to seconds, and some time passes
+/// between reading it and writing it back.
+const EXPIRY_SLACK_MS: u64 = 10_000;
 
 #[derive(Default)]
 pub struct Revoked {
@@ -23,13 +30,16 @@ impl Revoked {
             && (entity.name() == "plugins" || entity.admission() == Some(Admission::Grant))
     }
 
-    /// Notes the secrets that a write takes out of use. A credential that is set to expire counts as revoked. The secrets of
+    /// Notes the secrets that a write takes out of use. A credential that is set to expire sooner counts as revoked. The secrets of
     /// a deleted plugin do not, because enabling that plugin again restores a protection.
     pub fn note(&mut self, registry: &Registry, entity: &Entity, before: &Record, after: Option<&Record>) {
         if after.is_none() && entity.name() == "plugins" {
             return;
         }
-        let is_ending = |after: &&Record| expires_at_ms(after).is_some() && expires_at_ms(before).is_none();
+        let is_ending = |after: &&Record| {
+            let [old, new] = [before, after].map(|record| expires_at_ms(record).unwrap_or(u64::MAX));
+            ends_sooner(new, old)
+        };
         let kept = after
             .filter(|after| !is_ending(after))
             .map(|after| self.hashes_of(registry, entity, after));
@@ -65,4 +75,18 @@ impl Revoked {
             .map(|secret| self.hasher.hash_one((name, secret)))
             .collect()
     }
+}
+
+/// Returns when a credential stops being valid, in whichever of its two forms the record has an expiry.
+pub(crate) fn valid_until_ms(record: &Record, now_ms: u64) -> u64 {
+    let ttl_s = record
+        .get(TTL)
+        .and_then(|ttl| ttl.as_u64())
+        .filter(|ttl_s| *ttl_s > 0);
+    let of_ttl = ttl_s.map(|ttl_s| now_ms.saturating_add(ttl_s.saturating_mul(1_000)));
+    expires_at_ms(record).or(of_ttl).unwrap_or(u64::MAX)
+}
+
+pub(crate) fn ends_sooner(until_ms: u64, other_ms: u64) -> bool {
+    until_ms.saturating_add(EXPIRY_SLACK_MS) < other_ms
 }

@@ -21,6 +21,8 @@ pub struct Proposal<'a> {
     pub entities: &'a dyn Entities,
     pub revoked: &'a Revoked,
     pub reader: Reader<'a>,
+    /// The time from which a `ttl` in a changed entity counts, in milliseconds since 1970.
+    pub now_ms: u64,
 }
 
 /// What the reader of a result may see.

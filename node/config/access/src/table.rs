@@ -14,7 +14,7 @@ use troop_api_types::{
     routing::NamedRecord,
 };
 use troop_model::{Model, Plugin, Route};
-use troop_schema::{Access, Effect};
+use troop_schema::{Access, Meaning};
 use uuid::Uuid;
 
 /// Selects the routes of a table. A route whose audience is unknown is always listed.
@@ -163,7 +163,12 @@ impl<'a> AccessTable<'a> {
                     false => None,
                 }
             });
-        let details = Vec::from_iter(details).join("; ");
+        let exceptions = plugin.descriptor.paths(Meaning::Exception).filter(|_| is_visible);
+        let excepted = Some(plugin.texts(Meaning::Exception)).filter(|list| !list.is_empty());
+        let exceptions = exceptions
+            .zip(excepted)
+            .map(|(field, list)| format!("{field}: {}", named(&list)));
+        let details = Vec::from_iter(details.chain(exceptions)).join("; ");
         let scope = match (plugin.scope.route, plugin.scope.service) {
             (Some(_), _) => "of the route",
             (None, Some(_)) => "of the service",
@@ -201,5 +206,7 @@ pub fn protections_of(model: &Model, id: Uuid) -> BTreeSet<Uuid> {
 }
 
 fn decides(plugin: &Plugin) -> bool {
-    plugin.effect.controls_access() || plugin.effect == Effect::Terminates || is_script(plugin)
+    plugin.effect.controls_access()
+        || plugin.answered().is_some_and(|which| which.trigger.is_none())
+        || is_script(plugin)
 }

@@ -51,6 +51,7 @@ pub fn assess(change: &ProposedChange<'_>, mut sample: ClusterSample) -> Impact 
         entities: change.entities,
         revoked: change.revoked,
         reader: change.reader,
+        now_ms: troop_stdx::clock::now_ms(),
     });
     let comparison = Comparison {
         before: Side::of(old),

@@ -44,9 +44,9 @@ impl Effect {
     /// Converts a finding about access. `is_about_route` is false if the requests go from one route to another.
     pub(crate) fn of_access(widening: &Widening, is_about_route: bool) -> Self {
         Effect {
-            kind: widening.kind,
+            kind: widening.kind(),
             harmful: widening.access() == AccessChange::Open,
-            predicate: widening.predicate.clone(),
+            predicate: widening.to_string(),
             plugin: widening.plugin.clone(),
             is_about_route,
         }
@@ -54,13 +54,7 @@ impl Effect {
 
     /// Like [`Effect::of_access`], for requests that are known to be affected.
     pub(crate) fn of_used_access(widening: &Widening, is_about_route: bool) -> Self {
-        Effect::of_access(
-            &Widening {
-                kind: widening.kind_if_used,
-                ..widening.clone()
-            },
-            is_about_route,
-        )
+        Effect::of_access(&widening.used(), is_about_route)
     }
 
     fn by(self, plugin: &Plugin) -> Self {
@@ -379,7 +373,10 @@ impl Comparison<'_> {
     }
 
     fn keeps_admitting(&self, old: &Plugin, new: &Plugin) -> Option<bool> {
-        keeps_admitting(self.after.model, old, new, self.compares_secrets)
+        let (model, sees_secrets) = (self.after.model, self.compares_secrets);
+        let mut rules = model.descriptors().access_rules(&new.name).iter();
+        let keeps = rules.all(|rule| keeps_admitting(model, (old, new), rule.field, sees_secrets));
+        (keeps && new.effect.controls_access() && old.ordering == new.ordering).then_some(false)
     }
 
     fn is_same(&self, one: &Plugin, other: &Plugin) -> bool {

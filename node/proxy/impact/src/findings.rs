@@ -60,7 +60,7 @@ impl<'s> Findings<'s> {
             }
         }
         for ((widening, noun), subjects) in &report.of_entities {
-            let predicate = format!("{} {}", subject(noun, subjects), widening.predicate);
+            let predicate = format!("{} {widening}", subject(noun, subjects));
             self.add_sentence(Effect {
                 predicate,
                 ..Effect::of_access(widening, false)
