@@ -19,6 +19,7 @@ mod load;
 mod measures;
 mod node_counts;
 mod question;
+mod route_sources;
 mod served_routes;
 mod service_totals;
 mod slice;

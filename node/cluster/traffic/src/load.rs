@@ -42,9 +42,6 @@ pub struct LoadQuestion {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeLoad {
-    /// The id of the member, which the receiver of the load fills in.
-    #[serde(skip)]
-    pub node: NodeId,
     /// The edges whose requests are included, with all of their measures.
     pub edges: Vec<NodeId>,
     /// The greatest number of workers on the node or on one of its edges.
@@ -62,6 +59,8 @@ pub struct NodeLoad {
 #[serde(default)]
 pub struct RouteLoad {
     pub responses: Responses,
+    /// One bit for each node that may have served the route, among the member and its edges.
+    pub sources: u64,
     /// The greatest mean number of requests that waited for their response in any slice of time.
     pub mean_concurrency: f64,
     pub callers: Vec<(Caller, Vec<Burst>)>,

@@ -10,6 +10,7 @@ use crate::{
     history::History,
     load::{LOAD_WINDOW_S, LoadQuestion, NodeLoad},
     question::Question,
+    route_sources::RouteSources,
     served_routes::{LocalRoutes, RouteGroups, group_of},
     slice::Slice,
     tally::Tally,
@@ -38,6 +39,7 @@ pub struct NodeCounts {
     since: u64,
     history: History,
     own_routes: LocalRoutes,
+    sources: RouteSources,
     baseline: NodeBaseline,
     /// On an edge, the counts that have not been delivered to its source yet. It is created at the first delivery.
     outbox: Option<History>,
@@ -118,6 +120,7 @@ impl NodeCounts {
             since: now_s,
             history: History::new(Part::TrafficHistory.full_bytes()),
             own_routes: LocalRoutes::default(),
+            sources: RouteSources::default(),
             baseline: NodeBaseline::default(),
             outbox: None,
             callers: CallerHistory::default(),
@@ -165,6 +168,8 @@ impl NodeCounts {
     pub fn add_tallies(&mut self, tallies: &[Tally], now_s: u64) {
         self.add_callers(&CallerSlice::of(tallies), now_s);
         self.own_routes.add_tallies(tallies);
+        self.sources
+            .add(None, tallies.iter().map(|tally| group_of(&tally.routing.route)));
         let pasts = self.baseline.add_tallies(tallies, now_s);
         for history in self.histories() {
             history.add_tallies(tallies, now_s);
@@ -180,6 +185,8 @@ impl NodeCounts {
         self.add_callers(&delivery.callers, now_s);
         for &(id, since) in &delivery.edges {
             let (heard_at, routes) = (now_s, delivery.routes.get(&id).cloned());
+            self.sources
+                .add(Some(id), routes.iter().flatten().map(|(group, _)| *group));
             self.edges.insert(
                 id,
                 Edge {
@@ -200,6 +207,7 @@ impl NodeCounts {
     /// Merges old slices, and drops expired counts and silent edges. Call it every second.
     pub fn age(&mut self, now_s: u64) {
         self.own_routes.age(now_s);
+        self.sources.age(now_s);
         self.callers.age(now_s);
         self.histories().for_each(|history| history.age(now_s));
         self.edges
@@ -251,6 +259,9 @@ impl NodeCounts {
         let mut load = NodeLoad::of(question, &self.history, has_clients, now_s);
         add_callers(&mut load, question, &self.callers, now_s);
         load.is_trimmed |= self.lost_at.is_some_and(|at| at + LOAD_WINDOW_S >= now_s);
+        load.routes
+            .iter_mut()
+            .for_each(|(route, row)| row.sources = self.sources.of(route));
         load.workers = self.workers;
         for (id, workers) in self
             .edges

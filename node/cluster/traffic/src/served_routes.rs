@@ -7,7 +7,7 @@ use troop_api_types::signals::Signal;
 use uuid::Uuid;
 
 /// The number of groups that routes are hashed into, which is a prime. A member then keeps up to 8 KiB for each edge.
-const GROUPS: u128 = 1_021;
+pub(crate) const GROUPS: u128 = 1_021;
 
 /// The number of requests and sessions for each group of routes.
 pub(crate) type RouteGroups = Vec<(u16, u32)>;

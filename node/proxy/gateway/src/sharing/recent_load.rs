@@ -39,7 +39,7 @@ pub async fn collect(channel: Channel<'_>, question: LoadQuestion) -> ClusterLoa
         let counted: BTreeSet<u64> = loads.keys().chain(edges).copied().collect();
         names.retain(|node, _| !counted.contains(node));
         ClusterLoad {
-            nodes: Vec::from_iter(loads.into_iter().map(|(node, load)| NodeLoad { node, ..load })),
+            nodes: loads.into_values().collect(),
             missing: names.into_values().collect(),
         }
     });
