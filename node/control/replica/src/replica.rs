@@ -46,6 +46,8 @@ pub struct Replica {
     pub encryption: Arc<Rewriter>,
     /// Whether this is the first start of a node that has joined a cluster.
     pub is_joining: bool,
+    /// Whether this node has run before, so that it has lost what it kept only in memory.
+    pub is_restarted: bool,
     pub(crate) catalog: CurrentCatalog,
     pub(crate) peer_port: TaskSet,
     pub(crate) ledger: OnceLock<OpenLedger>,

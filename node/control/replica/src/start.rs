@@ -29,7 +29,7 @@ use troop_cluster::{
     token::JoinToken,
     writer::WRITE_DEADLINE,
 };
-use troop_raft_store::RaftStore;
+use troop_raft_store::{RaftStore, disk::Layout};
 use troop_schema::Descriptors;
 use troop_writer::{ConfigStore, expiry::remove_expired};
 
@@ -138,6 +138,7 @@ async fn open(
     Schemas { catalog, descriptors }: Schemas,
     program: &mut impl Program,
 ) -> Result<Replica> {
+    let is_restarted = Layout::is_used(joining.dir.path());
     let (store, connector) = open_store(process, &joining.dir, &found.identity).await?;
     let advertise = program.store_opened(&store, joining.advertise)?;
     tracing::info!(node_id = store.node_id(), cluster = %store.cluster(), advertise, "node starting");
@@ -169,6 +170,7 @@ async fn open(
         encryption,
         catalog,
         is_joining,
+        is_restarted,
         peer_port,
         ledger: Default::default(),
     })
