@@ -8,7 +8,7 @@ use std::sync::Arc;
 use troop_access::{Proposal, Reader, Revoked, StoredEntities};
 use troop_api_types::impact::AccessChange;
 use troop_declarative::Records;
-use troop_impact::{Change, ClusterSample, ProposedChange, SampledRequest, assess};
+use troop_impact::{Change, ClusterSample, Observations, Preview, ProposedChange, SampledRequest};
 use troop_model::Model;
 use troop_schema::Registry;
 use troop_store::{Key, read, scan_all};
@@ -42,14 +42,20 @@ pub fn benches(criterion: &mut Criterion<CpuClock>) {
                 let proposed = ProposedChange {
                     registry: catalog.registry(),
                     entities: &StoredEntities::new(&catalog, view, 0),
-                    revoked: &Revoked::default(),
                     reader: Reader::OF_EVERYTHING,
                     is_limited_to_role: false,
+                    may_write: true,
                     model: &status.snapshot().expect("the configuration is loaded").model,
                     changes: &changes,
-                    routers: Some([&*before, &*after]),
+                    now_ms: 0,
                 };
-                assess(&proposed, sample.clone())
+                Preview::new(
+                    &proposed,
+                    &Revoked::default(),
+                    sample.clone(),
+                    Some([&*before, &*after]),
+                )
+                .conclude(&proposed, &Observations::default())
             });
             assert_eq!(impact.findings[0].requests, 10 * count as u64);
         };
@@ -58,12 +64,23 @@ pub fn benches(criterion: &mut Criterion<CpuClock>) {
     }
     test_gateway.close();
     for routes in [1_000, 100_000] {
-        access(criterion, routes);
+        access(criterion, routes, "own servers", |at| {
+            (format!("{at}.internal"), "/".to_owned())
+        });
+        access(criterion, routes, "one server", |at| {
+            ("all.internal".to_owned(), format!("/{at}/"))
+        });
     }
 }
 
 /// Computes what it opens that one of many protected routes loses its host. The time must not grow with their number.
-fn access(criterion: &mut Criterion<CpuClock>, routes: u128) {
+/// `address` returns the host and the path of a route's service.
+fn access(
+    criterion: &mut Criterion<CpuClock>,
+    routes: u128,
+    layout: &str,
+    address: fn(u128) -> (String, String),
+) {
     let registry = Registry::new(
         troop_plugins::bundled()
             .iter()
@@ -72,19 +89,21 @@ fn access(criterion: &mut Criterion<CpuClock>, routes: u128) {
     );
     let registry = registry.expect("the bundled plugins have distinct names");
     let route = |at: u128, hosts: Value| {
-        json!({"protocols": ["http"], "hosts": hosts, "paths": [format!("/{at}/")]}).to_string()
+        let (paths, service) = ([format!("/{at}/")], json!({"id": Uuid::from_u128(at)}));
+        json!({"protocols": ["http"], "hosts": hosts, "paths": paths, "service": service}).to_string()
     };
     let mut before = Model::new(registry.descriptors().clone());
     for at in 0..routes {
-        let id = Uuid::from_u128(at);
-        let plugin = json!({"name": "key-auth", "enabled": true, "route": {"id": id}}).to_string();
-        before.apply(
-            "routes",
-            id,
-            Some(route(at, json!([format!("{at}.test")])).as_bytes()),
-            1,
-        );
-        before.apply("plugins", id, Some(plugin.as_bytes()), 1);
+        let (id, (host, path)) = (Uuid::from_u128(at), address(at));
+        let service = json!({"protocol": "http", "host": host, "port": 80, "path": path, "enabled": true});
+        let plugin = json!({"name": "key-auth", "enabled": true, "route": {"id": id}});
+        for (entity, record) in [
+            ("services", service.to_string()),
+            ("routes", route(at, json!([format!("{at}.test")]))),
+            ("plugins", plugin.to_string()),
+        ] {
+            before.apply(entity, id, Some(record.as_bytes()), 1);
+        }
     }
     let changes = [Change {
         entity: "routes".to_owned(),
@@ -104,9 +123,10 @@ fn access(criterion: &mut Criterion<CpuClock>, routes: u128) {
         });
         assert_eq!(report.access(), AccessChange::Open);
     };
-    criterion.bench_function(&format!("impact/access, one of {routes} routes"), |bencher| {
-        bencher.iter(compute)
-    });
+    criterion.bench_function(
+        &format!("impact/access, one of {routes} routes, {layout}"),
+        |bencher| bencher.iter(compute),
+    );
 }
 
 fn id_of(route: &Value) -> Uuid {

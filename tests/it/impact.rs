@@ -206,8 +206,8 @@ fn cases(bank: &Value) -> Vec<Case> {
             "PATCH",
             "/services/shop",
             json!({"port": 81}),
-            "harmless",
-            Some("other_address"),
+            "unknown",
+            Some("untried_address"),
         ),
         (
             "POST",
@@ -335,4 +335,117 @@ fn the_requests_of_an_edge_count_once_wherever_it_is_asked() {
             assert_eq!(kinds(&impact), ["no_route"]);
         }
     });
+}
+
+#[test]
+fn a_local_limit_is_compared_with_the_requests_of_an_edge() {
+    with_cluster(1, |cluster| {
+        config(cluster.node(1), "apply", SHOP, &[]).expecting(0);
+        let edge = cluster.join("edge");
+        send(cluster.node(edge), "/carts", 20, 200);
+        let limit = [
+            "plugin",
+            "enable",
+            "rate-limiting",
+            "--route",
+            "carts",
+            "minute=12",
+            "--dry-run",
+        ];
+        shown(
+            "! about 40 % of the requests, from 127.0.0.1, would be refused",
+            0,
+            || cluster.node(1).run_command(&limit),
+        );
+        // Each node has a counter of its own, also if the edge has stopped since.
+        send(cluster.node(1), "/carts", 4, 200);
+        cluster.node_mut(edge).stop();
+        let limit = json!({"name": "rate-limiting", "config": {"minute": 20}});
+        let preview = cluster
+            .node(1)
+            .admin()
+            .post("/routes/carts/plugins?dry_run=1&impact=1", &limit);
+        assert_eq!(
+            preview.json()["impact"]["verdict"],
+            "unknown",
+            "{}",
+            preview.text()
+        );
+    });
+}
+
+#[test]
+fn a_route_does_not_look_idle_because_the_node_that_served_it_has_restarted() {
+    with_cluster(1, |cluster| {
+        config(cluster.node(1), "apply", SHOP, &[]).expecting(0);
+        let edge = cluster.join("edge");
+        send(cluster.node(1), "/v2/orders", 1, 200);
+        send(cluster.node(edge), "/carts", 5, 200);
+        impact_of(cluster.node(1), "DELETE", "/routes/carts", &json!({}), (2, 6));
+        cluster.node_mut(edge).kill();
+        cluster.node_mut(edge).start();
+        // The member still has the counts of its edge.
+        let impact = impact_of(cluster.node(1), "DELETE", "/routes/carts", &json!({}), (2, 1));
+        assert_eq!(impact["verdict"], "unknown", "{impact:#}");
+        assert_eq!(impact["findings"][0]["requests"], 5, "{impact:#}");
+
+        cluster.node_mut(1).kill();
+        cluster.node_mut(1).start();
+        cluster.wait_writable(1, "after");
+        send(cluster.node(1), "/v2/orders", 2, 200);
+        let impact = impact_of(cluster.node(1), "DELETE", "/routes/carts", &json!({}), (2, 2));
+        assert_eq!(impact["verdict"], "unknown", "{impact:#}");
+        assert!(impact["summary"].to_string().contains("a restart"), "{impact:#}");
+        let paths = json!({"paths": ["/v2/orders", "/v3/orders"]});
+        let of_busy_route = impact_of(cluster.node(1), "PATCH", "/routes/orders", &paths, (2, 2));
+        assert_eq!(of_busy_route["verdict"], "harmless", "{of_busy_route:#}");
+    });
+}
+
+#[test]
+fn a_new_key_is_not_harmless_if_its_consumer_fares_worse_than_anonymous_requests() {
+    let node = Node::single(&[]);
+    let consumers = "consumers:
+- {username: guest, acls: [{group: public}]}
+- {username: anna, acls: [{group: public}]}
+- {username: dora}
+plugins:
+- {name: key-auth, route: carts, config: {anonymous: guest}}
+- {name: acl, route: carts, config: {allow: [public]}}
+";
+    config(&node, "apply", &format!("{SHOP}{consumers}"), &[]).expecting(0);
+    send(&node, "/carts", 3, 200);
+    for (consumer, verdict) in [("dora", "unknown"), ("anna", "harmless")] {
+        let path = format!("/consumers/{consumer}/key-auth?dry_run=1&impact=1");
+        let preview = node.admin().post(&path, &json!({"key": "new"})).expecting(200);
+        assert_eq!(preview.json()["impact"]["verdict"], verdict, "{}", preview.text());
+    }
+}
+
+#[test]
+fn a_name_matters_only_to_the_plugins_that_depend_on_it() {
+    let node = Node::single(&[]);
+    let groups = "consumers: [{username: dora}]
+consumer_groups: [{name: gold}, {name: staff}, {name: empty}]
+plugins:
+- {name: rate-limiting, consumer_group: gold, config: {minute: 5}}
+- {name: acl, route: billing, config: {allow: [staff], include_consumer_groups: true}}
+";
+    config(&node, "apply", &format!("{SHOP}{groups}"), &[]).expecting(0);
+    for (path, field, verdict) in [
+        ("/consumers/dora", "username", "harmless"),
+        ("/consumer_groups/empty", "name", "harmless"),
+        ("/consumer_groups/gold", "name", "unknown"),
+        ("/consumer_groups/staff", "name", "unknown"),
+    ] {
+        let preview = node
+            .admin()
+            .patch(&format!("{path}?dry_run=1&impact=1"), &json!({field: "other"}));
+        assert_eq!(
+            preview.json()["impact"]["verdict"],
+            verdict,
+            "{path}: {}",
+            preview.text()
+        );
+    }
 }

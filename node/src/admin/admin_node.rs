@@ -11,7 +11,7 @@ use troop_admin::{
 };
 use troop_api_types::routing::TriedRequest;
 use troop_gateway::{AddressStatus, TargetStatus, TestRequestError, UpstreamStatus};
-use troop_impact::{Change, Routing};
+use troop_impact::{Change, Routing, SeenBackend, UpstreamQuestions};
 use troop_plugin_api::Plugin;
 use troop_router::{ExplainRequest, ExplainResult};
 use troop_settings::Loaded;
@@ -167,6 +167,13 @@ impl NodeInfo for AdminNode {
 
     fn routers(&self, changes: &[Change]) -> Result<[Box<dyn Routing>; 2], String> {
         self.metrics.gateway.routers(changes)
+    }
+
+    fn previewed_backends(
+        &self,
+        questions: UpstreamQuestions,
+    ) -> BoxFuture<'_, BTreeMap<Uuid, Vec<SeenBackend>>> {
+        Box::pin(self.metrics.gateway.previewed_backends(questions))
     }
 
     fn missing_secrets(&self, references: Vec<(String, String)>) -> BoxFuture<'_, Vec<String>> {

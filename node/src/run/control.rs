@@ -142,6 +142,9 @@ impl Control<'_> {
         self.exchange(cluster_traffic::connect(&mut handlers, traffic, me));
         self.exchange(cluster_tail::connect(&mut handlers, gateway.tail.clone(), me));
         let recent = gateway.recent_requests.clone();
+        if let Some(recent) = recent.as_ref().filter(|_| self.replica.is_restarted) {
+            recent.mark_as_restarted();
+        }
         self.exchange(request_samples::connect(&mut handlers, recent, cluster.clone()));
         self.exchange(self.proxy.rollout_reports.connect(&mut handlers));
         cluster.channel().serve(handlers);

@@ -28,12 +28,12 @@ pub struct Impact {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
-    /// No finding is harmful, and the sample of recent requests is complete.
+    /// Every changed field either cannot make a request fail, or was compared with the recent requests of all nodes.
     Harmless,
     /// At least one finding is harmful.
     Harmful,
     /// No harm was found, but the result is uncertain. There were no recent requests, a node's sample is missing, or
-    /// the sample lacks the data to decide.
+    /// some part of the change could not be checked.
     #[serde(other)]
     Unknown,
 }
@@ -55,6 +55,9 @@ pub struct Finding {
     pub plugin: Option<String>,
     /// The most frequent of the affected requests, such as `GET api.shop.test/v2/orders`.
     pub examples: Vec<String>,
+    /// The busiest of the consumers or client addresses that sent the affected requests, if the counts show them.
+    #[serde(default)]
+    pub callers: Vec<String>,
 }
 
 /// How a change affects who is admitted. A greater value is graver.
@@ -111,25 +114,46 @@ finding_kinds! {
     /// It cannot be computed whether more clients would be admitted, because a script, a custom plugin, a pattern or a
     /// schema changes. The verdict is then not `harmless`.
     UnknownAccess = "unknown_access",
-    /// A plugin that can refuse requests would newly apply to them. This is harmful if the plugin authenticates or
-    /// authorizes, because it may lock out existing clients.
+    /// A plugin that authenticates or authorizes would newly apply to requests. This is harmful, because it may lock out
+    /// existing clients.
     GainsProtection = "gains_protection",
-    /// Requests would go to another service. This is harmful if all of them would, and that service has another address.
+    /// Requests would go to another service. If that service has another address, this is harmful if all of them would, and
+    /// otherwise makes the verdict `unknown`.
     OtherService = "other_service",
-    /// Requests would reach their service with another path, which is harmful, or would be redirected differently.
+    /// Requests would reach their service with another path, which is harmful, or would be redirected differently, which
+    /// makes the verdict `unknown`.
     OtherPath = "other_path",
     /// The effect depends on values of requests that the sample does not record. The verdict is then not `harmless`.
     Undecided = "undecided",
-    /// Requests would go to the same service, but at another address. This is harmless.
+    /// Requests would go to the same service, but at another address or with other weights. This is harmless unless
+    /// there is also a finding of the kind `untried_address`.
     OtherAddress = "other_address",
     /// Requests would match another route of the same service. This is harmless.
     OtherRoute = "other_route",
-    /// Other plugins, filters or timeouts would apply, or the same plugins with another configuration. This is harmless.
+    /// Other plugins, filters or timeouts would apply, or the same plugins with another configuration. This is harmless
+    /// unless there is also another finding about them.
     OtherPlugins = "other_plugins",
     /// Requests that get 404 now would match a route. This is harmless.
     NewlyRouted = "newly_routed",
     /// A host would lose its certificate, or get a certificate that does not cover it. This is harmful.
     LosesCertificate = "loses_certificate",
+    /// Requests would exceed a timeout or a limit on their rate, size or concurrency. This is harmful if counted requests did
+    /// so, or soon will at their present rate. If the counts only cannot rule it out, the verdict is `unknown`.
+    ExceedsLimit = "exceeds_limit",
+    /// Requests would go to an address that has not recently served their service as well as the others. The verdict is then
+    /// not `harmless`.
+    UntriedAddress = "untried_address",
+    /// Targets fail a new active health check. This is harmful if all targets of the upstream do, and otherwise makes the
+    /// verdict `unknown`.
+    FailsHealthCheck = "fails_health_check",
+    /// A consumer that has recently sent requests would be deleted, or would lose its last credential or a group that it
+    /// needs. This is harmful.
+    LocksOut = "locks_out",
+    /// The service would get requests with edited headers or queries, or clients would get more response headers. This is
+    /// harmless, but only a roll-out shows what the service makes of it.
+    Edited = "edited",
+    /// Requests would meet a field or a plugin whose effect could not be checked. The verdict is then not `harmless`.
+    Unchecked = "unchecked",
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -130,13 +130,7 @@ impl Plugin {
             },
             traffic: Protocols::of(record.protocols.as_deref()),
             descriptor,
-            effect: match descriptor.effect {
-                // With a trigger or an exception, some requests still reach the service.
-                Effect::Terminates if is_set("trigger") || config["except_addresses"].get(0).is_some() => {
-                    Effect::Transforms
-                }
-                effect => effect,
-            },
+            effect: descriptor.effect,
             has_anonymous: is_set("anonymous"),
         }
     }

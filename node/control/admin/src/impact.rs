@@ -16,7 +16,9 @@ use std::time::Duration;
 use tokio::{sync::Semaphore, time::timeout};
 use troop_access::{Revoked, StoredEntities};
 use troop_api_types::impact::{Impact, WritePreview};
-use troop_impact::{Change, ClusterSample, ProposedChange, Routing, assess};
+use troop_impact::{
+    Change, ClusterSample, Observations, Preview, ProposedChange, Routing, Wanted, needs_sample,
+};
 use troop_runtime::blocking;
 use troop_stdx::clock::now_ms;
 use troop_store::{Op, read};
@@ -104,7 +106,7 @@ impl ApiContext {
         let Ok(Ok(permit)) = timeout(PERMIT_TIMEOUT, EVALUATIONS.acquire()).await else {
             return Err(unavailable("this node is busy with the impact of other changes"));
         };
-        let sample = match changes.iter().any(Change::is_evaluated) {
+        let sample = match needs_sample(&changes) {
             true => self.cluster.request_sample().await,
             false => ClusterSample::default(),
         };
@@ -112,17 +114,44 @@ impl ApiContext {
         let revision = read(&*self.whole_store, |view| view.revision());
         let is_served = self.served_here(revision, self.serve_timeout()).await;
         let api = self.clone();
-        let evaluating = blocking::spawn(Growth::with_same_limit(move || {
-            let _permit = permit;
-            match is_served {
-                true => api.evaluate(&changes, sample),
-                false => api.assessed(&changes, sample, None),
-            }
+        let comparing = blocking::spawn(Growth::with_same_limit(move || {
+            let preview = match is_served {
+                true => api.evaluate(&changes, sample)?,
+                false => api.compared(&changes, sample, None)?,
+            };
+            Ok::<_, ApiError>((preview.wanted(), preview, changes, permit))
         }));
-        joined(evaluating.await)
+        let (wanted, preview, changes, permit) = joined(comparing.await)?;
+        let (observed, api) = (self.observe(wanted).await, self.clone());
+        let concluding = blocking::spawn(move || {
+            let _permit = permit;
+            api.with_proposed(&changes, |proposed| preview.conclude(proposed, &observed))
+        });
+        joined(concluding.await)
     }
 
-    fn evaluate(&self, changes: &[Change], sample: ClusterSample) -> Result<Impact, ApiError> {
+    async fn observe(&self, mut wanted: Wanted) -> Observations {
+        // A health check is a request to the backends, which only a role that could configure it may cause.
+        if self.role.limits().is_some_and(|rights| !rights.write) {
+            wanted.upstreams.values_mut().for_each(|check| *check = None);
+        }
+        let counting = async {
+            match wanted.load {
+                Some(question) => Some(self.cluster.recent_load(question).await),
+                None => None,
+            }
+        };
+        let probing = async {
+            match wanted.upstreams.is_empty() {
+                true => Default::default(),
+                false => self.node_info.previewed_backends(wanted.upstreams).await,
+            }
+        };
+        let (load, backends) = tokio::join!(counting, probing);
+        Observations { load, backends }
+    }
+
+    fn evaluate(&self, changes: &[Change], sample: ClusterSample) -> Result<Preview, ApiError> {
         let op = |change: &Change| match (change.key(), change.after.clone()) {
             (key, Some(value)) => Op::Put { key, value },
             (key, None) => Op::Delete { key },
@@ -131,24 +160,30 @@ impl ApiContext {
         growth.check(&*self.whole_store)?;
         // Without room for a second router, access and lost routes are still checked.
         if !growth.fits_beside(&*self.whole_store, EVALUATIONS_MAX as u64)? {
-            return self.assessed(changes, sample, None);
+            return self.compared(changes, sample, None);
         }
         let [before, after] = self.node_info.routers(changes).map_err(ApiError::bad)?;
-        self.assessed(changes, sample, Some([&*before, &*after]))
+        self.compared(changes, sample, Some([&*before, &*after]))
     }
 
     /// Computes only whom `changes` would let in. This needs neither the other nodes nor the proxy.
     pub(crate) async fn impact_without_traffic(&self, changes: Vec<Change>) -> Result<Impact, ApiError> {
         let api = self.clone();
-        joined(blocking::spawn(move || api.assessed(&changes, ClusterSample::default(), None)).await)
+        let assessing = blocking::spawn(move || {
+            let preview = api.compared(&changes, ClusterSample::default(), None)?;
+            api.with_proposed(&changes, |proposed| {
+                preview.conclude(proposed, &Observations::default())
+            })
+        });
+        joined(assessing.await)
     }
 
-    fn assessed(
+    fn compared(
         &self,
         changes: &[Change],
         sample: ClusterSample,
         routers: Option<[&dyn Routing; 2]>,
-    ) -> Result<Impact, ApiError> {
+    ) -> Result<Preview, ApiError> {
         let may_revive = |change: &Change| {
             change.after.is_some()
                 && self
@@ -161,23 +196,35 @@ impl ApiContext {
             .role
             .limits()
             .is_none_or(|rights| rights.write || (rights.secrets && rights.all));
-        let (model, none) = (self.current_model()?, Revoked::default());
+        let none = Revoked::default();
         let history = (may_know && changes.iter().any(may_revive))
             .then(|| self.revoked.current(&self.catalog, &*self.whole_store));
         let history = history.transpose()?;
+        let revoked = history.as_ref().map_or(&none, |known| &known.revoked);
+        self.with_proposed(changes, |proposed| {
+            Preview::new(proposed, revoked, sample, routers)
+        })
+    }
+
+    /// Calls `step` with the change as the caller's role sees it in this node's current state.
+    fn with_proposed<T>(
+        &self,
+        changes: &[Change],
+        step: impl FnOnce(&ProposedChange<'_>) -> T,
+    ) -> Result<T, ApiError> {
+        let model = self.current_model()?;
         Ok(read(&*self.whole_store, |view| {
             self.as_reader(view, |reader| {
-                let proposed = ProposedChange {
+                step(&ProposedChange {
                     registry: self.registry(),
                     entities: &StoredEntities::new(&self.catalog, view, now_ms()),
-                    revoked: history.as_ref().map_or(&none, |known| &known.revoked),
                     reader,
                     is_limited_to_role: self.role.limits().is_some_and(|rights| !rights.all),
+                    may_write: self.role.limits().is_none_or(|rights| rights.write),
                     model: &model,
                     changes,
-                    routers,
-                };
-                assess(&proposed, sample)
+                    now_ms: now_ms(),
+                })
             })
         }))
     }

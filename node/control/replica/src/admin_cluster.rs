@@ -30,9 +30,9 @@ use troop_cluster::{
     tokens::{JoinTokens, TokensError},
 };
 use troop_gateway::sharing::{
-    cluster_tail, cluster_traffic, request_samples, rollout_reports::RolloutReports,
+    cluster_tail, cluster_traffic, recent_load, request_samples, rollout_reports::RolloutReports,
 };
-use troop_impact::ClusterSample;
+use troop_impact::{ClusterLoad, ClusterSample, LoadQuestion};
 use troop_ledger::Ledger;
 use troop_runtime::Shutdown;
 use troop_store::{ProposeError, Revision};
@@ -222,6 +222,10 @@ impl ClusterControl for AdminCluster {
 
     fn request_sample(&self) -> BoxFuture<'_, ClusterSample> {
         request_samples::collect(self.cluster.channel()).boxed()
+    }
+
+    fn recent_load(&self, question: LoadQuestion) -> BoxFuture<'_, ClusterLoad> {
+        recent_load::collect(self.cluster.channel(), question).boxed()
     }
 
     fn rollout_reports(&self) -> BoxFuture<'_, Vec<RolloutReport>> {

@@ -1,6 +1,6 @@
 //! Builds the current router and the router after a proposed change, to compare how they route sampled requests. The
 //! second is built incrementally like a new revision, so its cost depends on the size of the change. Neither is
-//! published.
+//! published. A preview also learns here which backends an upstream has, and whether they pass a new health check.
 
 use crate::{
     builder::ConfigBuilder,
@@ -10,14 +10,90 @@ use crate::{
     policy::{Policy, path::OldTarget},
     records::CompileError,
 };
-use std::sync::Arc;
-use troop_impact::{Change, Forwarding, Routing, SampledRequest};
+use futures_util::future::join_all;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use troop_backends::{HealthChecker, Upstream};
+use troop_entities::UpstreamRecord;
+use troop_impact::{Change, Forwarding, Probe, Routing, SampledRequest, SeenBackend, UpstreamQuestions};
 use troop_router::{PartialRequest, PossibleRoute, Router, upstream_path};
 use troop_schema::Record;
+use uuid::Uuid;
 
 /// The service fields that a preview ignores. Routing does not need them, and they may refer to certificates that the
 /// same change creates.
 const TLS_FIELDS: [&str; 3] = ["client_certificate", "ca_certificates", "tls_verify_depth"];
+
+/// The most health checks that one preview sends, and the longest that it waits for them. A roll-out gives its preview five
+/// seconds in all.
+const PROBES_MAX: usize = 64;
+const PROBES_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Returns the backends with a weight of each upstream, with the results of the health checks that are asked for.
+pub(crate) async fn backends(
+    config: &CompiledConfig,
+    checker: &HealthChecker,
+    questions: UpstreamQuestions,
+) -> BTreeMap<Uuid, Vec<SeenBackend>> {
+    let mut probes_left = PROBES_MAX;
+    let asked = config.upstreams.values().filter_map(|upstream| {
+        let (question, count) = (questions.get(&upstream.id)?, upstream.backends().entries().len());
+        let new = question.as_deref().filter(|_| count <= probes_left);
+        probes_left -= new.map_or(0, |_| count);
+        Some(async move { (upstream.id, backends_of(upstream, checker, new).await) })
+    });
+    join_all(Vec::from_iter(asked)).await.into_iter().collect()
+}
+
+async fn backends_of(
+    upstream: &Upstream,
+    checker: &HealthChecker,
+    new: Option<&UpstreamRecord>,
+) -> Vec<SeenBackend> {
+    let entries = Vec::from_iter(
+        upstream
+            .backends()
+            .entries()
+            .iter()
+            .filter(|entry| entry.backend.weight > 0)
+            .cloned(),
+    );
+    // A proposed upstream has not always been validated, and its texts are written into a request as they are.
+    let is_one_request = |new: &&UpstreamRecord| {
+        let active = &new.healthchecks.active;
+        let headers = active
+            .headers
+            .iter()
+            .flatten()
+            .flat_map(|(name, values)| values.iter().chain([name]));
+        headers
+            .chain([&active.http_path])
+            .all(|text| !text.contains(['\r', '\n']))
+    };
+    let failures = match new.filter(is_one_request) {
+        Some(new) => tokio::time::timeout(
+            PROBES_TIMEOUT,
+            checker.try_out(upstream, &new.healthchecks, &entries),
+        )
+        .await
+        .ok()
+        .flatten(),
+        None => None,
+    };
+    let seen = entries.iter().enumerate().filter_map(|(at, entry)| {
+        let target = upstream
+            .targets
+            .iter()
+            .find(|target| target.target == entry.backend.target)?;
+        Some(SeenBackend {
+            target: target.id,
+            address: entry.backend.address,
+            probe: failures.as_ref().map_or(Probe::NotSent, |all| {
+                all[at].clone().map_or(Probe::Passed, Probe::Failed)
+            }),
+        })
+    });
+    seen.collect()
+}
 
 /// Returns the routers before and after `changes`. The error names the record that cannot be compiled.
 pub(crate) fn routers(

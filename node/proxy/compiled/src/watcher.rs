@@ -45,7 +45,7 @@ use troop_backends::{
     upstream::keep_resolved,
 };
 use troop_balancer::HealthOverride;
-use troop_impact::{Change, Routing};
+use troop_impact::{Change, Routing, SeenBackend, UpstreamQuestions};
 use troop_model::{ENTITIES, Snapshot, Subject};
 use troop_runtime::{TaskSet, blocking, coarse_ms};
 use troop_stdx::{Backoff, LargeChange, clock::now_s};
@@ -176,6 +176,11 @@ impl ConfigWatcher {
             self.plugin_registry.load_full(),
             changes,
         )
+    }
+
+    /// Returns the backends of the upstreams that a preview asks about.
+    pub async fn previewed_backends(&self, questions: UpstreamQuestions) -> BTreeMap<Uuid, Vec<SeenBackend>> {
+        preview::backends(&self.committed.load_full(), &self.health_checker, questions).await
     }
 
     /// Returns why each reference has no value in the vaults of the committed configuration.

@@ -32,6 +32,7 @@ use crate::{
 };
 use control::WorkerControl;
 use std::{
+    collections::BTreeMap,
     collections::HashSet,
     io,
     net::SocketAddr,
@@ -56,7 +57,7 @@ use troop_compiled::{
     TaskSpawner, lookup::LOOKUP_TIMEOUT,
 };
 use troop_http::BodyFiles;
-use troop_impact::{Change, RecentRequests, Routing};
+use troop_impact::{Change, RecentRequests, Routing, SeenBackend, UpstreamQuestions};
 use troop_model::Snapshot;
 use troop_plugin_api::{BackgroundTasks, HostNames};
 use troop_router::{ExplainRequest, ExplainResult};
@@ -147,6 +148,11 @@ impl GatewayStatus {
     /// The error names the route or service that cannot be compiled.
     pub fn routers(&self, changes: &[Change]) -> Result<[Box<dyn Routing>; 2], String> {
         self.config_watcher.routers(changes)
+    }
+
+    /// Returns the backends of the upstreams that a preview asks about, and tries their new health checks.
+    pub async fn previewed_backends(&self, questions: UpstreamQuestions) -> BTreeMap<Uuid, Vec<SeenBackend>> {
+        self.config_watcher.previewed_backends(questions).await
     }
 
     /// Sends a test request through the proxy, and reports what each plugin did with it.

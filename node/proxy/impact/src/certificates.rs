@@ -1,11 +1,13 @@
 //! Finds the hosts that get their TLS certificate from a plugin before a change but not after it, and the server
 //! names whose new certificate does not cover them.
 
-use crate::{effects::Effect, side::Side};
+use crate::{
+    effect::{Effect, LostCertificate, What},
+    side::Side,
+};
 use serde_json::Value;
 use std::collections::{BTreeSet, HashMap};
 use troop_access::{Change, Entities};
-use troop_api_types::impact::FindingKind;
 use troop_model::{Model, Plugin};
 use troop_schema::{Meaning, Record, pki::Certificate};
 use uuid::Uuid;
@@ -51,15 +53,15 @@ impl<'r> Certificates<'r> {
         }
         // As long as the plugin has any instance, it keeps serving its stored certificates and only stops renewing
         // them.
-        let predicate = match self.after.iter().any(|provider| provider.plugin == plugin) {
-            true => format!("would no longer get the certificate for {host} renewed by {plugin}"),
-            false => format!("would lose the certificate that {plugin} has for {host}"),
+        let lost = match self.after.iter().any(|provider| provider.plugin == plugin) {
+            true => LostCertificate::NotRenewed(host.to_owned()),
+            false => LostCertificate::OfPlugin(host.to_owned()),
         };
-        Some(Effect {
-            plugin: Some(plugin.to_owned()),
-            is_about_route: true,
-            ..Effect::harm(FindingKind::LosesCertificate, predicate)
-        })
+        Some(
+            Effect::from(What::LosesCertificate(lost))
+                .by(plugin)
+                .about_route(true),
+        )
     }
 
     fn has_sni(&self, host: &str) -> bool {
@@ -141,9 +143,7 @@ pub(crate) fn uncovered_names(
                         &host_names(new(entity, id)),
                     ) =>
                 {
-                    found.push(format!(
-                        "listener {name} would get a certificate that covers none of its present names"
-                    ));
+                    found.push(LostCertificate::OfListener(name.to_owned()));
                 }
                 _ => {}
             }
@@ -167,13 +167,11 @@ pub(crate) fn uncovered_names(
             true => !next.is_empty() && !covers(&next, name),
             false => is_unrelated(&old, &next) && !covers(&next, name),
         };
-        found.extend(
-            is_lost.then(|| format!("server name {name} would get a certificate that does not cover it")),
-        );
+        found.extend(is_lost.then(|| LostCertificate::OfServerName(name.to_owned())));
     }
     found
         .into_iter()
-        .map(|text| Effect::harm(FindingKind::LosesCertificate, text))
+        .map(|lost| What::LosesCertificate(lost).into())
         .collect()
 }
 

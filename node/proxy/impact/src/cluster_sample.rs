@@ -38,6 +38,8 @@ const EDGE_SAMPLES_MAX_BYTES: usize = 2 << 20;
 pub struct NodeSample {
     /// The number of seconds for which the node has been sampling requests, or `None` if sampling is disabled.
     age_s: Option<u64>,
+    /// Whether the node may have served requests before it began this sample.
+    is_restarted: bool,
     /// When the sample was taken, by the sending node's clock. If an edge node's sample arrives twice, the later one is
     /// used.
     taken_at_ms: u64,
@@ -56,6 +58,7 @@ impl NodeSample {
             let owned = |(request, weight): &Weighted| (SampledRequest::clone(request), *weight);
             let sample = NodeSample {
                 age_s: recent.map(|recent| recent.age(now).as_secs()),
+                is_restarted: recent.is_some_and(RecentRequests::is_restarted),
                 taken_at_ms: now_ms,
                 requests: entries.iter().map(owned).collect(),
             };
@@ -138,6 +141,8 @@ pub struct ClusterSample {
     pub switched_off: Vec<String>,
     /// The names of nodes that started too recently to have sampled the whole ten-minute window.
     pub started_lately: Vec<String>,
+    /// The names of those of them that have lost an earlier sample.
+    pub restarted_lately: Vec<String>,
 }
 
 impl ClusterSample {
@@ -167,6 +172,8 @@ impl ClusterSample {
             all.nodes += 1;
             if age_s < WINDOW.as_secs() {
                 all.started_lately.push(name.clone());
+                all.restarted_lately
+                    .extend(sample.is_restarted.then(|| name.clone()));
             }
             let shared = |(request, weight)| (Arc::new(request), weight);
             all.requests.extend(sample.requests.into_iter().map(shared));

@@ -6,7 +6,7 @@ use std::{
     collections::{HashMap, VecDeque},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
@@ -20,6 +20,7 @@ const ENTRY_BYTES: usize = Part::RequestSample.entry_bytes();
 #[derive(Debug)]
 pub struct RecentRequests {
     started: Instant,
+    is_restarted: AtomicBool,
     /// The time slots of the sample, oldest first.
     slots: Mutex<VecDeque<Slot>>,
     slot_entries_max: AtomicUsize,
@@ -35,6 +36,7 @@ impl RecentRequests {
     pub fn new(now: Instant) -> Self {
         RecentRequests {
             started: now,
+            is_restarted: AtomicBool::new(false),
             slots: Mutex::default(),
             slot_entries_max: AtomicUsize::new(memory::max_entries(Part::RequestSample) / SLOTS),
         }
@@ -97,6 +99,15 @@ impl RecentRequests {
             .collect();
         drop(slots);
         merged(all)
+    }
+
+    /// Records that the node may have served requests before this sample began.
+    pub fn mark_as_restarted(&self) {
+        self.is_restarted.store(true, Relaxed);
+    }
+
+    pub(crate) fn is_restarted(&self) -> bool {
+        self.is_restarted.load(Relaxed)
     }
 
     /// For how long requests have been sampled.

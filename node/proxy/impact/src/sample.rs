@@ -68,6 +68,23 @@ impl SampledRequest {
         }
     }
 
+    /// Returns whether the request has a header with this name, or too many headers to tell.
+    pub(crate) fn may_have_header(&self, name: &str) -> bool {
+        let name = name.to_ascii_lowercase().replace('_', "-");
+        self.header_names
+            .as_ref()
+            .is_none_or(|names| names.split(' ').any(|sent| sent == name))
+    }
+
+    /// Returns whether an SNI entity with this name, which may have a wildcard, would apply to the request's connection.
+    pub(crate) fn asks_for_server_name(&self, pattern: &str) -> bool {
+        let name = self.sni.as_deref().unwrap_or_default().to_ascii_lowercase();
+        self.is_tls
+            && pattern.split_once('*').map_or(name == pattern, |(start, end)| {
+                name.starts_with(start) && name.ends_with(end)
+            })
+    }
+
     /// Calls `read` with this request in the form that the router expects. `values` holds the header values that are
     /// known.
     pub fn with_partial<R>(

@@ -4,12 +4,12 @@
 
 use std::{
     cell::RefCell,
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     hash::{DefaultHasher, Hash, Hasher},
 };
 use troop_api_types::routing::NamedRecord;
-use troop_entities::ServiceRecord;
-use troop_model::{Model, Plugin, Traffic};
+use troop_entities::{ServiceRecord, TargetRecord, UpstreamRecord};
+use troop_model::{Model, Plugin, Server, Traffic};
 use uuid::Uuid;
 
 /// The weights of an upstream's targets, keyed by address. Targets with weight 0 are left out.
@@ -19,6 +19,8 @@ pub(crate) type Plugins<'r> = BTreeMap<&'r str, &'r Plugin>;
 
 pub(crate) struct Side<'r> {
     pub(crate) model: &'r Model,
+    /// The names of the upstreams that the change edits in a way which may affect requests.
+    pub(crate) changed_upstreams: BTreeSet<String>,
     /// The cached results of [`Side::conditions`].
     conditions: RefCell<HashMap<Uuid, u64>>,
 }
@@ -27,6 +29,7 @@ impl<'r> Side<'r> {
     pub(crate) fn of(model: &'r Model) -> Self {
         Side {
             model,
+            changed_upstreams: BTreeSet::new(),
             conditions: RefCell::default(),
         }
     }
@@ -85,11 +88,41 @@ impl<'r> Side<'r> {
         )
     }
 
-    pub(crate) fn upstreams(&self) -> impl Iterator<Item = &'r str> {
-        let model = self.model;
-        model
-            .ids("upstreams")
-            .filter_map(|id| model.name(("upstreams", id)))
+    pub(crate) fn upstream(&self, host: &str) -> Option<&'r UpstreamRecord> {
+        self.model.upstream(self.model.find("upstreams", host)?)
+    }
+
+    /// Returns whether an upstream with this name exists, and no service names it.
+    pub(crate) fn is_only_for_plugins(&self, name: &str) -> bool {
+        let referrers = self.model.referrers("upstreams", name);
+        self.upstream(name).is_some() && referrers.iter().all(|(entity, _)| *entity != "services")
+    }
+
+    /// Returns the servers of a service, each with the fraction of the requests that it gets while all of them work.
+    pub(crate) fn shares_of_servers(&self, service: &ServiceRecord) -> BTreeMap<Server, f64> {
+        let Some(upstream) = self.upstream(&service.host) else {
+            return BTreeMap::from([(Server::new(&service.host, service.port), 1.0)]);
+        };
+        let targets = || {
+            self.model
+                .targets_of(upstream.id)
+                .map(|(_, target)| target)
+                .filter(|target| target.weight > 0)
+        };
+        let has_regular = targets().any(|target| !target.failover);
+        let weight = |target: &TargetRecord| {
+            if target.failover && has_regular {
+                0.0
+            } else {
+                f64::from(target.weight)
+            }
+        };
+        let total: f64 = targets().map(weight).sum();
+        let mut shares = BTreeMap::new();
+        for target in targets() {
+            *shares.entry(Server::of_target(&target.target)).or_default() += weight(target) / total;
+        }
+        shares
     }
 
     /// If the request sample does not cover an entity's traffic, returns a plural description of such entities for the
@@ -126,11 +159,10 @@ impl<'r> Side<'r> {
                 let is_for_streams = traffic.traffic() == Traffic::Stream
                     || scope.route.is_some_and(is_stream_route)
                     || scope.service.is_some_and(is_stream_service);
-                let for_consumers = (!scope.is_for_all()).then_some("plugins of consumers");
-                let for_listeners = is_attached(scope.route, scope.service).then_some(LISTENERS);
-                for_consumers
-                    .or(is_for_streams.then_some(STREAMS))
-                    .or(for_listeners)
+                // The counts of consumers cover the routes of listeners too.
+                let for_listeners =
+                    (scope.is_for_all() && is_attached(scope.route, scope.service)).then_some(LISTENERS);
+                is_for_streams.then_some(STREAMS).or(for_listeners)
             }
             _ => None,
         }

@@ -1,46 +1,55 @@
-//! Produces the overall verdict on a change, and lists what that verdict does not cover. A change is rated harmless
-//! only if every node contributed a sample, the sample contains requests, and the outcome of every request could be
-//! determined.
+//! Produces the overall verdict on a change, and lists what that verdict does not cover. A change that needs evidence is rated
+//! harmless only if every node contributed, there were requests, and each of their effects has been shown to be harmless.
 
 use crate::{
     cluster_sample::ClusterSample,
-    findings::{listed, share_of_requests},
+    effect::{Effect, Severity, What},
+    findings::{Findings, Names, listed, share_of_requests},
     recent::WINDOW,
     sample::Weighted,
     sampler::SAMPLED_COMPLETELY,
 };
-use troop_api_types::impact::{AccessChange, Finding, Impact, SampleSize, Verdict};
+use std::collections::BTreeSet;
+use troop_api_types::impact::{AccessChange, FindingKind, Impact, SampleSize, Verdict};
 use troop_stdx::counted;
+use troop_traffic::ClusterLoad;
 
-/// The evaluation results from which the verdict is derived.
-#[derive(Default)]
-pub(crate) struct Evidence {
-    pub(crate) findings: Vec<Finding>,
-    pub(crate) findings_omitted: u64,
-    pub(crate) access: Option<AccessChange>,
-    pub(crate) is_undecided: bool,
+/// What the findings rest on.
+pub(crate) struct Evidence<'a> {
+    pub(crate) access: AccessChange,
     /// Whether the sampled requests were only checked for losing their route.
     pub(crate) lacks_routers: bool,
-    pub(crate) changes_address: bool,
+    /// Whether requests of the changed consumers may be missing from the counts.
+    pub(crate) lacks_consumers: bool,
+    pub(crate) renames_consumer: bool,
     /// Plural descriptions of the kinds of entity that the change modifies but that could not be evaluated.
     pub(crate) unevaluated: Vec<String>,
-    /// The request sample, reduced to the requests that the role can see. It is `None` if the change does not affect
-    /// routing.
-    pub(crate) sample: Option<ClusterSample>,
+    /// The request sample, reduced to the requests that the role can see. It is `None` if it was not collected.
+    pub(crate) sample: Option<&'a ClusterSample>,
+    /// Whether the verdict rests on the sample.
+    pub(crate) is_replayed: bool,
+    /// The nodes that have lost their recent requests in a restart, if the verdict depends on a route being idle.
+    pub(crate) restarted: Vec<String>,
+    pub(crate) load: Option<&'a ClusterLoad>,
+    /// The number of counted requests on the routes that were searched for consumers, if any were.
+    pub(crate) counted: Option<u64>,
     pub(crate) is_limited_to_role: bool,
 }
 
-impl Evidence {
-    pub(crate) fn into_impact(self) -> Impact {
+impl Evidence<'_> {
+    pub(crate) fn into_impact(self, findings: Findings, names: &Names<'_>) -> Impact {
         let size = self.size();
-        let gaps = self.gaps();
+        let gaps = self.gaps(&findings, &size);
         let basis = format!(
             "{} of the last ten minutes on {}",
             counted(size.requests, "request"),
             counted(size.nodes, "node")
         );
-        let mut caveats = self.remarks();
-        let (verdict, summary) = if self.findings.iter().any(|finding| finding.harmful) {
+        let mut caveats = self.remarks(&findings);
+        let (verdict, summary) = if findings
+            .effects()
+            .any(|(effect, _)| effect.severity() == Severity::Harmful)
+        {
             caveats.splice(0..0, gaps);
             let summary = match size.requests {
                 0 => "the change would do harm".to_owned(),
@@ -48,30 +57,45 @@ impl Evidence {
             };
             (Verdict::Harmful, summary)
         } else if !gaps.is_empty() {
+            // A roll-out compares how requests fare. It cannot see strangers who have not come yet.
+            let would_tell = |(effect, requests): (&Effect, u64)| requests > 0 && is_open_question(effect);
+            if findings.effects().any(would_tell) || !self.unevaluated.is_empty() {
+                caveats.insert(
+                    0,
+                    "a roll-out (--rollout) would try the change on a part of the traffic".to_owned(),
+                );
+            }
             (
                 Verdict::Unknown,
                 format!("the impact is unknown: {}", gaps.join("; ")),
             )
-        } else if self.sample.is_none() && !self.findings.is_empty() {
+        } else if self.is_replayed || self.counted.is_some() {
+            (Verdict::Harmless, format!("no harm found, judged by {basis}"))
+        } else if findings.effects().next().is_some() {
             (
                 Verdict::Harmless,
-                "no harm found: the change only admits clients that it names".to_owned(),
+                "no harm found: the change only widens access as listed".to_owned(),
             )
-        } else if self.sample.is_none() {
-            let summary = "the change does not concern routes, services, plugins or targets";
-            (Verdict::Harmless, summary.to_owned())
         } else {
-            (Verdict::Harmless, format!("no harm found, judged by {basis}"))
+            (
+                Verdict::Harmless,
+                "no harm found: none of the changed fields can make a request fail".to_owned(),
+            )
         };
+        let (findings, findings_omitted) = findings.into_list(names, size.requests);
         Impact {
             verdict,
-            access: self.access,
+            access: Some(self.access),
             summary,
-            findings: self.findings,
-            findings_omitted: self.findings_omitted,
+            findings,
+            findings_omitted,
             caveats,
             sample: size,
         }
+    }
+
+    fn replayed(&self) -> Option<&ClusterSample> {
+        self.sample.filter(|_| self.is_replayed)
     }
 
     fn size(&self) -> SampleSize {
@@ -79,43 +103,72 @@ impl Evidence {
             window_seconds: WINDOW.as_secs(),
             ..SampleSize::default()
         };
-        if let Some(sample) = &self.sample {
+        if let Some(sample) = self.sample {
             (size.requests, size.sampled) = (weight(sample.requests.iter()), sample.requests.len() as u64);
             size.nodes = sample.nodes;
             size.nodes_missing = [&sample.unreached[..], &sample.switched_off].concat();
+        }
+        if let Some((requests, load)) = self
+            .counted
+            .zip(self.load)
+            .filter(|_| size.requests == 0 && !self.is_replayed)
+        {
+            size.requests = requests;
+            size.nodes = load.nodes.iter().map(|node| 1 + node.edges.len() as u64).sum();
+            size.nodes_missing.clone_from(&load.missing);
         }
         size
     }
 
     /// Lists the gaps in the evaluation. Any gap prevents the change from being rated harmless.
-    fn gaps(&self) -> Vec<String> {
+    fn gaps(&self, findings: &Findings, size: &SampleSize) -> Vec<String> {
         let mut gaps = Vec::new();
-        if let Some(sample) = &self.sample {
-            let is_any_asked =
-                sample.nodes > 0 || (sample.unreached.is_empty() && sample.switched_off.is_empty());
-            if sample.requests.is_empty() && is_any_asked {
-                gaps.push("no requests were seen in the last ten minutes".to_owned());
-            }
-            if !sample.unreached.is_empty() {
-                gaps.push(format!("no sample came from {}", listed(&sample.unreached)));
-            }
-            if !sample.switched_off.is_empty() {
-                gaps.push(format!(
-                    "request_sample is off on {}",
-                    listed(&sample.switched_off)
-                ));
-            }
+        let is_any_asked = match self.replayed() {
+            Some(_) => size.nodes > 0 || size.nodes_missing.is_empty(),
+            None => self.counted == Some(0) && self.load.is_some_and(|load| !load.nodes.is_empty()),
+        };
+        if size.requests == 0 && is_any_asked {
+            gaps.push("no requests were seen in the last ten minutes".to_owned());
         }
-        if self.access == Some(AccessChange::Unknown) {
-            gaps.push("it cannot be computed whether the change lets more clients in".to_owned());
+        let (unreached, switched_off) = self
+            .replayed()
+            .map_or((&[][..], &[][..]), |one| (&one.unreached, &one.switched_off));
+        if !unreached.is_empty() {
+            gaps.push(format!("no sample came from {}", listed(unreached)));
+        }
+        if !switched_off.is_empty() {
+            gaps.push(format!("request_sample is off on {}", listed(switched_off)));
+        }
+        if !self.restarted.is_empty() {
+            let nodes = listed(&self.restarted);
+            gaps.push(format!(
+                "a changed route looks idle, but a restart has erased recent requests on {nodes}"
+            ));
+        }
+        if let Some(load) = self
+            .load
+            .filter(|load| !load.missing.is_empty() && load.missing != unreached)
+        {
+            gaps.push(format!("no counts came from {}", listed(&load.missing)));
+        } else if self.lacks_consumers {
+            gaps.push("the counts may lack requests of the changed consumers".to_owned());
+        }
+        if self.access == AccessChange::Unknown {
+            gaps.push("the effect on access cannot be computed".to_owned());
         }
         if self.lacks_routers {
             gaps.push("only access and lost routes were checked".to_owned());
         }
-        if self.is_undecided {
-            gaps.push(
-                "some requests depend on values that are not sampled, or on what a plugin does".to_owned(),
-            );
+        let open = findings
+            .effects()
+            .map(|(effect, _)| effect)
+            .filter(|effect| is_open_question(effect));
+        if open.clone().any(|effect| effect.unchecked_subject().is_none()) {
+            gaps.push("some requests depend on values that are not sampled".to_owned());
+        }
+        let subjects = Vec::from_iter(BTreeSet::from_iter(open.filter_map(Effect::unchecked_subject)));
+        if !subjects.is_empty() {
+            gaps.push(format!("{} could not be shown to be harmless", listed(&subjects)));
         }
         if !self.unevaluated.is_empty() {
             gaps.push(format!(
@@ -127,16 +180,25 @@ impl Evidence {
     }
 
     /// Lists caveats that apply to this evaluation whatever the verdict is.
-    fn remarks(&self) -> Vec<String> {
-        let Some(sample) = &self.sample else {
-            return Vec::new();
+    fn remarks(&self, findings: &Findings) -> Vec<String> {
+        let hint = |(effect, _): (&Effect, u64)| match &effect.what {
+            What::Access(widening) if widening.access() > AccessChange::Wider => widening.hint(),
+            What::Edited => Some(
+                "what the services make of edited requests was not checked; a roll-out would tell".to_owned(),
+            ),
+            _ => None,
         };
-        let mut remarks = Vec::new();
-        if self.is_limited_to_role {
-            remarks.push("only requests to the routes of this role were evaluated".to_owned());
+        let mut remarks = Vec::from_iter(BTreeSet::from_iter(findings.effects().filter_map(hint)));
+        if self.renames_consumer {
+            remarks.push(
+                "the services would get the new names of the consumers in their request headers".to_owned(),
+            );
         }
-        if self.changes_address {
-            remarks.push("whether the new addresses respond was not tested".to_owned());
+        let Some(sample) = self.replayed() else {
+            return remarks;
+        };
+        if self.is_limited_to_role {
+            remarks.push("the shares and examples are those of the routes of this role".to_owned());
         }
         let total = weight(sample.requests.iter());
         if total > SAMPLED_COMPLETELY {
@@ -144,9 +206,9 @@ impl Evidence {
         }
         let cut = weight(sample.requests.iter().filter(|(request, _)| request.is_path_cut));
         if cut > 0 {
-            let share = share_of_requests(cut, total);
             remarks.push(format!(
-                "{share} were evaluated by the beginning of their long paths"
+                "{} were evaluated by the beginning of their long paths",
+                share_of_requests(cut, total)
             ));
         }
         if !sample.started_lately.is_empty() && total > 0 {
@@ -157,6 +219,11 @@ impl Evidence {
         }
         remarks
     }
+}
+
+/// Returns whether it is unknown how the requests with this effect would fare.
+fn is_open_question(effect: &Effect) -> bool {
+    effect.severity() == Severity::Unknown && effect.kind() != FindingKind::UnknownAccess
 }
 
 fn weight<'s>(requests: impl Iterator<Item = &'s Weighted>) -> u64 {

@@ -5,11 +5,13 @@ use std::{collections::BTreeMap, sync::Arc};
 use troop_access::{Reader, Revoked, StoredEntities};
 use troop_api_types::impact::{Finding, FindingKind, Impact, Verdict};
 use troop_catalog::Catalog;
-use troop_impact::{Change, ClusterSample, Forwarding, ProposedChange, Routing, SampledRequest, assess};
+use troop_impact::{
+    Change, ClusterSample, Forwarding, Observations, Preview, ProposedChange, Routing, SampledRequest,
+};
 use troop_model::Snapshot;
 use troop_router::{PartialRequest, PossibleRoute, RouteFields, RouteSpec, Router};
 use troop_schema::{
-    Access, Category, Descriptor, Descriptors, Effect, Field, Meaning, PluginSchema, Registry,
+    Access, Category, Descriptor, Descriptors, Effect, Field, Meaning, PluginSchema, Registry, TrafficEffect,
 };
 use troop_store::{Key, MemoryStore, Op, RequestId, Txn, read};
 use uuid::Uuid;
@@ -92,10 +94,16 @@ fn descriptors() -> Descriptors {
             ),
             (
                 "cors",
-                of(Effect::Transforms).fields(&[("origins", Meaning::Origins)]),
+                of(Effect::Transforms)
+                    .on_traffic(TrafficEffect::AffectsCrossOrigin)
+                    .fields(&[("origins", Meaning::Origins)]),
             ),
             ("key-auth", of(Effect::Authenticates)),
-            ("request-termination", of(Effect::Terminates)),
+            (
+                "request-termination",
+                of(Effect::Terminates)
+                    .fields(&[("trigger", Meaning::Trigger), ("except", Meaning::Exception)]),
+            ),
         ]
         .map(schema),
     )
@@ -227,22 +235,29 @@ fn impact_on(stored: &[Write], role: Option<&[u128]>, writes: &[Write], sample: 
         let proposed = ProposedChange {
             registry: catalog.registry(),
             entities: &StoredEntities::new(&catalog, view, 0),
-            revoked: &Revoked::default(),
             reader: Reader {
                 is_hidden: &is_hidden,
                 sees_secrets: role.is_none(),
             },
             is_limited_to_role: role.is_some(),
+            may_write: true,
             model: &Snapshot::of(view, 0, None, &descriptors())
                 .expect("the records can be read")
                 .model,
             changes: &writes.iter().map(change).collect::<Vec<_>>(),
-            routers: Some([
-                &TestRouting::of(stored),
-                &TestRouting::of(&[stored, writes].concat()),
-            ]),
+            now_ms: 0,
         };
-        assess(&proposed, sample)
+        let routers = [
+            TestRouting::of(stored),
+            TestRouting::of(&[stored, writes].concat()),
+        ];
+        Preview::new(
+            &proposed,
+            &Revoked::default(),
+            sample,
+            Some([&routers[0], &routers[1]]),
+        )
+        .conclude(&proposed, &Observations::default())
     })
 }
 
@@ -336,7 +351,7 @@ fn new_plugins_are_harmful_if_they_refuse_or_terminate() {
     let on_orders = |name| [plugin(22, name, json!({"route": id(11)}))];
     let refused = "70 % of the requests would have to pass acl (now route orders)";
     check(&on_orders("acl"), Verdict::Harmful, &[refused]);
-    let passed = "70 % of the requests would also pass cors (now route orders)";
+    let passed = "70 % of the requests would also go through cors (now route orders)";
     check(&on_orders("cors"), Verdict::Harmless, &[passed]);
     let all = "routes orders, gold, billing and 1 more would be answered by request-termination (97 % of the requests)";
     check(
@@ -349,6 +364,20 @@ fn new_plugins_are_harmful_if_they_refuse_or_terminate() {
         impact_for(None, &[triggered], traffic()).verdict,
         Verdict::Harmless
     );
+    let triggered = plugin(
+        22,
+        "request-termination",
+        json!({"config": {"trigger": "X-Tier"}}),
+    );
+    let answered =
+        "35 % of the requests would be answered by request-termination (now routes orders and gold)";
+    check(&[triggered], Verdict::Harmful, &[answered]);
+    let excepting = plugin(
+        22,
+        "request-termination",
+        json!({"config": {"except": ["10.0.0.1"]}}),
+    );
+    check(&[excepting], Verdict::Harmful, &[all]);
     let changed = plugin(
         21,
         "key-auth",
@@ -367,12 +396,30 @@ fn backends_are_followed_to_the_targets() {
         traffic(),
     );
     assert!(gone.verdict == Verdict::Harmful && messages(&gone)[0].contains("DNS"));
-    let moved =
-        "70 % of the requests would go to http://b.test:80 instead of http://pool:80 (now route orders)";
-    let impact = check(&[service(1, "shop", "b.test")], Verdict::Harmless, &[moved]);
+    let moved = [
+        "70 % of the requests would go to c.test:80, which no recent request of their service has tried (now route orders)",
+        "70 % of the requests would be balanced over other targets or weights of upstream pool (now route orders)",
+    ];
+    let added = (
+        "targets",
+        42,
+        json!({"upstream": id(31), "target": "c.test:80", "weight": 1}),
+    );
+    let impact = check(&[added], Verdict::Unknown, &moved);
+    assert_eq!(
+        impact.summary,
+        "the impact is unknown: the address c.test:80 could not be shown to be harmless"
+    );
     assert_eq!(
         impact.caveats,
-        ["whether the new addresses respond was not tested"]
+        ["a roll-out (--rollout) would try the change on a part of the traffic"]
+    );
+    let impact = impact_for(None, &[service(1, "shop", "b.test")], traffic());
+    let moved =
+        "70 % of the requests would go to http://b.test:80 instead of http://pool:80 (now route orders)";
+    assert!(
+        impact.verdict == Verdict::Unknown && messages(&impact).contains(&moved),
+        "{impact:?}"
     );
 }
 
@@ -477,12 +524,12 @@ fn what_was_not_seen_is_never_harmless() {
     );
     assert_eq!(
         summary(deleted("consumers", 51), |_| {}),
-        "changes of consumers are not evaluated"
+        "the counts may lack requests of the changed consumers"
     );
     let of_consumer = plugin(22, "request-termination", json!({"consumer": id(51)}));
     assert_eq!(
         summary(of_consumer, |_| {}),
-        "changes of plugins of consumers are not evaluated"
+        "the counts may lack requests of the changed consumers"
     );
     let attached = with(route(15, "inner", "/inner", 1), json!({"listeners": ["a"]}));
     assert_eq!(
@@ -511,6 +558,19 @@ fn a_role_learns_nothing_of_other_routes() {
     let lost =
         "some requests of route gold would lose key-auth by going to a route that this role does not see";
     assert_eq!((messages(&gone), listed(&gone)), (vec![unseen], vec![lost]));
+}
+
+#[test]
+fn a_role_learns_that_it_would_harm_the_requests_of_other_routes() {
+    let shop = Some(&[1, 11, 31, 41][..]);
+    let taking = impact_for(shop, &[route(15, "more", "/billing", 1)], traffic());
+    assert_eq!(taking.verdict, Verdict::Harmful);
+    assert!(
+        messages(&taking).contains(&"the change would harm requests of routes that this role does not see")
+    );
+    assert!(!json!(taking).to_string().contains("billing"), "{taking:?}");
+    let beside = impact_for(shop, &[route(15, "more", "/more", 1)], traffic());
+    assert_eq!(beside.verdict, Verdict::Harmless, "{beside:?}");
 }
 
 #[test]
@@ -563,10 +623,10 @@ fn each_backend_is_compared_with_those_whose_requests_it_gets() {
         split(11, "orders", "/orders", &[("shop", 9), ("new", 1)]),
     ];
     let moved = [
-        "70 % of the requests would be split differently between services (now route orders)",
         "70 % of the requests would in part go to another service, new (now route orders)",
+        "70 % of the requests would be split differently between services (now route orders)",
     ];
-    check(&canary, Verdict::Harmless, &moved);
+    check(&canary, Verdict::Unknown, &moved);
 }
 
 #[test]
@@ -583,11 +643,18 @@ fn a_new_redirect_is_harmful_and_other_filters_are_named() {
         Verdict::Harmful,
         &[redirected],
     );
-    let other = "70 % of the requests would meet other filters, timeouts or retries (now route orders)";
+    let other = "70 % of the requests would meet a change of the route's filters.rewrite.host, which was not checked (now route orders)";
     check(
         &orders(json!({"rewrite": {"host": "a"}})),
-        Verdict::Harmless,
+        Verdict::Unknown,
         &[other],
+    );
+    let edited = "70 % of the requests would reach their service with edited headers (now route orders)";
+    let setting = |name| orders(json!({"request_headers": {"set": [{"name": name, "value": "1"}]}}));
+    check(&setting("X-Env"), Verdict::Harmless, &[edited]);
+    assert_eq!(
+        impact_for(None, &setting("Content-Length"), traffic()).verdict,
+        Verdict::Unknown
     );
 }
 
@@ -599,7 +666,7 @@ fn a_plugin_that_reroutes_is_followed_to_the_targets() {
         (json!({"host": "empty", "percentage": 0}), Verdict::Unknown),
         (json!({"host": "$(headers.a)"}), Verdict::Unknown),
         (json!({"path": "/other"}), Verdict::Unknown),
-        (json!({"host": "pool"}), Verdict::Harmless),
+        (json!({"host": "pool"}), Verdict::Unknown),
     ] {
         let canary = plugin(22, "canary", json!({"route": id(12), "config": config}));
         let writes = [("upstreams", 32, json!({"name": "empty"})), canary];

@@ -14,7 +14,9 @@ use troop_api_types::routing::TriedRequest;
 use troop_api_types::tail::{TailFilter, TailReport};
 use troop_api_types::traffic::{TrafficQuery, TrafficReport};
 use troop_backup::Backups;
-use troop_impact::{Change, ClusterSample, Routing};
+use troop_impact::{
+    Change, ClusterLoad, ClusterSample, LoadQuestion, Routing, SeenBackend, UpstreamQuestions,
+};
 use troop_model::Snapshot;
 use troop_router::{ExplainRequest, ExplainResult};
 use troop_schema::PluginSchema;
@@ -145,6 +147,11 @@ pub trait ClusterControl: Send + Sync + 'static {
     /// Returns a sample of the recent requests of all members and edge nodes.
     fn request_sample(&self) -> BoxFuture<'_, ClusterSample> {
         Box::pin(ready(ClusterSample::default()))
+    }
+
+    /// Returns what all nodes have recently counted on some routes.
+    fn recent_load(&self, _question: LoadQuestion) -> BoxFuture<'_, ClusterLoad> {
+        Box::pin(ready(ClusterLoad::default()))
     }
 
     /// Transfers leadership to the node `to`, or else to the most up-to-date voter. Returns the new leader.
@@ -404,6 +411,14 @@ pub trait NodeInfo: Send + Sync + 'static {
     /// The error says which route or service cannot be compiled.
     fn routers(&self, _changes: &[Change]) -> Result<[Box<dyn Routing>; 2], String> {
         Err("this node has no proxy".to_owned())
+    }
+
+    /// Returns the backends that this node knows for some upstreams, and sends them the health checks that are asked for.
+    fn previewed_backends(
+        &self,
+        _questions: UpstreamQuestions,
+    ) -> BoxFuture<'_, BTreeMap<Uuid, Vec<SeenBackend>>> {
+        Box::pin(ready(BTreeMap::new()))
     }
 
     /// Returns why each vault reference, which comes with the name of its field, has no value on this node.
