@@ -25,6 +25,13 @@ pub struct Impact {
     pub sample: SampleSize,
 }
 
+impl Impact {
+    /// Returns whether the user must be told before the change is made: it is harmful, or it may let anybody in.
+    pub fn needs_attention(&self) -> bool {
+        self.verdict == Verdict::Harmful || self.access == Some(AccessChange::Unknown)
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {

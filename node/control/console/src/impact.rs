@@ -12,8 +12,8 @@ pub(crate) fn read(preview: &Value) -> Option<Impact> {
     Impact::deserialize(&preview["impact"]).ok()
 }
 
-pub(crate) fn is_harmful(impact: Option<&Impact>) -> bool {
-    impact.is_some_and(|impact| impact.verdict == Verdict::Harmful)
+pub(crate) fn needs_attention(impact: Option<&Impact>) -> bool {
+    impact.is_some_and(Impact::needs_attention)
 }
 
 pub(crate) fn shown(impact: Option<&Impact>) -> Markup {

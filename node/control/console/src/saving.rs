@@ -131,7 +131,7 @@ impl Review {
     pub(crate) fn is_warning(&self) -> bool {
         self.impact
             .as_ref()
-            .map_or(true, |impact| impact::is_harmful(impact.as_ref()))
+            .map_or(true, |impact| impact::needs_attention(impact.as_ref()))
     }
 
     /// Renders the impact and the diff. The result must be placed inside the form, because with a warning it includes

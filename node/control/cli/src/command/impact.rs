@@ -85,7 +85,7 @@ pub(super) fn text(impact: &Impact) -> String {
 
 /// Returns whether the user must be prompted to confirm the change.
 pub(super) fn needs_question(impact: &Impact, args: &ChangeArgs, format: Output) -> bool {
-    impact.verdict == Verdict::Harmful && !args.yes && format == Output::Text && confirm::is_interactive()
+    impact.needs_attention() && !args.yes && format == Output::Text && confirm::is_interactive()
 }
 
 /// Shows the impact and prompts for confirmation. Fails unless the user confirms. The prompt goes to standard output,
@@ -94,9 +94,9 @@ pub(super) fn ask(impact: &Impact, output: &mut dyn Write) -> Result<(), Command
     confirm::ask(&format!("{}\nMake this change?", text(impact)), output)
 }
 
-/// Prints a warning if a change that was applied without a confirmation prompt is harmful.
+/// Prints a warning if a change that was applied without a confirmation prompt is harmful, or if its effect on access is unknown.
 pub(super) fn warn(impact: &Impact, errors: &mut dyn Write) -> Result<(), CommandError> {
-    if impact.verdict == Verdict::Harmful {
+    if impact.needs_attention() {
         errors.write_all(format!("troop: warning: {}", text(impact).trim_start()).as_bytes())?;
     }
     Ok(())

@@ -269,7 +269,7 @@ async fn rollback(request: &PageRequest, revision: &str, mode: &str) -> PageResu
                     (impact::shown(impact.as_ref()))
                     @if is_unknown { p { "The node cannot tell what this would do to recent requests." } }
                     (change_options::inputs(&request.form))
-                    div.save { button.danger[impact::is_harmful(impact.as_ref())] { "Undo" } a href=(origin) { "Cancel" } }
+                    div.save { button.danger[impact::needs_attention(impact.as_ref())] { "Undo" } a href=(origin) { "Cancel" } }
                 }
                 (differences(&request.api, &preview.changes, planned).await)
             },

@@ -51,7 +51,7 @@ async fn preview(request: &PageRequest, body: &Value, fingerprint: &str) -> Resu
         .await?;
     let (impact, warnings) = (impact::read(&planned), saving::warnings(&planned));
     let planned: ChangeList<PreviewHead> = typed(planned)?;
-    let is_dangerous = planned.counts.delete != 0 || impact::is_harmful(impact.as_ref());
+    let is_dangerous = planned.counts.delete != 0 || impact::needs_attention(impact.as_ref());
     Ok(html! {
         (warnings)
         @if planned.changes.is_empty() { p.good { "Nothing would change: the cluster has all of it." } }
