@@ -7,14 +7,14 @@ use std::time::Duration;
 use tokio::time::timeout;
 use troop_api_types::{
     guards::Rollout,
-    impact::{Finding, FindingKind::*},
+    impact::{AccessChange, Finding, FindingKind::*},
 };
 use troop_catalog::{PLUGIN_CODE, decode};
 use troop_impact::Change;
 use troop_schema::Effect;
 use troop_stdx::clock::now_ms;
 use troop_store::read;
-use troop_writer::guards::{PendingChange, StoredGuard};
+use troop_writer::guards::PendingChange;
 
 /// The time limit for a preview. It is short because the leader decides no other guard while the preview runs.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -27,14 +27,10 @@ const NAMED_MAX: usize = 3;
 /// their backends work.
 pub(super) async fn preview(
     api: &ApiContext,
-    guard: &StoredGuard,
     (change, watched): (&PendingChange, &WatchedChange),
     progress: &mut Rollout,
 ) -> Result<bool, ApiError> {
     progress.changes = named_changes(api, change)?;
-    // An author who asked for a confirmation step wants to test the removal of a protection in a stage, so such a
-    // change is not held back.
-    let holds_exposures = guard.row.confirm_ms.is_none();
     let of_author = api.of_role(&watched.role);
     let evaluating = of_author.impact(Change::of_ops(change.ops()).collect());
     let (impact, has_traffic) = match timeout(TIMEOUT, evaluating).await {
@@ -62,9 +58,9 @@ pub(super) async fn preview(
     progress.findings = harmful().chain(unknown).take(NAMED_MAX).map(message).collect();
     let is_limit = |name: &str| api.registry().descriptors().get(name).effect == Effect::Limits;
     let certain = harmful().find(|finding| match finding.kind {
-        OpensAccess | RevivesCredential => holds_exposures,
+        OpensAccess | RevivesCredential => true,
         LosesCertificate => finding.route.is_none(),
-        LosesProtection => holds_exposures && !finding.plugin.as_deref().is_some_and(is_limit),
+        LosesProtection => !finding.plugin.as_deref().is_some_and(is_limit),
         NoRoute | NoBackend | WrongProtocol | Terminated => finding.requests > 0,
         _ => false,
     });
@@ -76,8 +72,12 @@ pub(super) async fn preview(
                 LosesProtection | OpensAccess | RevivesCredential | LosesCertificate
             )
     };
+    // The finding that opens access may be among those that are too many to be listed.
+    let may_hide_opening = impact.access == Some(AccessChange::Open)
+        && impact.findings_omitted > 0
+        && impact.findings.iter().all(|finding| finding.harmful);
     progress.objection = certain.or(harmful().find(matters)).map(message);
-    Ok(certain.is_some())
+    Ok(certain.is_some() || may_hide_opening)
 }
 
 fn named_changes(api: &ApiContext, change: &PendingChange) -> Result<Vec<String>, ApiError> {

@@ -332,7 +332,7 @@ impl RolloutWatch {
             checked => checked?,
         }
         let now_ms = guard.row.elapsed_ms;
-        let is_held = preview(api, guard, (&self.change, &self.watched), &mut rollout.progress).await?;
+        let is_held = preview(api, (&self.change, &self.watched), &mut rollout.progress).await?;
         if let Some(objection) = rollout.progress.objection.clone().filter(|_| is_held) {
             return Ok(withdraw(&guard.row, rollout, &objection));
         }
