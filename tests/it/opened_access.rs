@@ -3,6 +3,7 @@
 
 mod callers;
 mod changes;
+mod destinations;
 mod examples;
 mod owners;
 mod plugins;
