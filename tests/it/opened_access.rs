@@ -7,7 +7,9 @@ mod destinations;
 mod examples;
 mod owners;
 mod plugins;
+mod protected_servers;
 mod table;
+mod warnings;
 
 use callers::{Call, Outcome};
 use changes::{Change, Generator};

@@ -4,20 +4,20 @@ use super::saved;
 use serde_json::{Value, json};
 use troop_tests::{node::Node, program::Finished, tls_files::TlsFiles};
 
-const STRICT: &str = "--dry-run --fail-on-impact --allow-unknown-impact";
+pub const STRICT: &str = "--dry-run --fail-on-impact --allow-unknown-impact";
 
-fn run(node: &Node, line: &str) -> Finished {
+pub fn run(node: &Node, line: &str) -> Finished {
     node.run_command(&Vec::from_iter(line.split(' ')))
 }
 
-fn node_with(lines: &[&str]) -> Node {
+pub fn node_with(lines: &[&str]) -> Node {
     let node = Node::single(&[]);
     lines.iter().for_each(|line| drop(run(&node, line).expecting(0)));
     node
 }
 
 #[track_caller]
-fn check(node: &Node, line: &str, code: i32, expected: &str) {
+pub fn check(node: &Node, line: &str, code: i32, expected: &str) {
     let finished = run(node, line).expecting(code);
     assert!(
         finished.stdout.contains(expected) || finished.stderr.contains(expected),
