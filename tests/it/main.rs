@@ -65,6 +65,7 @@ mod forward_proxy;
 mod full_disks;
 mod guarded_changes;
 mod hanging_disks;
+mod harmless_verdicts;
 mod header_spellings;
 mod history;
 mod http3_restarts;
