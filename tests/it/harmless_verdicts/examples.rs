@@ -166,3 +166,17 @@ fn a_maintenance_page_is_harmful_also_with_excepted_addresses() {
         );
     });
 }
+
+#[test]
+fn a_new_path_in_an_existing_plugin_is_not_harmless() {
+    let plugin = json!({"name": "request-transformer", "instance_name": "edit"});
+    with_busy_route(&[plugin], |gateway| {
+        let impact = impact_of(
+            gateway,
+            "PATCH",
+            "/plugins/edit",
+            json!({"config": {"replace": {"uri": "/v2"}}}),
+        );
+        assert_eq!(impact["verdict"], "unknown", "{impact:#}");
+    });
+}

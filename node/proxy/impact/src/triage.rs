@@ -237,6 +237,20 @@ fn is_harmless_instance([old, new]: [Option<&Plugin>; 2], comparison: &Compariso
     let trees = old
         .zip(new)
         .map(|(old, new)| [old, new].map(|plugin| without_config(tree(&*plugin.record))));
+    // Where a plugin sends requests is compared only when they are replayed.
+    let reroutes = old.zip(new).is_some_and(|(old, new)| {
+        let rules = comparison.after.model.descriptors().traffic_rules(&new.name);
+        let (old, new) = (old.config.get(), new.config.get());
+        let found = differences(rules, &old, &new, !comparison.compares_secrets);
+        let steers = [
+            TrafficEffect::Routes,
+            TrafficEffect::Balances,
+            TrafficEffect::ChecksHealth,
+        ];
+        found
+            .iter()
+            .any(|one| one.effect.is_some_and(|effect| steers.contains(&effect)))
+    });
     let stays = trees.is_some_and(|[old, new]| {
         let found = differences(&comparison.rules.plugins, &old, &new, false);
         found.iter().all(|one| one.effect == Some(TrafficEffect::None))
@@ -246,7 +260,7 @@ fn is_harmless_instance([old, new]: [Option<&Plugin>; 2], comparison: &Compariso
         plugin.effect == PluginKind::Observes && is_idle(None, Some(plugin)) && is_idle(Some(plugin), None)
     };
     if stays {
-        is_idle(old, new)
+        !reroutes && is_idle(old, new)
     } else {
         [old, new].into_iter().flatten().all(observes)
     }
