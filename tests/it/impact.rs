@@ -6,6 +6,7 @@ use troop_tests::{
     cluster::with_cluster,
     deadline::{DEADLINE, eventually},
     node::Node,
+    origin::Origin,
     program::Finished,
     wire::Request,
 };
@@ -447,5 +448,23 @@ plugins:
             "{path}: {}",
             preview.text()
         );
+    }
+}
+
+#[test]
+fn a_health_threshold_that_nothing_can_exceed_is_harmful() {
+    let node = Node::single(&[]);
+    let origin = Origin::start("a");
+    let pool = format!(
+        "upstreams: [{{name: pool, targets: [{{target: '{}'}}]}}]",
+        origin.address()
+    );
+    let shop = SHOP.replacen("echo.troop.internal", "pool", 1);
+    config(&node, "apply", &format!("{shop}{pool}"), &[]).expecting(0);
+    send(&node, "/carts", 3, 200);
+    for (threshold, verdict) in [(100, "harmful"), (50, "harmless")] {
+        let checks = json!({"healthchecks": {"threshold": threshold}});
+        let impact = impact_of(&node, "PATCH", "/upstreams/pool", &checks, (1, 3));
+        assert_eq!(impact["verdict"], verdict, "{impact:#}");
     }
 }

@@ -113,9 +113,17 @@ impl<'a> Backends<'a> {
         let Some(old) = self.upstream.filter(|old| old.id == new.id && self.is_complete) else {
             return vec![Unchecked::HealthChecks(name()).into()];
         };
+        // An upstream serves only while its healthy share exceeds the threshold.
+        let threshold = new.healthchecks.threshold;
+        if threshold >= 100.0 {
+            return vec![What::UnreachableThreshold(name()).into()];
+        }
         let mut effects = Vec::new();
-        // Other checks may bring back a target that the present ones keep out of service.
-        if probes(&old.healthchecks) || can_fail(&old.healthchecks.passive.unhealthy) {
+        // Other checks may bring back a target that is out of service, and a higher threshold may no longer spare it.
+        if probes(&old.healthchecks)
+            || can_fail(&old.healthchecks.passive.unhealthy)
+            || threshold > old.healthchecks.threshold
+        {
             effects.extend(self.untried(&self.in_use));
         }
         if probes(&new.healthchecks) {

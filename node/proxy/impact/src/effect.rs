@@ -67,6 +67,8 @@ pub(crate) enum What {
     NoService(u16),
     NoTargets(String),
     LosesUpstream(String),
+    /// The upstream with this name would count as unhealthy even if all its targets were healthy.
+    UnreachableThreshold(String),
     /// The plugin names an upstream without targets.
     EmptyUpstream {
         is_certain: bool,
@@ -306,7 +308,9 @@ impl Effect {
             What::OtherRedirect => (Kind::OtherPath, Unknown),
             What::Redirected | What::Answered => (Kind::Terminated, Harmful),
             What::NoService(_) | What::NoTargets(_) | What::LosesUpstream(_) => (Kind::NoBackend, Harmful),
-            What::EmptyUpstream { is_certain: true } => (Kind::NoBackend, Harmful),
+            What::EmptyUpstream { is_certain: true } | What::UnreachableThreshold(_) => {
+                (Kind::NoBackend, Harmful)
+            }
             // Moving some requests to another service is what weights are for.
             What::OtherService {
                 has_other_address: true,

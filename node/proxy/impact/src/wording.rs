@@ -87,6 +87,9 @@ impl Effect {
             What::PerhapsAnswered => may(&format!("be answered by {plugin}, {DEPENDING}")),
             What::NoService(status) => would(&format!("get {status}, because the route has no service")),
             What::NoTargets(name) => would(&format!("get 503, because upstream {name} has no targets")),
+            What::UnreachableThreshold(name) => would(&format!(
+                "get 503, because the healthy share of upstream {name} can never exceed its healthchecks.threshold"
+            )),
             What::LosesUpstream(name) => would(&format!(
                 "lose upstream {name}, and its name would be sought in the DNS"
             )),
