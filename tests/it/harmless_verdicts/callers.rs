@@ -30,6 +30,7 @@ const PATIENCE: Duration = Duration::from_secs(4);
 /// One kind of request.
 pub struct Call {
     pub name: String,
+    pub has_origin: bool,
     request: Request,
     /// The last byte of the caller's address in 127.0.0.0/8.
     source: u8,
@@ -130,6 +131,7 @@ impl Call {
         );
         Call {
             name,
+            has_origin: false,
             request,
             source,
             copies: 2,
@@ -144,6 +146,7 @@ impl Call {
     fn header(self, name: &str, value: &str) -> Self {
         Call {
             request: self.request.header(name, value),
+            has_origin: self.has_origin || name == "Origin",
             ..self
         }
     }

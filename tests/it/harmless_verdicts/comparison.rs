@@ -39,7 +39,9 @@ pub fn worse(calls: &[Call], before: &[Outcome], after: &[Outcome]) -> Vec<Strin
             .into_iter()
             .map(|outcome| success(outcome).map(features))
             .collect();
-        let common = features?.into_iter().reduce(|common, next| &common & &next)?;
+        let mut common = features?.into_iter().reduce(|common, next| &common & &next)?;
+        // Browsers read the headers of CORS only in responses to requests with an origin.
+        common.retain(|feature| call.has_origin || !feature.starts_with("header access-control-"));
         let mut later = after.iter().filter(|outcome| outcome.call == index);
         let harm = later.find_map(|outcome| harm(outcome, &common, slowest))?;
         Some(format!("{} {harm}", call.name))
