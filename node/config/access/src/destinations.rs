@@ -43,8 +43,6 @@ struct NewWay<'w> {
     /// The beginning of those request paths, and the beginning of their pages.
     prefix: &'w str,
     root: String,
-    /// The route that has kept these requests from the way so far, if only those are compared.
-    taken_from: Option<Uuid>,
 }
 
 /// The ways that led to some of the pages of a new way before the change.
@@ -108,7 +106,6 @@ impl<'a> Destinations<'a> {
                         gate,
                         prefix,
                         root,
-                        taken_from,
                     },
                     &mut reached,
                 );
@@ -347,21 +344,25 @@ impl<'a> Destinations<'a> {
             let reach = self.reach(self.before, old, page);
             if old.route == new.way.route && old.maps_like(new.way) {
                 // What is not known of the route's own way is unchanged, except for what another route no longer takes.
-                let taken = |side: &Side<'_>| {
-                    new.taken_from
-                        .map(|from| side.perhaps_taken(from, old, page))
-                        .unwrap_or_default()
+                let freed = match reach.possible == reach.certain {
+                    true => Methods::default(),
+                    false => self.freed(old, new.way, page),
                 };
-                methods = methods.without(
-                    reach
-                        .possible
-                        .without(taken(self.before).without(taken(self.after))),
-                );
+                methods = methods.without(reach.possible.without(freed));
             } else if old.is_exact() || old.maps_like(new.way) {
                 methods = methods.without(reach.certain);
             }
         }
         methods
+    }
+
+    /// Returns the methods with which another route may have taken the requests for `page` first, and no longer does.
+    fn freed(&self, old: &Way, new: &Way, page: &str) -> Methods {
+        let after = self.after.perhaps_taken(new, page);
+        let before = self.before.perhaps_taken(old, page).into_iter();
+        let of_routes =
+            before.map(|(id, methods)| methods.without(after.get(&id).copied().unwrap_or_default()));
+        of_routes.fold(Methods::default(), Methods::with)
     }
 
     fn pages_to_try(&self, new: &NewWay<'_>, open: &[Rc<Way>]) -> BTreeSet<String> {

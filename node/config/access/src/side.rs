@@ -92,13 +92,22 @@ impl<'a> Side<'a> {
         near
     }
 
-    /// Returns the methods with which the route `other` may take the requests of `way` for `page` first.
-    pub(crate) fn perhaps_taken(&self, other: Uuid, way: &Way, page: &str) -> Methods {
-        let (parts, paths) = (self.parts(other), way.requests_for(page));
-        let taking = parts
-            .iter()
-            .filter(|part| paths.iter().any(|path| part.may_take(&way.part, path)));
-        taking.fold(Methods::default(), |methods, part| methods.with(part.methods()))
+    /// Returns the other routes that may take the requests of `way` for `page` first, each with the methods of those requests.
+    pub(crate) fn perhaps_taken(&self, way: &Way, page: &str) -> HashMap<Uuid, Methods> {
+        let mut taken = HashMap::<Uuid, Methods>::new();
+        for path in way.requests_for(page) {
+            for id in self.competing_routes(way, &format!("{path}{ANY_REST}")) {
+                for part in self
+                    .parts(id)
+                    .iter()
+                    .filter(|part| part.may_take(&way.part, &path))
+                {
+                    let methods = taken.entry(id).or_default();
+                    *methods = methods.with(part.methods());
+                }
+            }
+        }
+        taken
     }
 
     /// Returns the methods with which a client can fetch `page` on `way`, although other routes may take its requests first.
