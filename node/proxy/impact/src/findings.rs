@@ -33,6 +33,8 @@ pub(crate) struct Findings {
     pub(crate) moves: Moves,
     /// The routes that the change affects, and of which the sample has no request.
     pub(crate) unsampled: Vec<Uuid>,
+    /// The number of counted requests on the routes that the nodes were asked about.
+    pub(crate) counted: u64,
 }
 
 /// The requests that have one particular effect.
@@ -231,7 +233,15 @@ impl Findings {
         let listed = all.into_iter().take(FINDINGS_MAX);
         (
             listed
-                .map(|(effect, subject, affected)| finding(effect, subject, affected, names, total))
+                .map(|(effect, subject, affected)| {
+                    // An excess is taken from the counts, which include the last moments that the sample may still lack.
+                    let counted = if matches!(effect.what, What::Exceeds(_)) {
+                        self.counted
+                    } else {
+                        0
+                    };
+                    finding(effect, subject, affected, names, total.max(counted))
+                })
                 .collect(),
             omitted,
         )
@@ -307,7 +317,6 @@ fn finding(
         if route_names.len() == 1 { "route" } else { "routes" },
         listed(&route_names)
     );
-    // The counts include the last moments, which the sample may still lack.
     let total = total.max(affected.total);
     let mut share = share_of_requests(affected.total, total);
     if matches!(effect.what, What::Exceeds(_))

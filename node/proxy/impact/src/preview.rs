@@ -173,6 +173,7 @@ impl Preview {
             routes: &std::mem::take(&mut self.findings.unsampled),
         };
         unsampled.evaluate(&load, &mut self.findings);
+        self.findings.counted = load.requests_of(is_shown);
         let rests_on_load = self.rests_on_load();
         for (check, asked) in std::mem::take(&mut self.findings.checks) {
             let evaluation = Evaluation {
