@@ -210,6 +210,12 @@ impl Part {
             .fold(Methods::ALL, Methods::within)
     }
 
+    /// Returns whether this part has a condition on the header or the query argument with this name.
+    pub(crate) fn needs_argument(&self, name: &str) -> bool {
+        let fields = [header_field(name), format!("query.{name}")];
+        self.conditions.iter().any(|one| fields.contains(&one.field))
+    }
+
     /// Returns whether this part is served on every listener of `other`.
     pub(crate) fn is_on_listeners_of(&self, other: &Part) -> bool {
         self.named("listeners").all(|ours| other.implies(ours))

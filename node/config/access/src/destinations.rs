@@ -431,14 +431,18 @@ impl<'a> Destinations<'a> {
     }
 }
 
-/// Returns a finding if the header that selects the way `old` may also trigger a refusal, which the way `new` then avoids.
+/// Returns a finding if a header that the way `old` needs may also trigger a response of the gateway, which `new` avoids.
 fn triggered_check(gate: &Gate<'_>, old: &Way, new: &Way) -> Option<Widening> {
-    let is_triggered = |plugin: &&&Plugin| plugin.answered().is_some_and(|which| which.trigger.is_some());
-    let plugin = gate
-        .plugins
-        .values()
-        .find(is_triggered)
-        .filter(|_| !old.is_as_easy_as(new))?;
+    let is_avoided = |trigger: String| {
+        !old.is_as_easy_as(new) || (old.part.needs_argument(&trigger) && !new.part.needs_argument(&trigger))
+    };
+    let is_triggered = |plugin: &&&Plugin| {
+        plugin
+            .answered()
+            .and_then(|which| which.trigger)
+            .is_some_and(is_avoided)
+    };
+    let plugin = gate.plugins.values().find(is_triggered)?;
     Some(What::LosesPlugin.by(&plugin.name).rated(AccessChange::Unknown))
 }
 

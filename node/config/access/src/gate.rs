@@ -277,6 +277,14 @@ pub(crate) fn refuses(plugin: &Plugin) -> bool {
     status.is_some_and(|status| (400..500).contains(&status)) && spares_only_some(plugin)
 }
 
+/// Returns whether the instance responds with a client error to the requests that carry its trigger. That is a protection if
+/// a client needs the same header to reach a page, which may depend on the server.
+pub(crate) fn refuses_on_trigger(plugin: &Plugin) -> bool {
+    plugin.answered().is_some_and(|answered| {
+        answered.trigger.is_some() && answered.status.is_some_and(|status| (400..500).contains(&status))
+    })
+}
+
 /// Returns whether the instance responds instead of the service, at least to all clients that it does not name.
 fn spares_only_some(plugin: &Plugin) -> bool {
     let is_named = |entry: &String| extent(Entries::Addresses, entry) == Extent::Named;

@@ -2,7 +2,7 @@
 
 use crate::{
     fields::{Difference, Fields, listed},
-    gate::{Gate, concerns_access, is_script, refuses},
+    gate::{Gate, concerns_access, is_script, refuses, refuses_on_trigger},
     lists::beyond,
     report::{FieldChange, List, ScriptChange, What, Widening},
     sides::Sides,
@@ -272,6 +272,13 @@ fn may_admit_more(model: &Model, old: &Plugin, new: &Plugin) -> bool {
 /// Compares two instances that respond instead of the service.
 fn answers_fewer(old: &Plugin, new: &Plugin, is_blind: bool) -> Option<Widening> {
     let (before, after) = (old.answered()?, new.answered()?);
+    let spares_more = after
+        .exceptions
+        .iter()
+        .any(|one| !before.exceptions.contains(one));
+    if refuses_on_trigger(old) && !refuses(new) && (spares_more || !refuses_on_trigger(new)) {
+        return lost(old);
+    }
     if (refuses(old) && !refuses(new)) || (after.trigger.is_some() && before.trigger != after.trigger) {
         return lost(old);
     }
@@ -312,6 +319,9 @@ fn difference(model: &Model, old: &Plugin, new: &Plugin, is_blind: bool) -> Diff
 
 /// Returns what requests lose when the instance no longer runs for them.
 pub(crate) fn lost(old: &Plugin) -> Option<Widening> {
+    if refuses_on_trigger(old) {
+        return Some(What::LosesPlugin.by(&old.name).rated(AccessChange::Unknown));
+    }
     let what = if old.likely_effect().protects() || refuses(old) {
         What::LosesPlugin
     } else if old.effect == Effect::Terminates {
