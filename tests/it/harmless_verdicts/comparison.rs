@@ -85,7 +85,15 @@ fn features(response: &Response) -> BTreeSet<String> {
         }
     }
     match serde_json::from_slice::<Value>(&response.body) {
-        Ok(body) if body.is_object() => {
+        Ok(mut body) if body.is_object() => {
+            // The list of key-self-service shows when each key was created, which a change may set on purpose.
+            let keys = body
+                .get_mut("data")
+                .and_then(Value::as_array_mut)
+                .into_iter()
+                .flatten();
+            keys.filter_map(Value::as_object_mut)
+                .for_each(|key| _ = key.remove("created_at"));
             features.extend(members(&body).map(|(name, value)| format!("field {name}: {value}")));
         }
         _ => features.extend([format!("body {}", response.text())]),
