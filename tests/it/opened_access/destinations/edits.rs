@@ -228,7 +228,7 @@ fn edit_service(configuration: &mut Configuration, values: &mut Values) -> Optio
         _ if service["enabled"] == false && values.chance(0.7) => json!({"enabled": true}),
         0 => json!({"enabled": false}),
         1 => json!({"name": values.pick(&SERVICE_NAMES)}),
-        2 | 3 => json!({"path": values.chance(0.6).then(|| values.base())}),
+        2 | 3 => json!({"path": values.chance(0.6).then(|| values.service_path())}),
         4 | 5 => json!({"host": values.host(configuration)}),
         _ => json!({"port": values.port()}),
     };

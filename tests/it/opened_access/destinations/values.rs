@@ -79,7 +79,7 @@ impl Values {
     }
 
     pub fn service(&mut self, configuration: &Configuration, name: &str) -> Value {
-        let path = self.chance(0.3).then(|| self.base());
+        let path = self.chance(0.3).then(|| self.service_path());
         json!({"id": self.id(), "name": name, "host": self.host(configuration), "port": self.port(), "path": path})
     }
 
@@ -284,9 +284,14 @@ impl Values {
     }
 
     pub fn base(&mut self) -> &'static str {
+        self.pick(&BASES)
+    }
+
+    /// Returns a base, sometimes in another spelling. Unlike some plugins, a service accepts dot segments.
+    pub fn service_path(&mut self) -> &'static str {
         match self.chance(0.15) {
             true => self.pick(&SPELLINGS).0,
-            false => self.pick(&BASES),
+            false => self.base(),
         }
     }
 }
