@@ -14,9 +14,6 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Limits
     .summary("Large requests are refused.")
     .properties(&[Property::LimitsEnvelopes]);
 
-/// The values of `size_unit`, each with its number of bytes.
-const UNITS: &[(&str, u64)] = &[("megabytes", 1024 * 1024), ("kilobytes", 1024), ("bytes", 1)];
-
 pub struct RequestSizeLimiting;
 
 impl Plugin for RequestSizeLimiting {
@@ -32,7 +29,10 @@ impl Plugin for RequestSizeLimiting {
         schema()
             .described(DESCRIPTOR)
             .on_traffic(TrafficEffect::Bounds(Bound::Size), "allowed_payload_size")
-            .on_traffic(TrafficEffect::Bounds(Bound::SizeUnit(UNITS)), "size_unit")
+            .on_traffic(
+                TrafficEffect::Bounds(Bound::SizeUnit(handler::UNITS)),
+                "size_unit",
+            )
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
@@ -57,7 +57,7 @@ fn schema() -> PluginSchema {
                 Field::string()
                     .required()
                     .default("megabytes")
-                    .one_of(UNITS.iter().map(|(unit, _)| *unit))
+                    .one_of(handler::UNITS.iter().map(|(unit, _)| *unit))
                     .access(Access::Selects)
                     .describe("Unit of `allowed_payload_size`; a kilobyte has 1024 bytes."),
             ),

@@ -12,6 +12,9 @@ use troop_plugins_shared::{
     stop,
 };
 
+/// The values of `size_unit`, each with its number of bytes.
+pub(super) const UNITS: &[(&str, u64)] = &[("megabytes", 1024 * 1024), ("kilobytes", 1024), ("bytes", 1)];
+
 /// A body without `Content-Length` is buffered only if the limit is not larger than this.
 const BUFFERED_MAX_BYTES: u64 = 1024 * 1024;
 
@@ -29,7 +32,7 @@ pub(super) struct Options {
 
 impl SizeCheck {
     pub fn configure(options: Options) -> Result<Self, Misconfigured> {
-        let Some((_, unit)) = super::UNITS.iter().find(|(name, _)| *name == options.size_unit) else {
+        let Some((_, unit)) = UNITS.iter().find(|(name, _)| *name == options.size_unit) else {
             return Err(wrong("size_unit", "not one of megabytes, kilobytes, bytes"));
         };
         Ok(SizeCheck {
