@@ -159,7 +159,10 @@ impl<'a> Destinations<'a> {
     /// Sorts the earlier ways of the route itself. What the route loses on the way to one service is reported elsewhere, but
     /// its other backends may have had checks of their own.
     fn own_ways(&self, new: &NewWay<'_>, server: &Server, own: &[Rc<Way>]) -> EarlierWays {
-        let (mut earlier, is_split) = (EarlierWays::default(), own.iter().any(|old| old.share > 0));
+        let mut earlier = EarlierWays::default();
+        let is_split = [self.before, self.after]
+            .iter()
+            .any(|side| side.model.shares(new.way.route).len() > 1);
         for old in own.iter().filter(|old| leads_to(old, server, &new.root)) {
             let Some(gate) = self.before.gate(old) else {
                 continue;
