@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use troop_tests::seeds::seeds;
 use values::Values;
 
-const ROUNDS: u64 = 24;
+const ROUNDS: u64 = 36;
 const STEPS: usize = 8;
 /// Further failures of a kind are printed without their configuration and preview.
 const FULL_REPORTS_MAX: usize = 10;
@@ -51,7 +51,7 @@ fn a_change_that_takes_a_caller_to_a_protected_page_is_open_or_unknown() {
 
 /// A quarter of the rounds use the flavor `traditional`, because `path_handling` has no effect with the default flavor.
 fn router_flavor(seed: u64) -> &'static str {
-    match seed % ROUNDS {
+    match seed % 24 {
         1..=18 => "traditional_compatible",
         _ => "traditional",
     }
