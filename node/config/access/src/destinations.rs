@@ -81,6 +81,16 @@ impl<'a> Destinations<'a> {
         targets(self.before) == targets(self.after)
     }
 
+    /// Returns whether nobody passed the checks of the route before the change, so that all its pages are new to its clients.
+    pub(crate) fn begins_to_admit(&self, id: Uuid) -> bool {
+        let gates = |side: &'a Side<'a>| {
+            let (route, shares) = (side.served(id), side.model.shares(id).into_iter());
+            shares.filter_map(move |share| Some(Gate::of(side.model, route?, &share)))
+        };
+        let mut pairs = gates(self.before).zip(gates(self.after));
+        pairs.any(|(old, new)| self.admits_only_later(&old, &new))
+    }
+
     /// Compares the ways of a route with the earlier ways to the same servers. `taken_from` limits that to the requests that
     /// the route takes over from another route.
     pub(crate) fn compare(&self, id: Uuid, taken_from: Option<Uuid>) -> Reached {
@@ -173,7 +183,9 @@ impl<'a> Destinations<'a> {
             }
             if !lacking.is_empty() {
                 earlier.protected.push((Rc::clone(old), lacking));
-            } else if old.is_as_easy_as(new.way) {
+            } else if old.is_as_easy_as(new.way)
+                && (gate.ends_requests() || !self.admits_only_later(&gate, &new.gate))
+            {
                 earlier.open.push(Rc::clone(old));
             }
         }

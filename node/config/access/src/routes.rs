@@ -55,7 +55,7 @@ impl<'a> Routes<'a> {
                 Some(_) => self.between(id, id),
                 None => vec![What::NewRoute(self.audience(id, route)).into()],
             };
-            if !matches_alike || !self.destinations.leads_alike(id) {
+            if !matches_alike || !self.destinations.leads_alike(id) || self.destinations.begins_to_admit(id) {
                 let reached = self.destinations.compare(id, None);
                 let of_service = self.siblings.compare(id, route, reached.has_new_pages);
                 // Where both name the same check, the finding about pages is the more exact one.
