@@ -265,7 +265,7 @@ impl<'a> Destinations<'a> {
             && new.known_audience(&sides.callers_after) != Audience::Nobody
     }
 
-    /// Returns the checks that the clients of the new way avoid on some page of the way `old`.
+    /// Returns the `lacking` checks as findings, if `new` lets clients fetch a page that `old` protected with them.
     fn opened(
         &self,
         new: &NewWay<'_>,

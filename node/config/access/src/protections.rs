@@ -243,7 +243,7 @@ pub fn keeps_admitting(
         .contains(&field)
 }
 
-/// Returns whether the finding is about a login for which `to` has another login.
+/// Returns whether the finding is about an authentication plugin that `to` replaces with a different one.
 pub(crate) fn is_replaced(found: &Widening, from: &Gate<'_>, to: &Gate<'_>) -> bool {
     let name = found.plugin.as_deref().unwrap_or_default();
     from.plugins

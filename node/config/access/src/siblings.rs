@@ -199,7 +199,7 @@ fn mildest(lists: impl Iterator<Item = Vec<Widening>>) -> Option<Vec<Widening>> 
     mildest
 }
 
-/// Returns the services that get the requests of a share, or copies of them.
+/// Returns the service of one of a route's weighted backends, and the services to which its requests are mirrored.
 fn services_of(gate: &Gate<'_>, share: &Share) -> Vec<Uuid> {
     let all = share
         .service

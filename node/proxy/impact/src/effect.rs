@@ -175,7 +175,7 @@ pub(crate) enum Certainty {
     Possible,
     /// The limit would be exceeded if the requests went on at their rate. `is_steady` says whether they are still doing so.
     Projected { is_steady: bool },
-    /// The limit was exceeded. At their present rate, this percentage of the callers' requests would be refused in the end.
+    /// Counted requests exceeded the limit. `projected_percent` is the share that their callers would lose at their present rate.
     Counted { projected_percent: Option<u8> },
 }
 
