@@ -202,6 +202,7 @@ impl Preview {
             sample: self.sample.as_ref(),
             is_replayed: self.is_replayed,
             restarted,
+            lacks_routes: observed.load.is_some() && !load.is_complete() && unsampled.must_be_idle(),
             load: observed.load.as_ref().filter(|_| rests_on_load),
             counted: concerns_consumers.then(|| load.requests_of(is_shown)),
             is_limited_to_role: change.is_limited_to_role,

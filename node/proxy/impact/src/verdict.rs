@@ -30,6 +30,8 @@ pub(crate) struct Evidence<'a> {
     pub(crate) is_replayed: bool,
     /// The nodes that have lost their recent requests in a restart, if the verdict depends on a route being idle.
     pub(crate) restarted: Vec<String>,
+    /// Whether the verdict depends on a route being idle, although the counts of some nodes or routes are missing.
+    pub(crate) lacks_routes: bool,
     pub(crate) load: Option<&'a ClusterLoad>,
     /// The number of counted requests on the routes that were searched for consumers, if any were.
     pub(crate) counted: Option<u64>,
@@ -138,6 +140,9 @@ impl Evidence<'_> {
         }
         if !switched_off.is_empty() {
             gaps.push(format!("request_sample is off on {}", listed(switched_off)));
+        }
+        if self.lacks_routes && unreached.is_empty() {
+            gaps.push("a changed route looks idle, but the counts of requests are incomplete".to_owned());
         }
         if !self.restarted.is_empty() {
             let nodes = listed(&self.restarted);

@@ -6,7 +6,8 @@ use troop_access::{Reader, Revoked, StoredEntities};
 use troop_api_types::impact::{Finding, FindingKind, Impact, Verdict};
 use troop_catalog::Catalog;
 use troop_impact::{
-    Change, ClusterSample, Forwarding, Observations, Preview, ProposedChange, Routing, SampledRequest,
+    Change, ClusterLoad, ClusterSample, Forwarding, Observations, Preview, ProposedChange, Routing,
+    SampledRequest,
 };
 use troop_model::Snapshot;
 use troop_router::{PartialRequest, PossibleRoute, RouteFields, RouteSpec, Router};
@@ -221,6 +222,16 @@ fn impact_for(role: Option<&[u128]>, writes: &[Write], sample: ClusterSample) ->
 }
 
 fn impact_on(stored: &[Write], role: Option<&[u128]>, writes: &[Write], sample: ClusterSample) -> Impact {
+    impact_with(stored, role, writes, sample, &Observations::default())
+}
+
+fn impact_with(
+    stored: &[Write],
+    role: Option<&[u128]>,
+    writes: &[Write],
+    sample: ClusterSample,
+    observed: &Observations,
+) -> Impact {
     let change = |(entity, number, record): &Write| Change {
         entity: (*entity).to_owned(),
         id: Uuid::from_u128(*number),
@@ -257,7 +268,7 @@ fn impact_on(stored: &[Write], role: Option<&[u128]>, writes: &[Write], sample: 
             sample,
             Some([&routers[0], &routers[1]]),
         )
-        .conclude(&proposed, &Observations::default())
+        .conclude(&proposed, observed)
     })
 }
 
@@ -716,5 +727,26 @@ fn a_host_that_loses_the_certificate_of_a_plugin_is_harmed_unless_it_gets_anothe
                 .is_none_or(|(harm, text)| harm.message.starts_with(text)),
             "{impact:?}"
         );
+    }
+}
+
+#[test]
+fn a_route_is_not_taken_for_idle_if_counts_are_incomplete() {
+    for (missing, is_trimmed, verdict) in [
+        (vec![], false, Verdict::Harmless),
+        (vec!["n2".to_owned()], false, Verdict::Unknown),
+        (vec![], true, Verdict::Unknown),
+    ] {
+        let mut load = ClusterLoad {
+            nodes: vec![Default::default()],
+            missing,
+        };
+        load.nodes[0].is_trimmed = is_trimmed;
+        let observed = Observations {
+            load: Some(load),
+            ..Observations::default()
+        };
+        let impact = impact_with(&shop(), None, &[deleted("routes", 13)], traffic(), &observed);
+        assert_eq!(impact.verdict, verdict, "{impact:?}");
     }
 }
