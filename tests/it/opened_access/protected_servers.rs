@@ -206,3 +206,23 @@ fn the_audience_of_a_route_with_key_self_service_is_authenticated() {
     let row = access_of(&node, "keys");
     assert_eq!(row["audience"], "authenticated", "{row:#}");
 }
+
+#[test]
+fn removing_a_route_lists_the_pages_to_which_its_header_then_reroutes_a_request() {
+    let node = node_with(&[
+        "upstream add blue",
+        "target add blue 127.0.0.1:9001",
+        "route add first --path / --url http://127.0.0.1:9002",
+        "route add second --path /v1 --url http://127.0.0.1:9003",
+    ]);
+    let admin = node.admin();
+    let condition = json!({"headers": {"X-Alt": ["1"]}});
+    admin.patch("/routes/first", &condition).expecting(200);
+    let rules = json!([{"condition": {"X-Alt": "1"}, "upstream_name": "blue"}]);
+    let plugin = json!({"name": "route-by-header", "config": {"rules": rules}});
+    admin.post("/routes/second/plugins", &plugin).expecting(201);
+    let preview = run(&node, "route remove first --dry-run --output json").expecting(0);
+    let impact = &preview.json()["impact"];
+    assert_eq!(impact["access"], "wider", "{impact:#}");
+    assert!(impact.to_string().contains("127.0.0.1:9001"), "{impact:#}");
+}

@@ -233,13 +233,16 @@ impl Part {
     /// avoid that by choosing another host or other headers.
     pub(crate) fn may_take(&self, other: &Part, path: &str) -> bool {
         let mut conditions = self.conditions.iter().filter(|one| one.field != "methods");
-        !self.is_stream()
-            && !other.precedes(self)
-            && self.may_match_path(path)
+        self.competes_with(other, path)
             && match self.is_expression() {
                 true => self.overlap(other) > Overlap::None,
                 false => self.covers_host(other) && conditions.all(|ours| other.implies(ours)),
             }
+    }
+
+    /// Returns whether this part may match `path` before the router tries `other`.
+    pub(crate) fn competes_with(&self, other: &Part, path: &str) -> bool {
+        !self.is_stream() && !other.precedes(self) && self.may_match_path(path)
     }
 
     /// Returns whether every request of this part meets the condition.

@@ -100,7 +100,7 @@ impl<'a> Side<'a> {
                 for part in self
                     .parts(id)
                     .iter()
-                    .filter(|part| part.may_take(&way.part, &path))
+                    .filter(|part| way.may_be_taken_by(part, &path))
                 {
                     let methods = taken.entry(id).or_default();
                     *methods = methods.with(part.methods());
@@ -127,8 +127,10 @@ impl<'a> Side<'a> {
                 .into_iter()
                 .chain([way.route]);
             for parts in others.map(|id| self.parts(id)) {
-                for part in parts.iter().filter(|part| part.may_take(&way.part, &path)) {
-                    let is_certain = part.precedes(&way.part) && part.matches_path(&path);
+                for part in parts.iter().filter(|part| way.may_be_taken_by(part, &path)) {
+                    let is_certain = part.precedes(&way.part)
+                        && part.matches_path(&path)
+                        && part.may_take(&way.part, &path);
                     // Of two parts of one route with the same rank, either leads to the route's own pages.
                     if is_certain || !self.parts(way.route).iter().any(|own| Rc::ptr_eq(own, part)) {
                         perhaps_taken = perhaps_taken.with(part.methods());

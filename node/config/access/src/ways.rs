@@ -2,7 +2,7 @@
 //! A way says which page each request path becomes, and which request paths lead to a page.
 
 use crate::{
-    conditions::{Methods, Part},
+    conditions::{Methods, Overlap, Part},
     gate::Gate,
 };
 use serde_json::Value;
@@ -137,6 +137,15 @@ impl Way {
     /// Returns whether a client that can take the way `other` could take this way too, apart from their checks.
     pub(crate) fn is_as_easy_as(&self, other: &Way) -> bool {
         self.target.is_for_all || self.target == other.target
+    }
+
+    /// Returns whether `part` may take the requests of this way for `path`. A client that makes a plugin reroute its request
+    /// has to send the headers that select it, so it cannot avoid a route that matches those headers.
+    pub(crate) fn may_be_taken_by(&self, part: &Part, path: &str) -> bool {
+        match self.target.is_rerouted {
+            true => part.competes_with(&self.part, path) && part.overlap(&self.part) > Overlap::None,
+            false => part.may_take(&self.part, path),
+        }
     }
 
     pub(crate) fn methods(&self) -> Methods {
