@@ -51,6 +51,8 @@ struct Rates {
     harmless: usize,
     /// The harmless changes that wait, and may do so.
     excused: usize,
+    /// The number of harmless changes that were kept, and the seconds that their roll-outs took in all.
+    kept: (usize, i64),
     /// The changes that break the first promise.
     stayed: Vec<String>,
     /// The other harmful changes that stay. They have caused fewer than ten failures by the end of their roll-outs.
@@ -127,7 +129,7 @@ impl Rates {
             let successes: u64 = routes.iter().filter_map(|id| first_minute.kept.get(id)).sum();
             let is_quiet = successes < ENOUGH_TRAFFIC && !kind.ends_with("idle route");
             match state {
-                _ if stays => {}
+                _ if stays => self.kept = (self.kept.0 + 1, self.kept.1 + second),
                 "pending" if is_quiet || guard["rollout"]["findings"].is_array() => self.excused += 1,
                 "pending" => self.waiting.push(case),
                 _ => self.aborted.push(case),
