@@ -17,78 +17,80 @@ pub const SLOW_MS: [u32; 10] = [0, 25, 50, 100, 200, 400, 800, 1_600, 3_200, 6_4
 /// Bucket 0 is for handshakes without a name.
 pub const NAME_GROUPS: u8 = 128;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Signal {
-    BrokenBody,
-    /// The service returned a `grpc-status` other than 0.
-    GrpcError,
-    /// A TCP session was connected or has failed.
-    Session,
-    /// A plugin refused a TCP session.
-    SessionRefused,
-    SessionFailed,
-    /// A TCP session ended without the service sending a single byte.
-    SessionUnanswered,
-    /// The watchdog found a worker thread that is stuck or blocked by a plugin.
-    BusyWorker,
-    /// A request that had been counted as slow (`Late`) has ended.
-    LateEnded,
-    /// A response had a 3xx status other than 304.
-    Redirect,
-    /// A WebSocket upgrade request succeeded.
-    Upgraded,
-    /// The service responded to a WebSocket upgrade request with a status below 500 instead of upgrading.
-    UpgradeRefused,
-    /// A browser would refuse the response to a cross-origin request or to its preflight.
-    CorsRefused,
-    /// An active health check has marked a target as unhealthy.
-    MarkedUnhealthy,
-    /// The service ended a WebSocket without a close frame, or reset a TCP session.
-    BrokenTunnel,
-    /// A WebSocket or a TCP session was silent for the service's `read_timeout`.
-    IdleTunnel,
-    /// A response took at least the time with this index in [`SLOW_MS`]. Nodes derive this from their histograms, and do
-    /// not exchange it.
-    Slow(u8),
-    /// A request is still open after the threshold with this index in [`LATE_MS`].
-    Late(u8),
-    /// A TLS handshake, with the bucket of its server name (see `NAME_GROUPS`).
-    Handshake(u8),
-    HandshakeFailed(u8),
-    /// An active health check of a healthy target has failed. The number is the status of the response, or 0 if the check
-    /// got no HTTP response.
-    FailedProbe(u16),
+/// Defines [`Signal`] with the number of each variant. A variant with a value has a range of numbers.
+macro_rules! signals {
+    (
+        $($(#[$plain_doc:meta])* $plain:ident = $number:literal,)+
+        ;
+        $($(#[$ranged_doc:meta])* $ranged:ident($value:ty) = $first:literal..$end:literal,)+
+    ) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Signal {
+            $($(#[$plain_doc])* $plain,)+
+            $($(#[$ranged_doc])* $ranged($value),)+
+        }
+
+        impl Signal {
+            fn number(self) -> u16 {
+                match self {
+                    $(Signal::$plain => $number,)+
+                    $(Signal::$ranged(value) => $first + u16::from(value),)+
+                }
+            }
+
+            /// Returns `None` for a number that only a later release knows.
+            fn of_number(number: u16) -> Option<Signal> {
+                match number {
+                    $($number => Some(Signal::$plain),)+
+                    $($first..$end => (number - $first).try_into().ok().map(Signal::$ranged),)+
+                    _ => None,
+                }
+            }
+        }
+    };
 }
 
-/// The base of the wire numbers for [`Signal::FailedProbe`]. The HTTP status, which has at most three digits, is added
-/// to it.
-const FAILED_PROBE: u16 = 0x400;
-
-impl Signal {
-    fn number(self) -> u16 {
-        match self {
-            Signal::BrokenBody => 0,
-            Signal::GrpcError => 1,
-            Signal::Session => 2,
-            Signal::SessionRefused => 3,
-            Signal::SessionFailed => 4,
-            Signal::SessionUnanswered => 5,
-            Signal::BusyWorker => 6,
-            Signal::LateEnded => 7,
-            Signal::Redirect => 8,
-            Signal::Upgraded => 9,
-            Signal::UpgradeRefused => 10,
-            Signal::CorsRefused => 11,
-            Signal::MarkedUnhealthy => 12,
-            Signal::BrokenTunnel => 13,
-            Signal::IdleTunnel => 14,
-            Signal::Slow(step) => 0x80 + u16::from(step),
-            Signal::Late(step) => 0x100 + u16::from(step),
-            Signal::Handshake(group) => 0x200 + u16::from(group),
-            Signal::HandshakeFailed(group) => 0x300 + u16::from(group),
-            Signal::FailedProbe(status) => FAILED_PROBE + status,
-        }
-    }
+signals! {
+    BrokenBody = 0,
+    /// The service returned a `grpc-status` other than 0.
+    GrpcError = 1,
+    /// A TCP session was connected or has failed.
+    Session = 2,
+    /// A plugin refused a TCP session.
+    SessionRefused = 3,
+    SessionFailed = 4,
+    /// A TCP session ended without the service sending a single byte.
+    SessionUnanswered = 5,
+    /// The watchdog found a worker thread that is stuck or blocked by a plugin.
+    BusyWorker = 6,
+    /// A request that had been counted as slow (`Late`) has ended.
+    LateEnded = 7,
+    /// A response had a 3xx status other than 304.
+    Redirect = 8,
+    /// A WebSocket upgrade request succeeded.
+    Upgraded = 9,
+    /// The service responded to a WebSocket upgrade request with a status below 500 instead of upgrading.
+    UpgradeRefused = 10,
+    /// A browser would refuse the response to a cross-origin request or to its preflight.
+    CorsRefused = 11,
+    /// An active health check has marked a target as unhealthy.
+    MarkedUnhealthy = 12,
+    /// The service ended a WebSocket without a close frame, or reset a TCP session.
+    BrokenTunnel = 13,
+    /// A WebSocket or a TCP session was silent for the service's `read_timeout`.
+    IdleTunnel = 14,
+    ;
+    /// A response took at least the time with this index in [`SLOW_MS`]. Nodes derive this from their histograms, and do
+    /// not exchange it.
+    Slow(u8) = 0x80..0x8a,
+    /// A request is still open after the threshold with this index in [`LATE_MS`].
+    Late(u8) = 0x100..0x10a,
+    /// A TLS handshake, with the bucket of its server name (see `NAME_GROUPS`).
+    Handshake(u8) = 0x200..0x280,
+    HandshakeFailed(u8) = 0x300..0x380,
+    /// An active health check of a healthy target has failed. The number is the status of the response, or 0 if the check
+    /// got no HTTP response.
+    FailedProbe(u16) = 0x400..0x7e8,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,10 +117,18 @@ impl Signals {
         self.0.get(&signal.number()).copied().unwrap_or(0)
     }
 
+    /// Returns the signals that this release knows, each with its count.
+    pub fn iter(&self) -> impl Iterator<Item = (Signal, u64)> {
+        let known = |(number, count): (&u16, &u64)| Some((Signal::of_number(*number)?, *count));
+        self.0.iter().filter_map(known)
+    }
+
     /// Returns each status of [`Signal::FailedProbe`] with its count.
     pub fn failed_probes(&self) -> impl Iterator<Item = (u16, u64)> {
-        let counts = self.0.range(FAILED_PROBE..FAILED_PROBE + 1_000);
-        counts.map(|(number, count)| (number - FAILED_PROBE, *count))
+        self.iter().filter_map(|(signal, count)| match signal {
+            Signal::FailedProbe(status) => Some((status, count)),
+            _ => None,
+        })
     }
 
     pub fn is_empty(&self) -> bool {
@@ -128,5 +138,25 @@ impl Signals {
     /// Estimates the heap usage of the map. A B-tree node takes 128 bytes and may be half empty.
     pub fn heap_bytes(&self) -> usize {
         self.0.len().div_ceil(5) * 128
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_signal_has_a_number_of_its_own_and_each_step_has_a_number() {
+        for number in 0..=u16::MAX {
+            assert!(Signal::of_number(number).is_none_or(|signal| signal.number() == number));
+        }
+        for last in [
+            Signal::Slow(SLOW_MS.len() as u8 - 1),
+            Signal::Late(LATE_MS.len() as u8 - 1),
+            Signal::HandshakeFailed(NAME_GROUPS - 1),
+            Signal::FailedProbe(999),
+        ] {
+            assert_eq!(Signal::of_number(last.number()), Some(last));
+        }
     }
 }
