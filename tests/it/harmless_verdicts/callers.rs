@@ -9,17 +9,17 @@ use base64::{
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, connect, socket_with};
 use rustls::{ClientConfig, ClientConnection, StreamOwned, client::Resumption};
 use serde_json::json;
 use std::{
     io,
-    net::{SocketAddr, TcpStream},
+    net::{Ipv4Addr, SocketAddr},
     sync::Arc,
     thread,
     time::{Duration, Instant},
 };
 use troop_tests::{
+    ports,
     response::Response,
     wire::{self, Request},
 };
@@ -157,16 +157,7 @@ impl Call {
         } else {
             proxy.plain
         };
-        let socket = socket_with(
-            AddressFamily::INET,
-            SocketType::STREAM,
-            SocketFlags::CLOEXEC,
-            None,
-        )?;
-        bind(&socket, &SocketAddr::from(([127, 0, 0, self.source], 0)))?;
-        connect(&socket, &address)?;
-        let stream = TcpStream::from(socket);
-        stream.set_nodelay(true)?;
+        let stream = ports::connect_from(Ipv4Addr::new(127, 0, 0, self.source), address)?;
         stream.set_read_timeout(Some(PATIENCE))?;
         let Some(tls) = &self.tls else {
             return wire::send_over(stream, address, &self.request);

@@ -2,7 +2,6 @@
 //!
 //! A backend's response depends only on the method and the path of the request. It names the application and the page.
 
-use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with};
 use rustls::{ServerConnection, StreamOwned, server::WebPkiClientVerifier};
 use serde_json::json;
 use std::{
@@ -59,15 +58,7 @@ impl Servers {
         files.add("other", "other.test");
         let database = countries::database(&[("127.0.0.2/32", "DE"), ("127.0.0.3/32", "FR")]);
         fs::write(files.path("countries.mmdb"), database).expect("a file");
-        let closed = ports::free();
-        let socket = socket_with(
-            AddressFamily::INET,
-            SocketType::STREAM,
-            SocketFlags::CLOEXEC,
-            None,
-        );
-        let socket = socket.expect("a socket");
-        bind(&socket, &closed).expect("a free port");
+        let (closed, socket) = ports::closed();
         Servers {
             shop: backend("shop", Duration::ZERO),
             site: backend("site", Duration::ZERO),

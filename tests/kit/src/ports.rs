@@ -4,9 +4,11 @@
 //! gives a port from the ephemeral range: while the node is down, an outgoing connection may take it. These
 //! ports are below that range, and no other test program uses them at the same time.
 
-use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with, sockopt};
+use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, connect, socket_with, sockopt};
 use std::{
-    net::{SocketAddr, TcpListener},
+    io,
+    net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
+    os::fd::OwnedFd,
     process,
     sync::{Mutex, PoisonError},
 };
@@ -76,14 +78,35 @@ pub fn free() -> SocketAddr {
 /// The socket does not listen: a process that another thread starts at this moment has it, too, until it runs its
 /// program, and nobody else could listen there for so long.
 fn try_bind(address: &SocketAddr) -> rustix::io::Result<()> {
-    let socket = socket_with(
+    let socket = new_socket()?;
+    sockopt::set_socket_reuseaddr(&socket, true)?;
+    bind(&socket, address)
+}
+
+/// Returns a port that refuses connections, and the socket that keeps other programs from listening there.
+pub fn closed() -> (SocketAddr, OwnedFd) {
+    let (address, socket) = (free(), new_socket().expect("a socket"));
+    bind(&socket, &address).expect("a free port");
+    (address, socket)
+}
+
+/// Connects from one of the addresses in 127.0.0.0/8, so that a server sees different clients.
+pub fn connect_from(source: Ipv4Addr, server: SocketAddr) -> io::Result<TcpStream> {
+    let socket = new_socket()?;
+    bind(&socket, &SocketAddr::from((source, 0)))?;
+    connect(&socket, &server)?;
+    let stream = TcpStream::from(socket);
+    stream.set_nodelay(true)?;
+    Ok(stream)
+}
+
+fn new_socket() -> rustix::io::Result<OwnedFd> {
+    socket_with(
         AddressFamily::INET,
         SocketType::STREAM,
         SocketFlags::CLOEXEC,
         None,
-    )?;
-    sockopt::set_socket_reuseaddr(&socket, true)?;
-    bind(&socket, address)
+    )
 }
 
 /// The addresses of a node.

@@ -7,16 +7,15 @@ use super::{
     configuration::{Configuration, Write},
     urls,
 };
-use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, connect, socket_with};
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io::Write as _,
     mem,
-    net::{Ipv4Addr, SocketAddr, TcpStream},
+    net::{Ipv4Addr, TcpStream},
 };
 use troop_tests::{
-    deadline::DEADLINE, listener::Listener, node::Node, received::Requests, response::Response, wire,
+    deadline::DEADLINE, listener::Listener, node::Node, ports, received::Requests, response::Response, wire,
 };
 
 pub struct Servers([Listener; 3]);
@@ -208,7 +207,8 @@ impl Gateway {
         if let Some(Ok(response)) = kept.map(|stream| wire::send_over(stream, proxy, &request)) {
             return response;
         }
-        let stream = connect_from(source, proxy);
+        let stream = ports::connect_from(source, proxy).expect("the proxy listens");
+        stream.set_read_timeout(Some(DEADLINE)).expect("a timeout");
         let response = wire::send_over(&stream, proxy, &request).expect("a response");
         self.connections.insert(source, stream);
         response
@@ -220,19 +220,4 @@ impl Gateway {
             self.node.admin().post("/config", &file).expecting(201);
         }
     }
-}
-
-fn connect_from(source: Ipv4Addr, address: SocketAddr) -> TcpStream {
-    let socket = socket_with(
-        AddressFamily::INET,
-        SocketType::STREAM,
-        SocketFlags::CLOEXEC,
-        None,
-    );
-    let socket = socket.expect("a socket");
-    bind(&socket, &SocketAddr::from((source, 0))).expect("a loopback address can be bound");
-    connect(&socket, &address).expect("the proxy listens");
-    let stream = TcpStream::from(socket);
-    stream.set_read_timeout(Some(DEADLINE)).expect("a timeout");
-    stream
 }
