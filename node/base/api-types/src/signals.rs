@@ -2,6 +2,10 @@
 //! to evaluate guarded changes and roll-outs. Nodes exchange each signal as a number and also sum up numbers that they
 //! do not know, so the meaning of a number must never change.
 
+mod cors_fault;
+
+pub use cors_fault::CorsFault;
+
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -80,8 +84,10 @@ signals! {
     /// A WebSocket or a TCP session was silent for the service's `read_timeout`.
     IdleTunnel = 14,
     ;
-    /// A response took at least the time with this index in [`SLOW_MS`]. Nodes derive this from their histograms, and do
-    /// not exchange it.
+    /// The reason for a [`Signal::CorsRefused`], as the index of a [`CorsFault`].
+    CorsFault(u8) = 0x20..0x26,
+    /// A response took at least the time with this index in [`SLOW_MS`] to begin. Nodes derive this from their
+    /// histograms, and do not exchange it.
     Slow(u8) = 0x80..0x8a,
     /// A request is still open after the threshold with this index in [`LATE_MS`].
     Late(u8) = 0x100..0x10a,
@@ -151,6 +157,7 @@ mod tests {
             assert!(Signal::of_number(number).is_none_or(|signal| signal.number() == number));
         }
         for last in [
+            Signal::CorsFault(CorsFault::ALL.len() as u8 - 1),
             Signal::Slow(SLOW_MS.len() as u8 - 1),
             Signal::Late(LATE_MS.len() as u8 - 1),
             Signal::HandshakeFailed(NAME_GROUPS - 1),

@@ -5,7 +5,7 @@
 
 use crate::proxy::RequestState;
 use http::{Method, StatusCode};
-use troop_api_types::signals::Signal;
+use troop_api_types::signals::{CorsFault, Signal};
 use troop_http::{ClientRequest, HeaderTable, KnownHeader};
 
 /// The CORS-safelisted methods, which a preflight response does not need to list.
@@ -16,20 +16,19 @@ impl RequestState<'_> {
     /// and WebSockets are not subject to CORS.
     #[cold]
     pub fn count_cors_refusal(&self, request: &ClientRequest, status: StatusCode, response: &HeaderTable) {
-        if status.is_success() && is_refused(request, response) {
-            self.client
-                .worker
-                .traffic
-                .signal(&self.routing, Signal::CorsRefused);
+        if let Some(fault) = fault_of(request, response).filter(|_| status.is_success()) {
+            self.client.worker.traffic.count(&self.routing, &None, |tally| {
+                tally.signals.count(Signal::CorsRefused);
+                tally.signals.count(Signal::CorsFault(fault as u8));
+            });
         }
     }
 }
 
-fn is_refused(request: &ClientRequest, response: &HeaderTable) -> bool {
+/// Returns why a browser would refuse the response, if it would.
+fn fault_of(request: &ClientRequest, response: &HeaderTable) -> Option<CorsFault> {
     let sent = &request.headers;
-    let Some(origin) = sent.get(KnownHeader::Origin) else {
-        return false;
-    };
+    let origin = sent.get(KnownHeader::Origin)?;
     let host = sent.get(KnownHeader::Host).unwrap_or(request.target_host_bytes());
     let is_same_origin = origin
         .strip_suffix(host)
@@ -39,24 +38,29 @@ fn is_refused(request: &ClientRequest, response: &HeaderTable) -> bool {
             .get(KnownHeader::SecFetchMode)
             .is_some_and(|mode| mode != b"cors")
     {
-        return false;
+        return None;
     }
-    // A browser refuses a response in which `Access-Control-Allow-Origin` is missing or repeated.
     let mut origins = response.all("access-control-allow-origin");
-    let Some(allowed) = origins.next().filter(|_| origins.next().is_none()) else {
-        return true;
+    let Some(allowed) = origins.next() else {
+        return Some(CorsFault::MissingOrigin);
     };
-    let is_origin_allowed = match sent.first("cookie") {
-        Some(_) => allowed == origin && response.first("access-control-allow-credentials") == Some(b"true"),
-        None => allowed == origin || allowed == b"*",
-    };
-    !is_origin_allowed || (request.method == Method::OPTIONS && !allows_preflight(sent, response))
+    // A browser joins repeated headers with commas, so both forms are the same to it.
+    if origins.next().is_some() || allowed.contains(&b',') {
+        return Some(CorsFault::RepeatedOrigin);
+    }
+    if allowed != origin && allowed != b"*" {
+        return Some(CorsFault::OtherOrigin);
+    }
+    let allows_cookies =
+        || allowed == origin && response.all("access-control-allow-credentials").eq([b"true"]);
+    if sent.first("cookie").is_some() && !allows_cookies() {
+        return Some(CorsFault::Credentials);
+    }
+    preflight_fault(sent, response).filter(|_| request.method == Method::OPTIONS)
 }
 
-fn allows_preflight(sent: &HeaderTable, response: &HeaderTable) -> bool {
-    let Some(method) = sent.first("access-control-request-method") else {
-        return true;
-    };
+fn preflight_fault(sent: &HeaderTable, response: &HeaderTable) -> Option<CorsFault> {
+    let method = sent.first("access-control-request-method")?;
     let has_method =
         items(response, "access-control-allow-methods").any(|item| item == method || item == b"*");
     let has_header = |name: &[u8]| {
@@ -64,8 +68,10 @@ fn allows_preflight(sent: &HeaderTable, response: &HeaderTable) -> bool {
         items(response, "access-control-allow-headers")
             .any(|item| item.eq_ignore_ascii_case(name) || (item == b"*" && is_covered_by_wildcard))
     };
-    (has_method || SAFELISTED_METHODS.contains(&method))
-        && items(sent, "access-control-request-headers").all(has_header)
+    if !has_method && !SAFELISTED_METHODS.contains(&method) {
+        return Some(CorsFault::Method);
+    }
+    (!items(sent, "access-control-request-headers").all(has_header)).then_some(CorsFault::Header)
 }
 
 /// Iterates over the items of a header whose value is a comma-separated list.
@@ -78,12 +84,12 @@ fn items<'h>(headers: &'h HeaderTable, name: &'h str) -> impl Iterator<Item = &'
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{CorsFault::*, *};
     use http::Version;
 
-    /// Whether a browser would reject the response. `sent` and `responded` list headers as `name=value` separated by
+    /// Returns why a browser would reject the response. `sent` and `responded` list headers as `name=value` separated by
     /// `;`, with `~` as short for `access-control-`.
-    fn refuses(method: Method, sent: &str, responded: &str) -> bool {
+    fn fault(method: Method, sent: &str, responded: &str) -> Option<CorsFault> {
         let fill = |table: &mut HeaderTable, text: &str| {
             let text = text.replace('~', "access-control-");
             for (name, value) in text.split(';').filter_map(|line| line.split_once('=')) {
@@ -96,33 +102,51 @@ mod tests {
         );
         fill(&mut request.headers, &format!("host=api.test;{sent}"));
         fill(&mut response, responded);
-        is_refused(&request, &response)
+        fault_of(&request, &response)
     }
 
     #[test]
     fn a_response_must_allow_the_origin_and_its_cookies() {
         for (sent, responded, expected) in [
-            ("", "", false),
-            ("origin=https://api.test", "", false),
-            ("origin=https://my-api.test", "", true),
-            ("origin=https://a;sec-fetch-mode=navigate", "", false),
-            ("origin=https://a", "~allow-origin=*", false),
-            ("origin=https://a", "~allow-origin=https://b", true),
-            ("origin=https://a", "~allow-origin=*;~allow-origin=*", true),
+            ("", "", None),
+            ("origin=https://api.test", "", None),
+            ("origin=https://my-api.test", "", Some(MissingOrigin)),
+            ("origin=https://a;sec-fetch-mode=navigate", "", None),
+            ("origin=https://a", "~allow-origin=*", None),
+            ("origin=https://a", "~allow-origin=https://b", Some(OtherOrigin)),
+            (
+                "origin=https://a",
+                "~allow-origin=*;~allow-origin=*",
+                Some(RepeatedOrigin),
+            ),
             (
                 "origin=https://a;cookie=c",
                 "~allow-origin=*;~allow-credentials=true",
-                true,
+                Some(Credentials),
             ),
-            ("origin=https://a;cookie=c", "~allow-origin=https://a", true),
+            (
+                "origin=https://a",
+                "~allow-origin=*, https://a",
+                Some(RepeatedOrigin),
+            ),
+            (
+                "origin=https://a;cookie=c",
+                "~allow-origin=https://a;~allow-credentials=true;~allow-credentials=true",
+                Some(Credentials),
+            ),
+            (
+                "origin=https://a;cookie=c",
+                "~allow-origin=https://a",
+                Some(Credentials),
+            ),
             (
                 "origin=https://a;cookie=c",
                 "~allow-origin=https://a;~allow-credentials=true",
-                false,
+                None,
             ),
         ] {
             assert_eq!(
-                refuses(Method::GET, sent, responded),
+                fault(Method::GET, sent, responded),
                 expected,
                 "{sent}: {responded}"
             );
@@ -132,18 +156,18 @@ mod tests {
     #[test]
     fn a_preflight_must_get_its_method_and_all_its_headers() {
         for (method, headers, responded, expected) in [
-            ("POST", "", "", false),
-            ("PUT", "", "~allow-methods=GET,POST", true),
-            ("PUT", "", "~allow-methods=GET, PUT", false),
-            ("GET", "x-a,x-b", "~allow-headers=X-B, X-A", false),
-            ("GET", "x-a,x-b", "~allow-headers=x-a", true),
-            ("GET", "x-a", "~allow-headers=*", false),
-            ("GET", "authorization", "~allow-headers=*", true),
+            ("POST", "", "", None),
+            ("PUT", "", "~allow-methods=GET,POST", Some(Method)),
+            ("PUT", "", "~allow-methods=GET, PUT", None),
+            ("GET", "x-a,x-b", "~allow-headers=X-B, X-A", None),
+            ("GET", "x-a,x-b", "~allow-headers=x-a", Some(Header)),
+            ("GET", "x-a", "~allow-headers=*", None),
+            ("GET", "authorization", "~allow-headers=*", Some(Header)),
         ] {
             let sent = format!("origin=https://a;~request-method={method};~request-headers={headers}");
             let responded = format!("~allow-origin=*;{responded}");
             assert_eq!(
-                refuses(Method::OPTIONS, &sent, &responded),
+                fault(Method::OPTIONS, &sent, &responded),
                 expected,
                 "{sent}: {responded}"
             );
