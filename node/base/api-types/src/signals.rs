@@ -83,6 +83,14 @@ signals! {
     BrokenTunnel = 13,
     /// A WebSocket or a TCP session was silent for the service's `read_timeout`.
     IdleTunnel = 14,
+    /// An attempt could not connect, and the exchange went on. This and the next two signals count an exchange once each.
+    AttemptUnsent = 15,
+    /// An attempt timed out after it had been sent, and the exchange went on.
+    AttemptTimedOut = 16,
+    /// An attempt failed in another way after it had been sent, and the exchange went on.
+    AttemptFailed = 17,
+    /// A request whose method may change data was copied to a mirror.
+    MirroredWrite = 18,
     ;
     /// The reason for a [`Signal::CorsRefused`], as the index of a [`CorsFault`].
     CorsFault(u8) = 0x20..0x26,

@@ -3,13 +3,13 @@
 
 use crate::{
     caller::{Caller, CallerCounts},
-    cause::ErrorKind,
+    cause::{Cause, ErrorKind},
     counts::{Counts, Errors},
     latency::{CLASSES, Latencies},
     measures::Measures,
 };
-use std::net::SocketAddr;
-use troop_api_types::signals::Signals;
+use std::{collections::BTreeSet, net::SocketAddr};
+use troop_api_types::signals::{Signal, Signals};
 use uuid::Uuid;
 
 /// Where a request was routed. An id is nil if there is no such entity.
@@ -63,6 +63,20 @@ impl Tally {
     #[inline]
     pub fn count_response(&mut self, class: usize) {
         self.classes[class] += 1;
+    }
+
+    /// Counts that an exchange went on after attempts had failed in these ways.
+    pub fn count_earlier_attempts<'k>(&mut self, failures: impl Iterator<Item = &'k ErrorKind>) {
+        let signal = |kind: &ErrorKind| match kind.cause {
+            Cause::ConnectionRefused | Cause::Unreachable | Cause::ConnectTimeout | Cause::TlsFailed => {
+                Signal::AttemptUnsent
+            }
+            Cause::ResponseTimeout => Signal::AttemptTimedOut,
+            _ => Signal::AttemptFailed,
+        };
+        for signal in BTreeSet::from_iter(failures.map(signal)) {
+            self.signals.count(signal);
+        }
     }
 
     pub fn count_error(&mut self, class: usize, kind: &ErrorKind) {

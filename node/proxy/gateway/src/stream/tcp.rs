@@ -206,12 +206,15 @@ fn count_end(session: &StreamSession, end: &SessionEnd, error: Option<&StreamErr
         count(session, Signal::Session);
     }
     let routing = session.timer.request.routing();
-    for (backend, kind) in &end.attempt_log.failures {
-        session.worker.traffic.count(&routing, &Some(*backend), |tally| {
-            tally.count_failed_attempt(kind)
-        });
-    }
-    if let Some(kind) = error.and_then(|error| error.kind(&end.attempt_log)) {
+    let (kind, failures) = (
+        error.and_then(|error| error.kind(&end.attempt_log)),
+        &end.attempt_log.failures,
+    );
+    session
+        .worker
+        .traffic
+        .count_failed_attempts(&routing, failures, kind.as_ref());
+    if let Some(kind) = kind {
         LateError { kind, signal: None }.count(&session.worker, &routing, None, None);
     }
     let signal = match error {

@@ -98,8 +98,9 @@ impl Nodes {
         }
         if response.dead_target.is_some() {
             let refused = ErrorKind::new(502, Cause::ConnectionRefused);
-            self.tally(request.node, 0, routing, response.dead_target)
-                .count_failed_attempt(&refused);
+            let tally = self.tally(request.node, 0, routing, response.dead_target);
+            tally.count_failed_attempt(&refused);
+            tally.count_earlier_attempts([&refused].into_iter());
         }
         let (tally, mut counts) = (
             self.tally(request.node, response.after_s, routing, response.backend),

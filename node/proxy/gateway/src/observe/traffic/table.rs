@@ -16,7 +16,7 @@ use std::{
 use tokio::sync::mpsc;
 use troop_api_types::signals::Signal;
 use troop_stdx::{CLIENT_PREFIX, Network};
-use troop_traffic::{Caller, CallerCounts, Routing, Tally, Wait};
+use troop_traffic::{Caller, CallerCounts, ErrorKind, Routing, Tally, Wait};
 use uuid::Uuid;
 
 const SLOT_BITS: u32 = 11;
@@ -113,6 +113,33 @@ impl TrafficTable {
         }
         if table.ipv4_clients.len() + table.ipv6_clients.len() + table.consumers.len() >= CALLERS_MAX {
             table.flush();
+        }
+    }
+
+    /// Counts the failed attempts of an exchange for their backends. The route counts those after which the exchange went on,
+    /// because `result`, the cause of its end, already stands for the last attempt.
+    #[cold]
+    pub fn count_failed_attempts(
+        &self,
+        routing: &Routing,
+        failures: &[(SocketAddr, ErrorKind)],
+        result: Option<&ErrorKind>,
+    ) {
+        for (backend, kind) in failures {
+            self.count(routing, &Some(*backend), |tally| tally.count_failed_attempt(kind));
+        }
+        let earlier = match failures.split_last() {
+            Some(((_, last), earlier))
+                if result.is_some_and(|end| end.is_server_error() && end.status == last.status) =>
+            {
+                earlier
+            }
+            _ => failures,
+        };
+        if !earlier.is_empty() {
+            self.count(routing, &None, |tally| {
+                tally.count_earlier_attempts(earlier.iter().map(|(_, kind)| kind));
+            });
         }
     }
 

@@ -29,6 +29,7 @@ use crate::{
 use http::{HeaderValue, Method, StatusCode};
 use std::{future::poll_fn, rc::Rc, sync::Arc, time::Duration};
 use tokio::{task::spawn_local, time::timeout};
+use troop_api_types::signals::Signal;
 use troop_backends::HashInputs;
 use troop_compiled::{Policy, Service};
 use troop_http::{
@@ -102,6 +103,9 @@ impl RequestState<'_> {
             return body;
         }
         let head = Rc::new(self.copied_head(routed, body.length()));
+        if !head.method.is_safe() {
+            self.client.signal(Signal::MirroredWrite);
+        }
         let (original_body, bodies) = match body.take() {
             Some(body) => {
                 let (original_body, bodies) =

@@ -186,14 +186,11 @@ impl RequestState<'_> {
             // The request was rejected before it had loaded the configuration, so use the connection's.
             routing = worker.config_of(self.client.number).routing();
         }
-        for (backend, kind) in &self.attempt_log.failures {
-            let traffic = &worker.traffic;
-            traffic.count(&routing, &Some(*backend), |tally| {
-                tally.count_failed_attempt(kind)
-            });
-        }
         let of_upstream = ErrorKind::new(status.as_u16(), Cause::UpstreamStatus);
         let kind = self.error().unwrap_or(&of_upstream);
+        worker
+            .traffic
+            .count_failed_attempts(&routing, &self.attempt_log.failures, Some(kind));
         // With these causes the last attempt had no backend, although an earlier backend may have responded before a
         // plugin's failover.
         let has_none = matches!(
