@@ -3,8 +3,10 @@
 //! do not know, so the meaning of a number must never change.
 
 mod cors_fault;
+mod media_class;
 
 pub use cors_fault::CorsFault;
+pub use media_class::MediaClass;
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -91,9 +93,15 @@ signals! {
     AttemptFailed = 17,
     /// A request whose method may change data was copied to a mirror.
     MirroredWrite = 18,
+    /// A response that [`Signal::Media`] counts had no body.
+    EmptyBody = 19,
+    /// A response that [`Signal::Media`] counts had no `Set-Cookie` header.
+    WithoutCookie = 20,
     ;
     /// The reason for a [`Signal::CorsRefused`], as the index of a [`CorsFault`].
     CorsFault(u8) = 0x20..0x26,
+    /// A 2xx response to a method other than `HEAD`, with the index of its [`MediaClass`].
+    Media(u8) = 0x40..0x4b,
     /// A response took at least the time with this index in [`SLOW_MS`] to begin. Nodes derive this from their
     /// histograms, and do not exchange it.
     Slow(u8) = 0x80..0x8a,
@@ -166,6 +174,7 @@ mod tests {
         }
         for last in [
             Signal::CorsFault(CorsFault::ALL.len() as u8 - 1),
+            Signal::Media(MediaClass::ALL.len() as u8 - 1),
             Signal::Slow(SLOW_MS.len() as u8 - 1),
             Signal::Late(LATE_MS.len() as u8 - 1),
             Signal::HandshakeFailed(NAME_GROUPS - 1),

@@ -35,7 +35,7 @@ impl NodeBaseline {
             .pop_back_if(|last| last.start == start)
             .unwrap_or_else(|| Slice::new(start, (0, 0), 0));
         for tally in tallies.iter().filter(|tally| tally.routing.rollout == 0) {
-            current.add(Subject::of_route(&tally.routing), &tally.responses());
+            current.add(Subject::of_route(&tally.routing), &tally.of_route());
         }
         self.slices.push_back(limited(current));
         let mut pasts = Vec::new();

@@ -43,12 +43,11 @@ impl History {
             if subject != Subject::Unrouted && has_exchanges {
                 slice.add(Subject::Service(service), &counts);
             }
-            counts.measures.clone_from(&tally.measures);
-            let has_others = !counts.signals.is_empty() || counts.measures.is_some();
+            let of_route = tally.of_route();
+            let has_others = !of_route.signals.is_empty() || of_route.measures.is_some();
             if subject == Subject::Unrouted || has_exchanges || has_others {
-                slice.add(subject, &counts);
+                slice.add(subject, &of_route);
             }
-            counts.measures = None;
             if let Some(address) = tally.backend {
                 counts.requests += tally.failed_attempts.total() + u64::from(tally.copies);
                 counts.errors.add_all(&tally.failed_attempts);

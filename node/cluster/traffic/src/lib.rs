@@ -35,5 +35,5 @@ pub use measures::{Distribution, Measures};
 pub use node_counts::{Delivery, NodeAnswer, NodeCounts};
 pub use question::Question;
 pub use service_totals::{ResponseCounts, ServiceTotals};
-pub use tally::{Routing, Tally};
+pub use tally::{Content, Routing, Tally};
 pub use wait::Wait;

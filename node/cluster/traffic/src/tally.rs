@@ -9,7 +9,7 @@ use crate::{
     measures::Measures,
 };
 use std::{collections::BTreeSet, net::SocketAddr};
-use troop_api_types::signals::{Signal, Signals};
+use troop_api_types::signals::{MediaClass, Signal, Signals};
 use uuid::Uuid;
 
 /// Where a request was routed. An id is nil if there is no such entity.
@@ -23,6 +23,13 @@ pub struct Routing {
     pub rollout: u64,
 }
 
+/// What the headers of a successful response say of its content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Content {
+    pub media: MediaClass,
+    pub sets_cookie: bool,
+}
+
 #[derive(Clone, Debug)]
 pub struct Tally {
     pub routing: Routing,
@@ -32,6 +39,9 @@ pub struct Tally {
     /// The counts of each caller. The worker fills them in when it sends the tally to the collector.
     pub callers: Vec<(Caller, CallerCounts)>,
     pub(crate) classes: [u32; CLASSES],
+    /// The number of successful responses in each [`MediaClass`], and how many of them set a cookie.
+    media: [u32; MediaClass::ALL.len()],
+    cookies: u32,
     pub(crate) errors: Errors,
     /// The attempts at this backend that failed. They count only for the backend, because their requests got a response
     /// from elsewhere.
@@ -51,6 +61,8 @@ impl Tally {
             signals: Signals::default(),
             callers: Vec::new(),
             classes: [0; CLASSES],
+            media: [0; MediaClass::ALL.len()],
+            cookies: 0,
             errors: Errors::default(),
             failed_attempts: Errors::default(),
             copies: 0,
@@ -63,6 +75,13 @@ impl Tally {
     #[inline]
     pub fn count_response(&mut self, class: usize) {
         self.classes[class] += 1;
+    }
+
+    /// Counts the content of a successful response, in addition to [`count_response`](Self::count_response).
+    #[inline]
+    pub fn count_content(&mut self, content: Content) {
+        self.media[content.media as usize] += 1;
+        self.cookies += u32::from(content.sets_cookie);
     }
 
     /// Counts that an exchange went on after attempts had failed in these ways.
@@ -103,6 +122,18 @@ impl Tally {
 
     pub(crate) fn requests(&self) -> u32 {
         self.classes.iter().sum()
+    }
+
+    /// Returns the counts for the row of the route, which has more of them than the rows of services and targets.
+    pub(crate) fn of_route(&self) -> Counts {
+        let mut counts = self.responses();
+        counts.measures.clone_from(&self.measures);
+        for (class, count) in (0..).zip(self.media) {
+            counts.signals.add(Signal::Media(class), count.into());
+        }
+        let without_cookie = self.media.iter().sum::<u32>() - self.cookies;
+        counts.signals.add(Signal::WithoutCookie, without_cookie.into());
+        counts
     }
 
     pub(crate) fn responses(&self) -> Counts {

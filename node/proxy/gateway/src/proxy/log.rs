@@ -2,7 +2,7 @@
 
 mod cause;
 mod cors_check;
-mod counting;
+pub(crate) mod counting;
 pub(crate) mod exchange_log;
 mod internal_redirects;
 pub(crate) mod refused_head;

@@ -17,7 +17,10 @@ use crate::{
     proxy::{
         ProxyOutcome, RequestState,
         client::{Tunnel, http3_hosts, outcome::Outcome},
-        log::exchange_log::{ExchangeLog, LogPhase, millis_since},
+        log::{
+            counting::content_of,
+            exchange_log::{ExchangeLog, LogPhase, millis_since},
+        },
         plugin_failed,
         respond::{
             body_filters::BodyFilters,
@@ -120,7 +123,8 @@ impl RequestState<'_> {
         if length.is_none() && client.worker.timers.has_drain_begun() {
             self.mark_event_stream(request, &parts);
         }
-        self.count_response(parts.status, took);
+        let content = content_of(request, parts.status, &parts.headers).filter(|_| parts.tunnel.is_none());
+        self.count_response(parts.status, content, took);
         self.count_measures(request);
         let after = parts.after;
         response_headers::add_gateway_headers(&mut parts.headers, client, &self.id, parts.origin, after);
@@ -141,6 +145,7 @@ impl RequestState<'_> {
             client.tunnel.replace(Some(tunnel));
         }
         let mut body = ResponseBody::new(parts.bytes, Rc::clone(client), filters, exchange_log);
+        body.is_content_counted = content.is_some();
         if length.is_none_or(|bytes| bytes > response_buffering::SMALL_MAX_BYTES) && self.buffers_response {
             body.may_buffer = response_buffering::is_allowed(client, &parts.headers, length);
         }

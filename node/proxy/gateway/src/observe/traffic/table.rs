@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 const SLOT_BITS: u32 = 11;
 const SLOTS: usize = 1 << SLOT_BITS;
-/// The maximum number of tallies, which take half a megabyte. Only half of the slots are used, so that a lookup needs
+/// The maximum number of tallies, which take about half a megabyte. Only half of the slots are used, so that a lookup needs
 /// one or two probes.
 const TALLIES_MAX: usize = SLOTS / 2;
 /// The maximum number of per-client and per-consumer counters across all tallies. Their maps take at most about a

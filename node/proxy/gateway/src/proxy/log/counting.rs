@@ -5,16 +5,16 @@ use crate::proxy::{
     RequestState,
     client::outcome::{Begun, Outcome},
 };
-use http::StatusCode;
+use http::{Method, StatusCode};
 use std::{
     net::{IpAddr, SocketAddr},
     time::{Duration, Instant},
 };
-use troop_api_types::signals::Signal;
-use troop_http::{ClientRequest, KnownHeader};
+use troop_api_types::signals::{MediaClass, Signal};
+use troop_http::{ClientRequest, HeaderTable, KnownHeader};
 use troop_ledger::usage::{Column, Subject};
 use troop_plugin_api::keys;
-use troop_traffic::{CallerCounts, Cause, ErrorKind, Tally, latency};
+use troop_traffic::{CallerCounts, Cause, Content, ErrorKind, Tally, latency};
 use uuid::Uuid;
 
 /// A client that leaves after it has waited this long for a backend has waited in vain. One that leaves sooner has more
@@ -22,15 +22,16 @@ use uuid::Uuid;
 const WAITED_IN_VAIN: Duration = Duration::from_millis(200);
 
 impl RequestState<'_> {
+    /// Counts a response. `content` comes from [`content_of`].
     #[inline]
-    pub fn count_response(&self, status: StatusCode, took: Duration) {
+    pub fn count_response(&self, status: StatusCode, content: Option<Content>, took: Duration) {
         let worker = &self.client.worker;
         let class = worker.metrics.response_times.record(took);
         if status.as_u16() >= 300 || self.cause.is_some() || !self.attempt_log.failures.is_empty() {
             if status.is_server_error() {
                 worker.metrics.server_errors.increment();
             }
-            return self.count_with_errors(status, class);
+            return self.count_with_errors(status, content, class);
         }
         let backend = self.attempt_log.current_backend();
         self.begin_response(status, backend);
@@ -38,7 +39,7 @@ impl RequestState<'_> {
         worker.traffic.count_request(
             place,
             callers,
-            |tally| tally.count_response(class),
+            |tally| count_success(tally, class, content),
             CallerCounts::count_success,
         );
         self.count_usage(self.consumer(), None);
@@ -175,11 +176,11 @@ impl RequestState<'_> {
         };
         self.cause = Some(Box::new(ErrorKind::new(status.as_u16(), cause)));
         let took_us = u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX);
-        self.count_with_errors(status, latency::class(took_us));
+        self.count_with_errors(status, None, latency::class(took_us));
     }
 
     #[cold]
-    fn count_with_errors(&self, status: StatusCode, class: usize) {
+    fn count_with_errors(&self, status: StatusCode, content: Option<Content>, class: usize) {
         let worker = &self.client.worker;
         let mut routing = self.routing;
         if routing.route.is_nil() && routing.revision == 0 {
@@ -200,7 +201,7 @@ impl RequestState<'_> {
         let backend = self.attempt_log.current_backend().filter(|_| !has_none);
         self.begin_response(StatusCode::from_u16(kind.status).unwrap_or(status), backend);
         let count = |tally: &mut Tally| match kind.status {
-            ..300 | 304 => tally.count_response(class),
+            ..300 | 304 => count_success(tally, class, content),
             300..400 => {
                 tally.count_response(class);
                 tally.signals.count(Signal::Redirect);
@@ -227,5 +228,26 @@ impl RequestState<'_> {
             .count_request((&routing, &backend), callers, count, |counts| {
                 counts.count(of_caller)
             });
+    }
+}
+
+/// Returns what roll-outs compare of the content of a response, or `None` if it is no success with a body of its own.
+#[inline]
+pub(crate) fn content_of(
+    request: &ClientRequest,
+    status: StatusCode,
+    headers: &HeaderTable,
+) -> Option<Content> {
+    (status.is_success() && request.method != Method::HEAD).then(|| Content {
+        media: MediaClass::of(headers.get(KnownHeader::ContentType)),
+        sets_cookie: headers.contains(KnownHeader::SetCookie),
+    })
+}
+
+#[inline]
+fn count_success(tally: &mut Tally, class: usize, content: Option<Content>) {
+    tally.count_response(class);
+    if let Some(content) = content {
+        tally.count_content(content);
     }
 }

@@ -167,6 +167,8 @@ pub(crate) struct ResponseBody {
     exchange_log: Option<Box<ExchangeLog>>,
     /// Whether the body may be buffered if the client is slow.
     pub may_buffer: bool,
+    /// Whether the traffic counts have the media type of this response, so that they also need to know if it is empty.
+    pub is_content_counted: bool,
     pace: Option<Box<PaceCheck>>,
 }
 
@@ -194,6 +196,7 @@ impl ResponseBody {
             broken: None,
             exchange_log,
             may_buffer: false,
+            is_content_counted: false,
             pace: None,
         }
     }
@@ -539,6 +542,9 @@ impl Drop for ResponseBody {
         let is_whole = self.source.is_done()
             && self.chunk.is_empty()
             && self.splitter.as_ref().is_none_or(|splitter| splitter.is_empty());
+        if self.sent == 0 && is_whole && self.is_content_counted {
+            self.client.signal(Signal::EmptyBody);
+        }
         let outcome = self.client.end_exchange(if is_whole {
             Outcome::Complete
         } else {
