@@ -105,6 +105,11 @@ signals! {
     /// A response took at least the time with this index in [`SLOW_MS`] to begin. Nodes derive this from their
     /// histograms, and do not exchange it.
     Slow(u8) = 0x80..0x8a,
+    /// An exchange lasted at least the time with this index in [`SLOW_MS`]. Nodes exchange only those whose responses began
+    /// sooner, and a report adds the count of [`Signal::Slow`].
+    Long(u8) = 0x90..0x9a,
+    /// The body of a response paused for at least the time with this index in [`SLOW_MS`].
+    Paused(u8) = 0xa0..0xaa,
     /// A request is still open after the threshold with this index in [`LATE_MS`].
     Late(u8) = 0x100..0x10a,
     /// A TLS handshake, with the bucket of its server name (see `NAME_GROUPS`).
@@ -176,6 +181,8 @@ mod tests {
             Signal::CorsFault(CorsFault::ALL.len() as u8 - 1),
             Signal::Media(MediaClass::ALL.len() as u8 - 1),
             Signal::Slow(SLOW_MS.len() as u8 - 1),
+            Signal::Long(SLOW_MS.len() as u8 - 1),
+            Signal::Paused(SLOW_MS.len() as u8 - 1),
             Signal::Late(LATE_MS.len() as u8 - 1),
             Signal::HandshakeFailed(NAME_GROUPS - 1),
             Signal::FailedProbe(999),

@@ -71,7 +71,9 @@ impl Counts {
     pub fn shown(&self) -> TrafficStats {
         let (status_5xx, mut signals) = (self.errors.server_errors(), self.signals.clone());
         for (step, ms) in (0..).zip(SLOW_MS) {
-            signals.add(Signal::Slow(step), self.latencies.at_least(u64::from(ms) * 1_000));
+            let slow = self.latencies.at_least(u64::from(ms) * 1_000);
+            signals.add(Signal::Slow(step), slow);
+            signals.add(Signal::Long(step), slow);
         }
         TrafficStats {
             requests: self.requests,

@@ -434,7 +434,7 @@ impl Client {
             let routing = self.timer.request.routing();
             self.worker
                 .traffic
-                .count(&routing, &begun.backend, |tally| growth.count(tally.measures()));
+                .count(&routing, &begun.backend, |tally| growth.count(tally));
         }
     }
 

@@ -125,7 +125,7 @@ impl RequestState<'_> {
         }
         let content = content_of(request, parts.status, &parts.headers).filter(|_| parts.tunnel.is_none());
         self.count_response(parts.status, content, took);
-        self.count_measures(request);
+        self.count_measures(request, took);
         let after = parts.after;
         response_headers::add_gateway_headers(&mut parts.headers, client, &self.id, parts.origin, after);
         if client.announces_http3 {

@@ -1,15 +1,18 @@
 //! Measures how long the body of a response pauses, and how long such an exchange lasts, so that a preview can compare both
-//! with a new timeout. A body that is there when it is asked for reads no clock.
+//! with a new timeout, and a roll-out with the other side. A body that is there when it is asked for reads no clock.
 
 use std::{
     cell::Cell,
     time::{Duration, Instant},
 };
-use troop_traffic::Measures;
+use troop_api_types::signals::{SLOW_MS, Signal};
+use troop_traffic::Tally;
 
 #[derive(Default)]
 pub(crate) struct Pauses {
     started: Cell<Option<Instant>>,
+    /// The time from the arrival of the request to the head of its response.
+    head: Cell<Duration>,
     waiting_since: Cell<Option<Instant>>,
     /// The longest pause and the duration that have been counted for this exchange, in milliseconds.
     counted_ms: Cell<[u32; 2]>,
@@ -17,14 +20,16 @@ pub(crate) struct Pauses {
 
 /// The values of an exchange before and after they have grown.
 pub(crate) struct Growth {
+    head: Duration,
     counted_ms: [u32; 2],
     reached_ms: [u32; 2],
 }
 
 impl Pauses {
-    /// Begins the response of a request that arrived at `started`.
+    /// Begins the response of a request that arrived at `started`, and has waited for `head`.
     #[inline]
-    pub fn begin(&self, started: Instant) {
+    pub fn begin(&self, started: Instant, head: Duration) {
+        self.head.set(head);
         self.started.set(Some(started));
         self.waiting_since.set(None);
         self.counted_ms.set([0; 2]);
@@ -56,6 +61,7 @@ impl Pauses {
         ];
         self.counted_ms.set(reached_ms);
         (reached_ms != counted_ms).then_some(Growth {
+            head: self.head.get(),
             counted_ms,
             reached_ms,
         })
@@ -63,8 +69,17 @@ impl Pauses {
 }
 
 impl Growth {
-    pub fn count(&self, measures: &mut Measures) {
+    pub fn count(&self, tally: &mut Tally) {
         let (counted, reached) = (self.counted_ms.map(u64::from), self.reached_ms.map(u64::from));
+        for (step, ms) in (0..).zip(SLOW_MS.map(u64::from)).skip(1) {
+            let has_passed = |at: usize| counted[at] < ms && ms <= reached[at];
+            tally.signals.add(Signal::Paused(step), has_passed(0).into());
+            let had_late_head = self.head >= Duration::from_millis(ms);
+            tally
+                .signals
+                .add(Signal::Long(step), (has_passed(1) && !had_late_head).into());
+        }
+        let measures = tally.measures();
         measures.pause_ms.raise(counted[0], reached[0]);
         measures.duration_ms.raise(counted[1], reached[1]);
     }

@@ -47,8 +47,8 @@ impl RequestState<'_> {
 
     /// Counts what a preview compares with limits. Call it after [`count_response`](Self::count_response).
     #[inline]
-    pub fn count_measures(&self, request: &ClientRequest) {
-        self.client.exchange.pauses.begin(self.started);
+    pub fn count_measures(&self, request: &ClientRequest, took: Duration) {
+        self.client.exchange.pauses.begin(self.started, took);
         let concurrency = self
             .client
             .share
