@@ -323,6 +323,9 @@ pub struct CountedNode {
     /// reasons for refusals.
     #[serde(skip)]
     pub lacks_causes: bool,
+    /// Whether the node runs release 0.5.0 or an earlier one, which counts neither attempts nor the content of responses.
+    #[serde(skip)]
+    pub lacks_contents: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -105,6 +105,10 @@ pub struct NodeAnswer {
     pub has_causes: bool,
     /// The edges that run release 0.3.0 or an earlier one.
     pub edges_without_causes: Vec<NodeId>,
+    /// Whether the node runs a release later than 0.5.0, and so counts attempts and the content of responses.
+    pub has_contents: bool,
+    /// The edges that run release 0.5.0 or an earlier one.
+    pub edges_without_contents: Vec<NodeId>,
 }
 
 impl Delivery {
@@ -244,6 +248,12 @@ impl NodeCounts {
             lacks_callers: lacks(&self.caller_groups),
             edges_without_callers: lacking.map(|(id, _)| *id).collect(),
             has_causes: true,
+            has_contents: true,
+            edges_without_contents: Vec::from_iter(
+                self.edges
+                    .iter()
+                    .filter_map(|(id, edge)| edge.workers.is_none().then_some(*id)),
+            ),
             edges_without_causes: older.map(|(id, _)| *id).collect(),
             since: self.since,
             edges: self.edges().collect(),

@@ -67,7 +67,10 @@ fn add_up(
     }
     let (mut since, mut requests) = (BTreeMap::new(), BTreeMap::<u64, u64>::new());
     let (mut without_callers, mut without_causes) = (Vec::new(), Vec::new());
+    let mut without_contents = Vec::new();
     for (id, answer) in &answers {
+        without_contents.extend((!answer.has_contents).then_some(*id));
+        without_contents.extend(&answer.edges_without_contents);
         without_callers.extend(answer.lacks_callers.then_some(*id));
         without_callers.extend(&answer.edges_without_callers);
         without_causes.extend((!answer.has_causes).then_some(*id));
@@ -88,6 +91,7 @@ fn add_up(
                 since,
                 requests: requests.get(&id).copied().unwrap_or(0),
                 lacks_causes: without_causes.contains(&id),
+                lacks_contents: without_contents.contains(&id),
             });
             continue;
         }
