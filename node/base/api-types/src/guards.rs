@@ -36,6 +36,9 @@ pub struct GuardedChange {
     /// The traffic of the affected routes before and after the change. `None` if the change was made without `guard`,
     /// and until the first comparison.
     pub traffic: Option<GuardTraffic>,
+    /// The measures by which the traffic with the change was last compared, with those that are worse first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub measures: Vec<GuardMeasure>,
     /// The revision at which the guard ended. For an undone change, it is the revision of the rollback. For a roll-out
     /// that was kept, it is the revision of its commit.
     pub ended_revision: Option<u64>,
@@ -197,4 +200,70 @@ pub struct Responses {
     pub requests: u64,
     pub status_4xx: u64,
     pub status_5xx: u64,
+}
+
+/// One row of the table by which a change is judged. This type is persisted, so fields may be added but not renamed.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct GuardMeasure {
+    /// What happened to the counted requests, such as "got 502" or "were redirected".
+    pub measure: String,
+    /// Which traffic the row is about. `None` stands for all routes that depend on a changed entity.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requests: Option<String>,
+    /// The number of requests with the change that have the measure, out of `total`.
+    pub count: u64,
+    pub total: u64,
+    /// The rate from 0 to 1 that comparable traffic has without the change. `None` if there is no such traffic.
+    pub share_without: Option<f64>,
+    /// The number of further errors, whose callers fail with and without the change.
+    #[serde(default)]
+    pub left_out: u64,
+    pub result: MeasureResult,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MeasureResult {
+    NotWorse,
+    Worse,
+    /// The measure is worse, and somebody has confirmed the change.
+    Accepted,
+    /// The measure may be worse, and more requests are needed to tell.
+    #[serde(other)]
+    Uncertain,
+}
+
+impl GuardMeasure {
+    /// The headings of the texts that [`cells`](Self::cells) returns.
+    pub const HEADINGS: [&str; 4] = ["Requests that", "Without", "With the change", "Result"];
+
+    pub fn cells(&self) -> [String; 4] {
+        let of_requests = self
+            .requests
+            .as_ref()
+            .map(|requests| format!(", among {requests}"));
+        let share = self.count as f64 / self.total.max(1) as f64;
+        let mut with = format!("{} ({} of {})", percent(share), self.count, self.total);
+        if self.left_out > 0 {
+            with += &format!(", and {} from callers that fail either way", self.left_out);
+        }
+        let result = match self.result {
+            MeasureResult::NotWorse => "not clearly worse",
+            MeasureResult::Worse => "worse",
+            MeasureResult::Accepted => "worse, as confirmed",
+            MeasureResult::Uncertain => "may be worse",
+        };
+        [
+            self.measure.clone() + &of_requests.unwrap_or_default(),
+            self.share_without.map_or("no traffic".to_owned(), percent),
+            with,
+            result.to_owned(),
+        ]
+    }
+}
+
+/// Formats a rate from 0 to 1. A rate below a tenth gets a decimal place.
+pub fn percent(share: f64) -> String {
+    let decimals = usize::from(share > 0.0 && share < 0.1);
+    format!("{:.decimals$} %", share * 100.0)
 }

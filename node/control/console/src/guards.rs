@@ -10,7 +10,7 @@ use crate::{
     icons::Icon,
 };
 use maud::{Markup, html};
-use troop_api_types::guards::{GuardState, GuardedChange, Rollout};
+use troop_api_types::guards::{GuardMeasure, GuardState, GuardedChange, Rollout};
 use troop_stdx::clock::now_ms;
 
 /// For how many seconds after the end of its monitoring period the result of a guarded change is shown on every page.
@@ -125,6 +125,7 @@ pub(crate) fn banner(guard: &GuardedChange, api: &AdminApi, page: Option<&str>) 
                 }
                 ": " (guard.reason)
                 @if let Some(rollout) = &guard.rollout { (stages(rollout, guard.state)) }
+                @if !guard.measures.is_empty() { (measures(&guard.measures)) }
                 div.hint { (time_at(guard.at as u64)) " by " (guard.actor) @if let Some(comment) = &guard.comment { ": " (comment) } }
             }
             @if !has_ended && may_end {
@@ -133,6 +134,20 @@ pub(crate) fn banner(guard: &GuardedChange, api: &AdminApi, page: Option<&str>) 
             @if let Some(page) = page.filter(|_| has_ended) {
                 form data-close method="post" action=(format!("/close-banner?next={}", escape(page))) {
                     button.small.quiet name="banner" value=(banner_id(guard)) aria-label=(format!("Close: revision {revision}")) { "Close" }
+                }
+            }
+        }
+    }
+}
+
+fn measures(rows: &[GuardMeasure]) -> Markup {
+    html! {
+        details {
+            summary { "Compared measures" }
+            div.scroll {
+                table {
+                    thead { tr { @for heading in GuardMeasure::HEADINGS { th { (heading) } } } }
+                    tbody { @for row in rows { tr { @for cell in row.cells() { td { (cell) } } } } }
                 }
             }
         }

@@ -116,6 +116,7 @@ impl GuardRequest {
             elapsed_ms: 0,
             is_comparing: self.watch.or(self.rollout).is_some(),
             traffic: None,
+            measures: Vec::new(),
             undo_reason: None,
             state: GuardState::Pending,
             reason: reason.to_owned(),

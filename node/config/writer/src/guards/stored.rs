@@ -3,7 +3,7 @@
 //! uses the revision as its key.
 
 use serde::{Deserialize, Serialize};
-use troop_api_types::guards::{GuardState, GuardTraffic, Rollout};
+use troop_api_types::guards::{GuardMeasure, GuardState, GuardTraffic, Rollout};
 use troop_stdx::clock::now_ms;
 use troop_store::{
     EventBody, Guard, Key, Op, ReadView, Revision, Row, ViewError, key::ROLLOUT_TABLE, scan_all,
@@ -25,7 +25,7 @@ const ROWS_PER_READ: usize = 256;
 const EVENTS_PER_READ: usize = 16;
 
 /// The persistent state of a guarded change. It is stored as JSON, so fields may be added but not renamed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GuardRow {
     pub(super) version: u8,
     pub id: Uuid,
@@ -40,6 +40,8 @@ pub struct GuardRow {
     pub elapsed_ms: u64,
     pub is_comparing: bool,
     pub traffic: Option<GuardTraffic>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub measures: Vec<GuardMeasure>,
     /// The reason for an undo that has been decided but must wait until the guard of a later change has ended.
     pub undo_reason: Option<String>,
     pub state: GuardState,
@@ -95,7 +97,7 @@ pub struct RolloutRow {
     pub stage_ends_ms: Option<u64>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct StoredGuard {
     /// The revision of the guarded change, which also identifies the guard.
     pub revision: Revision,

@@ -298,6 +298,7 @@ fn document(api: &ApiContext, guard: StoredGuard) -> GuardedChange {
             .map(|elapsed| seconds(total_ms.saturating_sub(elapsed.as_millis() as u64))),
         is_comparing: row.is_comparing,
         traffic: row.traffic,
+        measures: row.measures,
         ended_revision: (state != GuardState::Pending).then_some(ended),
         rollout,
     }

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use troop_api_types::guards::{GuardList, GuardState, GuardedChange, Rollout};
+use troop_api_types::guards::{GuardList, GuardMeasure, GuardState, GuardedChange, Rollout};
 
 use super::wait::is_temporary;
 use crate::args::{GuardArgs, GuardCommand, Output, Target};
@@ -49,7 +49,7 @@ pub(super) fn run(
                 (guard.state != GuardState::Pending && !guard.is_comparing) || is_undecided(guard)
             };
             let document = follow(&one.target, one.revision, is_over, errors)?;
-            return conclude(&one.target, &document, &document, output);
+            return conclude(&one.target, &document, &document, output, errors);
         }
         GuardCommand::Show(one) => (one, None),
         GuardCommand::Confirm(one) => (one, Some("confirm")),
@@ -60,7 +60,11 @@ pub(super) fn run(
         Some(action) => target.post(&format!("{path}/{action}"), &json!({}))?,
         None => target.get(&path)?,
     };
-    target.print(&document, |guard| format!("{}\n", sentence(guard)), output)
+    let text = |guard: &GuardedChange| {
+        let table = action.map_or_else(|| measures(guard), |_| String::new());
+        format!("{}\n{table}", sentence(guard))
+    };
+    target.print(&document, text, output)
 }
 
 /// Returns the query string for `--guard`, `--rollout` and `--confirm-within`, which is empty if none of them is set.
@@ -132,7 +136,7 @@ pub(super) fn finish(
         errors,
     )?;
     report["guard"] = guard.clone();
-    conclude(target, &guard, &report, output)
+    conclude(target, &guard, &report, output, errors)
 }
 
 /// Polls the state of a guarded change until `is_over` returns true, and returns that state.
@@ -236,8 +240,13 @@ fn conclude(
     guard: &Value,
     report: &Value,
     output: &mut dyn Write,
+    errors: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let guard: GuardedChange = target.parse(guard)?;
+    if target.output == Output::Text {
+        // The table goes with the progress, so that scripts still find only the sentence on stdout.
+        write!(errors, "{}", measures(&guard))?;
+    }
     let message = sentence(&guard);
     let code = match guard.state {
         GuardState::Pending if is_undecided(&guard) => exit::INCONCLUSIVE,
@@ -315,6 +324,25 @@ pub(super) fn sentence(guard: &GuardedChange) -> String {
         GuardState::UndoFailed => {
             format!("revision {revision} cannot be undone and is still in effect: {reason}")
         }
+    }
+}
+
+/// Renders the table of the measures that were compared, or nothing if there are none.
+fn measures(guard: &GuardedChange) -> String {
+    const MEASURE_COLUMNS: [Column; 4] = [
+        ("REQUESTS THAT", "measure"),
+        ("WITHOUT", "without"),
+        ("WITH THE CHANGE", "with"),
+        ("RESULT", "result"),
+    ];
+    let row = |cells: [String; 4]| {
+        let members = MEASURE_COLUMNS.map(|(_, member)| member);
+        Value::from_iter(members.into_iter().zip(cells))
+    };
+    let rows = Vec::from_iter(guard.measures.iter().map(GuardMeasure::cells).map(row));
+    match rows.is_empty() {
+        true => String::new(),
+        false => render(&MEASURE_COLUMNS, &rows),
     }
 }
 
