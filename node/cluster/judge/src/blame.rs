@@ -1,12 +1,15 @@
-//! Decides whether a configuration change can cause a given kind of failure, and how directly. The match is exhaustive,
-//! so a new failure cause does not compile until it is classified here.
+//! Decides how directly a change explains that a measure has become worse. Blame only lets a roll-out abort sooner, or a guard
+//! undo its change. A measure that nothing explains is compared like any other, and makes a roll-out ask.
 
 use self::Blame::*;
 use crate::{
-    counts::Failure,
+    measure::{Kind, Measure},
     risk::{Risk, Risk::*, Risks},
 };
-use troop_api_types::signals::{LATE_MS, Signal, Signal::*};
+use troop_api_types::{
+    signals::{LATE_MS, Signal, Signal::*},
+    traffic::ErrorSource,
+};
 use troop_reason::Reason;
 use troop_traffic::{Cause, Cause::*};
 
@@ -14,7 +17,7 @@ use troop_traffic::{Cause, Cause::*};
 /// apart from a hang.
 pub(crate) const HANG_MS: u32 = 8_000;
 
-/// How a change can have caused a failure, from the most direct way to the least direct one.
+/// How a change explains a failure, from the most direct way to the least direct one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Blame {
     /// A changed entity has failed. For example, a script threw an error, a new address is unreachable, or a shortened
@@ -24,88 +27,108 @@ pub(crate) enum Blame {
     Refusal,
     /// A changed backend has returned an error. This is weaker evidence, because most backends return some errors anyway.
     BackendError,
-    /// An unchanged backend or plugin has failed, possibly as a side effect of the change.
+    /// An unchanged backend or plugin has failed after the change had edited or rerouted what it gets.
     SideEffect,
-    /// An unchanged rule has refused or redirected the request, perhaps because of the change. That may be intended.
+    /// An unchanged rule has refused or redirected a request that the change had edited. That may be intended.
     SideRefusal,
+    /// Nothing that is known of the change explains the failure.
+    Unexplained,
 }
 
 impl Blame {
-    /// Classifies how a change with these `risks` could have caused `failure`. Returns `None` if the change cannot cause it.
-    pub fn of(failure: &Failure, risks: &Risks) -> Option<Blame> {
-        let when = |blame, wanted: &[Risk]| wanted.iter().any(|risk| risks.contains(risk)).then_some(blame);
-        let of_plugin = |blame| {
-            risks
-                .iter()
-                .any(|risk| matches!(risk, Plugin(_)))
-                .then_some(blame)
-        };
-        let of_anything = (!risks.is_empty()).then_some(SideEffect);
-        let of_backend = when(BackendError, &[Backend, Load]).or(when(SideEffect, &[Request, Unknown]));
-        let of_connection = when(Fault, &[Backend]).or(when(SideEffect, &[Unknown, Load]));
-        let (of_time, of_timeout) = (of_backend.or(of_plugin(SideEffect)), when(Fault, &[Timeout]));
-        let of_other_rule = when(SideRefusal, &[Credentials, Rules, Request, Unknown]);
-        let (status, cause, plugin, reason) = match failure {
-            Failure::Error(status, cause, plugin, reason) => (*status, cause, plugin, reason),
-            Failure::Signal(signal) => {
-                return match signal {
-                    BusyWorker => of_plugin(Fault).or(when(Fault, &[Rules, Unknown])),
-                    CorsRefused => when(Refusal, &[Response, Request, Backend]),
-                    Signal::Redirect => when(SideEffect, &[Backend]).or(of_other_rule),
-                    Late(step) if LATE_MS[usize::from(*step)] >= HANG_MS => of_time,
-                    Late(1..) => of_time.and(Some(SideEffect)),
-                    // Nobody notices a response time below the third step, whatever it was before.
-                    Slow(3..) => of_time.and(Some(SideEffect)),
-                    IdleTunnel => of_timeout.or(of_backend.and(Some(SideEffect))),
-                    BrokenTunnel => of_backend,
-                    BrokenBody => of_timeout.or(of_backend).or(when(SideEffect, &[Response])),
-                    GrpcError | UpgradeRefused => of_backend,
-                    SessionRefused => of_plugin(Refusal),
-                    SessionFailed => of_timeout.or(of_connection),
-                    SessionUnanswered => when(BackendError, &[Timeout]).or(of_backend),
-                    HandshakeFailed(_) => when(BackendError, &[Certificates]).or(of_anything),
-                    _ => None,
-                };
+    pub fn of(measure: &Measure, risks: &Risks) -> Blame {
+        let explanations = match measure {
+            Measure::Error(status, cause, plugin, reason) => {
+                let has_failed = *status >= 500 || *reason == Some(Reason::Unavailable.as_str());
+                if plugin.clone().is_some_and(|name| risks.contains(&Plugin(name))) {
+                    return if has_failed || *cause == PluginFailed {
+                        Fault
+                    } else {
+                        Refusal
+                    };
+                }
+                of_error(*status, *cause, has_failed)
             }
+            Measure::Signal(signal) if !matches!(measure.kind(), Kind::Time | Kind::Content) => {
+                of_signal(*signal)
+            }
+            Measure::Signal(_) | Measure::LateError(_) => &[],
         };
-        let is_changed = plugin.clone().is_some_and(|name| risks.contains(&Plugin(name)));
-        let has_failed = status >= 500 || *reason == Some(Reason::Unavailable.as_str());
-        match cause {
-            PluginFailed if is_changed => Some(Fault),
-            PluginResponse if is_changed => Some(if has_failed { Fault } else { Refusal }),
-            PluginResponse if matches!(status, 401 | 403) => when(Refusal, &[Credentials]).or(of_other_rule),
-            PluginResponse if !has_failed => of_other_rule,
-            PluginResponse | PluginFailed => of_anything,
-            RouteShed => of_plugin(Fault),
-            UpstreamStatus if status < 500 => of_backend.and(Some(SideEffect)),
-            UpstreamStatus | ConnectionClosed | InvalidResponse | RetryBudget => of_backend,
-            ResponseTimeout => of_timeout.or(of_backend),
-            ConnectTimeout => of_timeout.or(of_connection),
-            // A change to the request can break the upstream TLS handshake, because the `Host` header determines the SNI.
-            TlsFailed => of_connection.or(when(SideEffect, &[Request])),
-            ConnectionRefused | Unreachable | NoAddress | NoTarget | NoClientCertificate => of_connection,
-            ServiceLimit => when(Refusal, &[Backend]).or(of_backend),
-            NoRoute | WrongProtocol | TooLarge | NoService | Preflight => when(Refusal, &[Rules]),
-            BadRequest | ClientTimeout => when(SideRefusal, &[Rules, Unknown]),
-            ClientClosed => of_time.and(Some(SideEffect)),
-            Overloaded | ConnectionsShort | MemoryShort | BodyLost | Other => of_anything,
-            // These are only causes of late errors, which are judged by their signals.
-            ClientGaveUp | ResponseBroken | BodyTimeout | GrpcStatus | IdleTimeout | Cut | Revoked
-            | SlowClient => None,
-            // A guarded change cannot block a caller, and redirects are counted as `Signal::Redirect` instead.
-            Blocked | Cause::Redirect => None,
-        }
+        let is_carried = |wanted: &Risk| match wanted {
+            Plugin(_) => risks.iter().any(|risk| matches!(risk, Plugin(_))),
+            _ => risks.contains(wanted),
+        };
+        let found = explanations
+            .iter()
+            .find(|(_, wanted)| wanted.iter().any(is_carried));
+        found.map_or(Unexplained, |(blame, _)| *blame)
     }
 
     pub fn is_indirect(self) -> bool {
-        matches!(self, SideEffect | SideRefusal)
+        matches!(self, SideEffect | SideRefusal | Unexplained)
     }
 
     /// Returns the indirect equivalent of this blame, which is used when only the statistical test may decide.
     pub fn indirect(self) -> Blame {
         match self {
-            Refusal | SideRefusal => SideRefusal,
-            Fault | BackendError | SideEffect => SideEffect,
+            Refusal => SideRefusal,
+            Fault | BackendError => SideEffect,
+            SideEffect | SideRefusal | Unexplained => self,
         }
+    }
+}
+
+/// Each blame with the risks that lead to it, the most direct one first.
+type Explanations = &'static [(Blame, &'static [Risk])];
+
+/// In [`Explanations`], a plugin without a name stands for a change of any plugin.
+const ANY_PLUGIN: &[Risk] = &[Plugin(String::new())];
+const ANY_CODE: &[Risk] = &[Plugin(String::new()), Unknown];
+const BY_BACKEND: (Blame, &[Risk]) = (BackendError, &[Backend, Load]);
+const BY_TIMEOUT: (Blame, &[Risk]) = (Fault, &[Timeout]);
+const BY_ADDRESS: (Blame, &[Risk]) = (Fault, &[Backend]);
+const BY_REQUEST: (Blame, &[Risk]) = (SideEffect, &[Backend, Load, Request, Unknown]);
+/// A client sends back what it got, such as a cookie or a link, so an edited response can make its next request fail.
+const BY_EDIT: (Blame, &[Risk]) = (SideRefusal, &[Credentials, Rules, Request, Response, Unknown]);
+const BY_CODE: (Blame, &[Risk]) = (SideEffect, ANY_CODE);
+
+fn of_error(status: u16, cause: Cause, has_failed: bool) -> Explanations {
+    match cause {
+        PluginResponse if matches!(status, 401 | 403) => &[(Refusal, &[Credentials]), BY_EDIT],
+        PluginResponse if !has_failed => &[BY_EDIT],
+        NoRoute | WrongProtocol | TooLarge | NoService | Preflight => &[(Refusal, &[Rules])],
+        BadRequest | ClientTimeout => &[(SideRefusal, &[Rules, Unknown])],
+        ServiceLimit => &[(Refusal, &[Backend]), BY_BACKEND, BY_REQUEST],
+        RouteShed => &[(Fault, ANY_PLUGIN)],
+        UpstreamStatus if status < 500 => &[BY_REQUEST, (SideEffect, &[Response])],
+        ResponseTimeout => &[BY_TIMEOUT, BY_BACKEND, BY_REQUEST],
+        ConnectTimeout => &[BY_TIMEOUT, BY_ADDRESS],
+        // The `Host` header of an edited request determines the server name of the handshake.
+        TlsFailed => &[BY_ADDRESS, BY_REQUEST],
+        ConnectionRefused | Unreachable | NoAddress | NoTarget | NoClientCertificate => {
+            &[BY_ADDRESS, (SideEffect, &[Load, Unknown])]
+        }
+        Blocked => &[],
+        _ if cause == RetryBudget || cause.source() == ErrorSource::Upstream => &[BY_BACKEND, BY_REQUEST],
+        _ => &[BY_REQUEST, BY_CODE],
+    }
+}
+
+fn of_signal(signal: Signal) -> Explanations {
+    match signal {
+        BusyWorker => &[(Fault, ANY_CODE), (Fault, &[Rules])],
+        CorsRefused => &[(Refusal, &[Response, Request, Backend])],
+        Signal::Redirect => &[(SideEffect, &[Backend]), BY_EDIT],
+        Late(step) if LATE_MS[usize::from(step)] >= HANG_MS => &[BY_BACKEND, BY_REQUEST, BY_CODE],
+        Late(_) => &[BY_REQUEST, BY_CODE],
+        IdleTunnel => &[BY_TIMEOUT, BY_REQUEST],
+        AttemptTimedOut => &[BY_TIMEOUT, BY_BACKEND],
+        BrokenBody => &[BY_TIMEOUT, BY_BACKEND, BY_REQUEST, (SideEffect, &[Response])],
+        BrokenTunnel | GrpcError | UpgradeRefused => &[BY_BACKEND, BY_REQUEST],
+        AttemptUnsent | SessionFailed => &[BY_TIMEOUT, BY_ADDRESS],
+        SessionRefused => &[(Refusal, ANY_PLUGIN)],
+        SessionUnanswered => &[(BackendError, &[Timeout]), BY_BACKEND, BY_REQUEST],
+        HandshakeFailed(_) => &[(BackendError, &[Certificates]), BY_CODE],
+        _ => &[],
     }
 }

@@ -159,6 +159,16 @@ impl Change {
         risks
     }
 
+    /// Returns whether the route depends on a changed entity.
+    pub(crate) fn affects(&self, route: Uuid) -> bool {
+        self.risks.contains_key(&route) || (!self.global_risks.is_empty() && self.may_name(route))
+    }
+
+    /// Returns whether the change edits anything that an existing request can depend on. A tag or a new consumer is no such thing.
+    pub fn affects_requests(&self) -> bool {
+        !self.risks.is_empty() || !self.all_risks.is_empty()
+    }
+
     pub(crate) fn may_name(&self, route: Uuid) -> bool {
         self.visible.as_ref().is_none_or(|routes| routes.contains(&route))
     }
@@ -198,12 +208,18 @@ impl Change {
 
     fn add(&mut self, registry: &Registry, (entity, id, versions): &ChangedRecord<'_>) {
         let (schema, risks) = (registry.entity(entity), &risks_of(registry, entity, versions));
-        let Some(record) = versions.iter().flatten().last().filter(|_| !risks.is_empty()) else {
-            return;
-        };
         let modelled = ENTITIES
             .into_iter()
             .find(|modelled_entity| modelled_entity == entity);
+        let Some(record) = versions.iter().flatten().last().filter(|_| !risks.is_empty()) else {
+            // An edit such as a longer timeout explains no failure, but its routes are compared like those of any other.
+            let is_edit = versions.iter().all(Option::is_some)
+                && schema.is_some_and(|schema| !changed_fields(schema, versions).is_empty());
+            if let Some(entity) = modelled.filter(|_| is_edit) {
+                self.add_risks((entity, *id), risks);
+            }
+            return;
+        };
         let mut scope = self.add_risks((modelled.unwrap_or_default(), *id), risks);
         // Use names only for entities in the routing model. The names of other entities, such as credentials, can be secrets.
         let record_name = modelled.and(record.get("name").or(record.get("target")));

@@ -1,10 +1,11 @@
-//! Pairs each failure rate that a traffic group shows with the change with a baseline, which is the rate expected
+//! Pairs the rate of each measure that a traffic group shows with the change with a baseline, which is the rate expected
 //! without the change.
 
 use crate::{
     blame::Blame,
-    counts::{Counts, Failure},
+    counts::Counts,
     groups::{Group, Subject},
+    measure::{Among, Kind, Measure, SLOW_STEP_MIN},
     statistics::Share,
 };
 use std::collections::BTreeSet;
@@ -18,80 +19,97 @@ const CONTROL_LEVEL: f64 = 2.0;
 /// allows for the incident reaching them at different times.
 const INCIDENT_FACTOR: f64 = 1.5;
 
-/// The number of doublings by which a response must be slower than those without the change.
-pub(crate) const SLOW_STEPS: u8 = 2;
+/// The times that are compared even if no response has taken that long, so that a result shows them.
+static ALWAYS_COMPARED: [Measure; 2] = [
+    Measure::Signal(Signal::Slow(SLOW_STEP_MIN)),
+    Measure::Signal(Signal::Long(SLOW_STEP_MIN)),
+];
 
-/// The rate of one kind of failure with the change and its baseline, for one traffic group or for several routes combined.
+/// The rate of one measure with the change and its baseline, for one traffic group or for several routes combined.
 #[derive(Clone)]
 pub(crate) struct Comparison<'g> {
-    /// The groups that have the failure.
+    /// The only group, or those of several routes that have the measure.
     pub groups: Vec<&'g Group>,
-    pub failure: &'g Failure,
+    pub measure: &'g Measure,
     pub blame: Blame,
     pub changed: Share,
     pub baseline: Share,
+    /// The number of errors that `changed` lacks, because their callers fail with and without the change.
+    pub left_out: f64,
 }
 
-/// Builds a comparison for each kind of failure that each group shows with the change. Failures that the change cannot
-/// have caused are skipped.
+impl<'g> Comparison<'g> {
+    pub fn only_group(&self) -> Option<&'g Group> {
+        match self.groups[..] {
+            [only] => Some(only),
+            _ => None,
+        }
+    }
+}
+
+/// Builds a comparison for each measure that a group shows with the change. The affected routes are also compared by the
+/// measures that only some of them show, or only without the change, because their sums need all of them.
 pub(crate) fn comparisons<'g>(counts: &Counts, groups: &'g [Group]) -> Vec<Comparison<'g>> {
-    let failures = groups
-        .iter()
-        .flat_map(|group| group.sides.changed.failures.keys());
+    let (routes, others): (Vec<_>, Vec<_>) = groups.iter().partition(|group| group.is_affected_route());
+    let sides = routes.iter().flat_map(|group| group.sides.all());
+    let measures = sides
+        .flat_map(|outcomes| outcomes.measures.keys())
+        .chain(&ALWAYS_COMPARED);
     let mut all = Vec::new();
-    for failure in BTreeSet::from_iter(failures) {
-        let of_groups = Vec::from_iter(groups.iter().filter_map(|group| compare(counts, group, failure)));
-        all.extend(of_all_routes(&of_groups));
-        all.extend(
-            of_groups
-                .into_iter()
-                .filter(|comparison| comparison.changed.failures > 0.0),
-        );
+    for measure in BTreeSet::from_iter(measures) {
+        let of_routes = Vec::from_iter(routes.iter().filter_map(|group| compare(counts, group, measure)));
+        all.extend(of_all_routes(&of_routes));
+        all.extend(of_routes);
+    }
+    for group in others {
+        let measures = group.sides.changed.measures.keys();
+        all.extend(measures.filter_map(|measure| compare(counts, group, measure)));
     }
     all
 }
 
-fn compare<'g>(counts: &Counts, group: &'g Group, failure: &'g Failure) -> Option<Comparison<'g>> {
-    let blame = match (group.subject, Blame::of(failure, &group.risks)?) {
+fn compare<'g>(counts: &Counts, group: &'g Group, measure: &'g Measure) -> Option<Comparison<'g>> {
+    let row = measure.row();
+    let blame = match (group.subject, Blame::of(measure, &group.risks)) {
         (Subject::Target(_), _) if !counts.has_causes() => return None,
-        // A new route may simply do more work than the other routes of its service.
-        (Subject::NewRoute(_), _) if failure.is_slowness() => return None,
-        (Subject::MovedRequests, _) if !failure.has_cause(Cause::NoRoute) => Blame::SideRefusal,
+        // A new route may simply do other work than the other routes of its service. What it takes from them is compared
+        // as moved requests.
+        (Subject::NewRoute(_), _) if matches!(row.kind, Kind::Time | Kind::Content) => return None,
+        (Subject::MovedRequests, _) if row.kind != Kind::Failure => Blame::Unexplained,
+        (Subject::MovedRequests, _) if !measure.has_cause(Cause::NoRoute) => Blame::SideRefusal,
         (_, blame) if !counts.has_causes() => blame.indirect(),
         (_, blame) => blame,
     };
     let [changed, past, latest, _] = group.sides.all();
     let was_broken = past.successes + latest.successes == 0 && past.requests(|status| status >= 500) > 0;
     let is_repair = was_broken && changed.successes > 0;
-    let (changed, baseline) = (changed.share(failure), baseline(counts, group, failure));
+    let changed = changed.share(measure, row.among);
     (changed.trials > 0.0 && !is_repair).then(|| Comparison {
         groups: vec![group],
-        failure,
+        measure,
         blame,
         changed,
-        baseline,
+        baseline: match measure.shorter() {
+            Some(shorter) => highest_control_rate(group, shorter, row.among),
+            None => control_rate(counts, group, measure),
+        },
+        left_out: 0.0,
     })
 }
 
-/// Computes the baseline rate of `failure` from the control samples, which are pooled unless they differ significantly.
+/// Returns the baseline of a time. It is the highest control rate, because the rate of long polls depends on when they started.
+fn highest_control_rate(group: &Group, signal: Signal, among: Among) -> Share {
+    let [_, past, latest, node_baseline] = group.sides.all().map(|side| side.share_of_signal(signal, among));
+    past.plus(latest)
+        .with_value(past.value().max(latest.value()).max(node_baseline.value()))
+}
+
+/// Computes the baseline rate of `measure` from the control samples, which are pooled unless they differ significantly.
 /// `latest` differs if an incident has begun or ended. `node_baseline` differs if the nodes in the stage have different
 /// clients from the other nodes.
-fn baseline(counts: &Counts, group: &Group, failure: &Failure) -> Share {
-    // Times are compared with a lower threshold, so that only a clear slowdown counts: one step for open requests, and a
-    // quarter of the time for responses.
-    let shorter = match failure {
-        Failure::Signal(Signal::Late(step)) => Some(Signal::Late(step.saturating_sub(1))),
-        Failure::Signal(Signal::Slow(step)) => Some(Signal::Slow(step.saturating_sub(SLOW_STEPS))),
-        _ => None,
-    };
-    if let Some(shorter) = shorter.map(Failure::Signal) {
-        // Use the highest control rate, because the rate of long polls depends on when they started.
-        let [_, past, latest, node_baseline] = group.sides.all().map(|control| control.share(&shorter));
-        return past
-            .plus(latest)
-            .with_value(past.value().max(latest.value()).max(node_baseline.value()));
-    }
-    let [_, past, latest, node_baseline] = group.sides.all().map(|control| control.share(failure));
+pub(crate) fn control_rate(counts: &Counts, group: &Group, measure: &Measure) -> Share {
+    let among = measure.row().among;
+    let [_, past, latest, node_baseline] = group.sides.all().map(|control| control.share(measure, among));
     let has_trend = latest.difference(past) > CONTROL_LEVEL;
     let rise = (latest.value() - past.value()).max(0.0) * INCIDENT_FACTOR * f64::from(has_trend);
     let control = Some(node_baseline).filter(|control| control.difference(past) > CONTROL_LEVEL);
@@ -104,13 +122,13 @@ fn baseline(counts: &Counts, group: &Group, failure: &Failure) -> Share {
     }
 }
 
-/// Combines the per-route comparisons of one failure, because harm spread over many low-traffic routes shows only in
+/// Combines the per-route comparisons of one measure, because harm spread over many low-traffic routes shows only in
 /// their sum. Each baseline is weighted by the route's requests with the change. Otherwise the sum would rise whenever
 /// an error-prone route got more traffic.
-fn of_all_routes<'g>(of_groups: &[Comparison<'g>]) -> Option<Comparison<'g>> {
-    let is_comparable =
-        |comparison: &&Comparison<'_>| comparison.groups[0].is_route() && comparison.baseline.trials > 0.0;
-    let routes = of_groups.iter().filter(is_comparable);
+fn of_all_routes<'g>(of_routes: &[Comparison<'g>]) -> Option<Comparison<'g>> {
+    let routes = of_routes
+        .iter()
+        .filter(|comparison| comparison.baseline.trials > 0.0);
     let mut sum = routes
         .clone()
         .find(|comparison| comparison.changed.failures > 0.0)?

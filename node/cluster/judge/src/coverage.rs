@@ -4,8 +4,9 @@
 use crate::{
     callers::successes,
     change::{Change, ChangedEntity, Ids, Scope},
-    counts::{Counts, Failure, Outcomes, PAST_S, Report, Sides},
+    counts::{Counts, PAST_S, Report, Sides},
     groups::{Group, Routes, Subject},
+    outcomes::Outcomes,
     risk::{Delay, Risk},
 };
 use troop_api_types::{
@@ -55,7 +56,13 @@ impl Coverage {
     pub fn of(change: &Change, counts: &Counts, groups: &[Group], routes: &Routes) -> Coverage {
         let (mut coverage, mut pace) = (Coverage::default(), 0.0);
         let has_certificates = change.all_risks.contains(&Risk::Certificates);
-        for Group { subject, sides, .. } in groups {
+        for Group {
+            subject,
+            sides,
+            risks,
+            ..
+        } in groups
+        {
             let name = match subject {
                 Subject::Route(id) if change.models[1].route(*id).is_some() => Some(change.route_name(*id)),
                 Subject::ServerName if has_certificates => Some("a server name".to_owned()),
@@ -64,6 +71,7 @@ impl Coverage {
             };
             coverage.successes += sides.changed.successes;
             if name.is_some()
+                && !risks.is_empty()
                 && sides.past.successes >= ROUTE_SAMPLE.0
                 && sides.changed.successes < ROUTE_SAMPLE.1
             {
@@ -171,11 +179,11 @@ fn delay(counts: &Counts, delay: Delay, sides: &Sides<Outcomes>) -> Option<(u64,
         Delay::Timeout(ms) => {
             let step = LATE_MS.iter().rposition(|late_ms| u64::from(*late_ms) <= ms)?;
             // Any WebSocket or TCP session may be silent for that long.
-            let signs = [Signal::Late(step as u8), Signal::Upgraded, Signal::Session].map(Failure::Signal);
+            let signs = [Signal::Late(step as u8), Signal::Upgraded, Signal::Session];
             let is_reached = sides
                 .all()
                 .iter()
-                .any(|outcomes| signs.iter().any(|sign| outcomes.get(sign) > 0));
+                .any(|outcomes| signs.iter().any(|sign| outcomes.signals.get(*sign) > 0));
             is_reached.then(|| (ms.div_ceil(1_000), format!("the timeout of {ms} ms")))
         }
         // The new limit may take effect in the middle of a window, so it can take two windows until a full window has

@@ -1,12 +1,14 @@
-//! Turns one comparison of failure rates into a verdict on a change. The more directly the change can cause the
-//! failure, the less evidence is needed.
+//! Turns one comparison of rates into a verdict on a change. The more directly the change explains a rise, the less evidence
+//! is needed. A clear rise that it does not explain is never ignored, but only makes a roll-out ask.
 
 use crate::{
     blame::{Blame, HANG_MS},
     callers::Callers,
     comparison::Comparison,
-    counts::{Counts, Failure, Phase},
+    counts::{Counts, Phase},
     groups::{Group, Subject, usual_count},
+    lost_successes::accounts_for,
+    measure::{Kind, Measure},
     statistics::Share,
 };
 use troop_api_types::signals::{LATE_MS, Signal};
@@ -14,7 +16,7 @@ use troop_traffic::Cause;
 
 /// The minimum number of new failures of a changed entity that counts as proof of harm. With fewer failures, the stage continues.
 pub(crate) const FAILURES_MIN: f64 = 3.0;
-/// This many new failures of a changed entity count as proof of harm, even if there were hardly any requests before the change.
+/// This many failures of a new kind always count, however rare they are. If a changed entity has failed, they are proof of harm.
 const FAULTS_MAX: f64 = 10.0;
 /// The thresholds of the test statistic for suspected harm and for proven harm, when a changed entity itself fails. The test is
 /// repeated every second, so the proof threshold is set so that chance reaches it in fewer than one of 1,000 rollouts.
@@ -29,8 +31,9 @@ const INDIRECT_FLOOR: f64 = 0.005;
 /// The minimum fraction of requests for short delays and client disconnects. It is higher than for other side effects,
 /// because these are common on a busy machine.
 const STALL_FLOOR: f64 = 0.05;
-/// Short delays and slow responses prove harm only if their rate exceeds the baseline by at least this fraction of all requests.
-const SLOW_SHARE: f64 = 0.25;
+/// A time or a property of the content varies with the load and the mix of requests. A rise of its rate by this fraction of all
+/// requests is more than such variation.
+const FREQUENT_SHARE: f64 = 0.25;
 /// The number of successes counts as normal if it is at least this fraction of the usual number.
 const USUAL_MIN: f64 = 0.85;
 /// The assumed number of 5xx responses per 100 requests for a changed backend that has no baseline traffic.
@@ -46,23 +49,27 @@ pub enum Verdict {
     Untested,
     /// Failures may have risen, and more requests are needed to be sure.
     Suspicious,
-    /// Failures have risen, but an incident or a scanner would look the same.
+    /// A measure is clearly worse, but the change may not be the cause.
     Unexplained,
-    /// The change rejects requests that were served before it, or slows them down. Either may be intended.
+    /// The change rejects requests that were served before it, slows them down or alters their responses. That may be intended.
     Refusing,
     Harmful,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Evidence {
     Nothing,
     Suspicion,
+    /// Failures of a new kind have occurred that are too rare for a proof, and too many to be ignored.
+    NewFailures,
     Proof,
 }
 
 /// A reason other than the change for which a failure may have become more frequent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Explanation {
+    /// Nothing that is known of the change explains the rise.
+    Unknown,
     /// A scanner adds failing requests, whereas a change turns successes into failures.
     Scanner,
     /// The delays are too rare, or have begun too recently, to tell them from a busy machine.
@@ -73,30 +80,42 @@ enum Explanation {
     NewRoute,
 }
 
-impl Comparison<'_> {
-    /// Returns whether this failure is a 4xx error, for which per-caller counts can give more information.
-    pub fn is_about_callers(&self) -> bool {
-        (400..499).contains(&self.failure.status())
-    }
+/// What the verdict on one comparison needs to know of the others.
+#[derive(Clone, Copy)]
+pub(crate) struct Context<'c> {
+    pub counts: &'c Counts,
+    /// The number of affected groups, and the number of remote ones. The thresholds grow with its logarithm, so that a change
+    /// among many routes is not blamed by chance more often than a change of the only route.
+    pub tests: [usize; 2],
+    /// See [`crate::lost_successes::missing_successes`].
+    pub missing_successes: f64,
+}
 
+impl Comparison<'_> {
     /// Returns this comparison without the callers that fail regardless of the change. A scanner then raises no
-    /// suspicion, and a client with an expired key cannot hide that a changed rule rejects other clients. `tests` is
-    /// the number of groups being compared.
-    pub fn without_failing_callers(self, counts: &Counts, tests: usize) -> Self {
-        let Some([clients, consumers]) = counts.callers.as_ref().filter(|_| self.is_about_callers()) else {
+    /// suspicion, and a client with an expired key cannot hide that a changed rule rejects other clients.
+    pub fn without_failing_callers(self, context: Context<'_>) -> Self {
+        let has_errors = self.measure.is_client_error() && self.changed.failures > 0.0;
+        let Some([clients, consumers]) = context.counts.callers.as_ref().filter(|_| has_errors) else {
             return self;
         };
-        let is_refusal = !self.failure.has_cause(Cause::UpstreamStatus);
+        if self.groups[0].is_remote() && self.verdict(context).is_none() {
+            return self;
+        }
+        let is_refusal = !self.measure.has_cause(Cause::UpstreamStatus);
         let of_served = |reports| {
-            let ([baseline, served], mut comparison) =
-                (Callers::of(reports)?.shares_of_served(is_refusal)?, self.clone());
-            let excused = (comparison.changed.failures - served.failures).max(0.0);
-            comparison.changed.failures -= excused;
-            (comparison.changed.trials, comparison.baseline) =
-                (comparison.changed.trials - excused, baseline);
+            let [baseline, served] = Callers::of(reports)?.shares_of_served(is_refusal)?;
+            let mut comparison = self.clone();
+            comparison.left_out = (comparison.changed.failures - served.failures).max(0.0);
+            comparison.changed.failures -= comparison.left_out;
+            comparison.changed.trials -= comparison.left_out;
+            // The callers' counts without the change include the present, which a remote group leaves out.
+            if !self.groups[0].is_remote() || baseline.value() < self.baseline.value() {
+                comparison.baseline = baseline;
+            }
             Some(comparison)
         };
-        let verdict = |comparison: &Self| comparison.verdict(counts, tests);
+        let verdict = |comparison: &Self| comparison.verdict(context);
         let is_by_rule = self.blame == Blame::Refusal;
         let by_client =
             of_served(clients).filter(|comparison| is_by_rule || verdict(comparison) <= verdict(&self));
@@ -107,107 +126,155 @@ impl Comparison<'_> {
         by_consumer.unwrap_or(best)
     }
 
-    /// Returns the verdict for this comparison, or `None` if it shows no sign of harm. `tests` is the number of groups
-    /// being compared. The thresholds grow with its logarithm, so that a change to many routes is not blamed by chance
-    /// more often than a change to one route.
-    pub fn verdict(&self, counts: &Counts, tests: usize) -> Option<Verdict> {
-        if self.is_exempt(counts.phase) {
+    /// Returns the verdict for this comparison, or `None` if it shows no sign of harm.
+    pub fn verdict(&self, context: Context<'_>) -> Option<Verdict> {
+        let (counts, is_remote) = (context.counts, self.groups[0].is_remote());
+        if self.changed.failures == 0.0 || self.is_tolerated(counts.phase) || self.is_variation(context) {
             return None;
         }
-        match (self.evidence(tests), self.other_explanation(counts)) {
+        match (
+            self.evidence(context.tests[usize::from(is_remote)]),
+            self.other_explanation(context),
+        ) {
             (Evidence::Nothing, _) => None,
+            // Some measure of some route always looks suspicious, and waiting for each would make every roll-out long.
+            (Evidence::Suspicion | Evidence::NewFailures, _) if is_remote => None,
+            (Evidence::Suspicion, _) if self.measure.kind() == Kind::Time && !self.is_frequent() => None,
             (Evidence::Suspicion, _) => Some(Verdict::Suspicious),
-            (Evidence::Proof, Some(_)) => Some(Verdict::Unexplained),
+            (Evidence::NewFailures, _) | (Evidence::Proof, Some(_)) => Some(Verdict::Unexplained),
             (Evidence::Proof, None) if self.may_be_intended() => Some(Verdict::Refusing),
             (Evidence::Proof, None) => Some(Verdict::Harmful),
         }
     }
 
-    fn may_be_intended(&self) -> bool {
-        matches!(self.blame, Blame::Refusal | Blame::SideRefusal) || self.failure.is_slowness()
+    /// Returns whether the measure is worse, and an operator has confirmed that.
+    pub fn is_accepted(&self, phase: Phase) -> bool {
+        self.is_tolerated(phase) && self.evidence(1) > Evidence::Suspicion
     }
 
-    /// Returns whether the failure is not held against the change at all.
-    fn is_exempt(&self, phase: Phase) -> bool {
+    fn may_be_intended(&self) -> bool {
+        matches!(
+            self.blame,
+            Blame::Refusal | Blame::SideRefusal | Blame::Unexplained
+        )
+    }
+
+    /// Returns whether a confirmation of the change covers this measure.
+    fn is_tolerated(&self, phase: Phase) -> bool {
         let is_predictable =
-            self.failure.has_cause(Cause::NoTarget) || self.failure.has_cause(Cause::PluginResponse);
+            self.measure.has_cause(Cause::NoTarget) || self.measure.has_cause(Cause::PluginResponse);
         match phase {
-            Phase::Stage(_) => {
-                self.failure.is_slowness() && (self.baseline.trials == 0.0 || !self.is_frequent())
-            }
-            // Response times follow the load, so they are only compared with those of the same moment.
-            Phase::Guard | Phase::Committed => self.failure.is_slowness(),
+            Phase::Stage(_) | Phase::Guard | Phase::Committed => false,
             Phase::Confirmed => self.may_be_intended(),
             Phase::Accepted => self.may_be_intended() || is_predictable,
         }
     }
 
-    /// Returns the thresholds of the test statistic, and the fraction of requests that the failure must affect.
+    /// Returns whether traffic varies this much by itself, however significant the difference is.
+    fn is_variation(&self, context: Context<'_>) -> bool {
+        match (self.measure.kind(), self.groups[0].subject) {
+            (_, Subject::ClientErrors(_)) => !self.replaces_successes(context),
+            // Response times follow the load, so a rare slowdown counts only beside traffic of the same moment.
+            (Kind::Time, _) => !self.is_frequent() && !context.counts.is_stage(),
+            (Kind::Content, _) => {
+                let is_new_or_universal = self.baseline.failures == 0.0 || self.changed.value() == 1.0;
+                !self.is_frequent() && !is_new_or_universal
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns the thresholds of the test statistic, and the fraction of requests that the measure must affect.
     fn thresholds(&self) -> ([f64; 2], f64) {
         match self.blame {
-            _ if self.failure.is_slowness() => (INDIRECT_LEVELS, SLOW_SHARE),
             _ if self.may_be_stall() => (INDIRECT_LEVELS, STALL_FLOOR),
-            Blame::SideEffect | Blame::SideRefusal => (INDIRECT_LEVELS, INDIRECT_FLOOR),
-            Blame::Fault | Blame::Refusal | Blame::BackendError => (DIRECT_LEVELS, 0.0),
+            blame if blame.is_indirect() => (INDIRECT_LEVELS, INDIRECT_FLOOR),
+            _ => (DIRECT_LEVELS, 0.0),
         }
     }
 
     fn evidence(&self, tests: usize) -> Evidence {
         let ((levels, floor), has_baseline) = (self.thresholds(), self.baseline.trials > 0.0);
-        let baseline = match self.failure.status() {
+        let baseline = match self.measure.status() {
             500.. if !has_baseline && self.blame == Blame::BackendError => Share::of(UNKNOWN_BASELINE, 100),
             _ => self.baseline,
         };
         let rises = GROWTHS.map(|growth| self.changed.rise_over(baseline, growth, floor));
         let exceeds = |step: usize| rises[step] > levels[step] + (tests as f64).ln();
-        // A changed entity fails in a way in which nothing failed before.
+        // The traffic fails in a way in which it did not fail without the change.
         let is_new = self.baseline.failures == 0.0 && self.changed.failures > 0.0;
+        let are_many_new = is_new && self.changed.failures >= FAULTS_MAX;
         let evidence = match self.blame {
             _ if exceeds(1) => Evidence::Proof,
-            Blame::Fault if is_new && (!has_baseline || self.changed.failures >= FAULTS_MAX) => {
-                Evidence::Proof
-            }
+            Blame::Fault if are_many_new || (is_new && !has_baseline) => Evidence::Proof,
             // A short baseline may lack a failure by chance, so a new failure is proof only if it is beyond that chance.
             Blame::Fault | Blame::Refusal if is_new && has_baseline => match rises[0] > levels[0] {
                 true => Evidence::Proof,
                 false => Evidence::Suspicion,
             },
+            _ if are_many_new
+                && self.is_harm_in_itself()
+                && self.changed.difference(baseline) > levels[0] =>
+            {
+                Evidence::NewFailures
+            }
             _ if exceeds(0) => Evidence::Suspicion,
             _ => Evidence::Nothing,
         };
         let is_rare =
-            self.changed.failures < FAILURES_MIN && *self.failure != Failure::Signal(Signal::BusyWorker);
+            self.changed.failures < FAILURES_MIN && *self.measure != Measure::Signal(Signal::BusyWorker);
         match evidence {
             Evidence::Proof if is_rare => Evidence::Suspicion,
             evidence => evidence,
         }
     }
 
+    fn is_harm_in_itself(&self) -> bool {
+        matches!(self.measure.kind(), Kind::Failure | Kind::Symptom) && !self.may_be_stall()
+    }
+
     fn is_frequent(&self) -> bool {
-        self.changed.value() >= self.baseline.value() + SLOW_SHARE
+        self.changed.value() >= self.baseline.value() + FREQUENT_SHARE
     }
 
     fn may_be_stall(&self) -> bool {
-        match self.failure {
-            Failure::Signal(Signal::Late(step)) => LATE_MS[usize::from(*step)] < HANG_MS,
-            failure => failure.has_cause(Cause::ClientClosed) || failure.is_slowness(),
+        match self.measure {
+            Measure::Signal(Signal::Late(step)) => LATE_MS[usize::from(*step)] < HANG_MS,
+            Measure::LateError(_) => true,
+            measure => measure.has_cause(Cause::ClientClosed) || measure.kind() == Kind::Time,
         }
     }
 
-    fn other_explanation(&self, counts: &Counts) -> Option<Explanation> {
+    /// Returns whether successes are missing that can have become the additional errors of this comparison.
+    fn replaces_successes(&self, context: Context<'_>) -> bool {
+        let errors = self.changed.failures - self.baseline.value() * self.changed.trials;
+        accounts_for(context.missing_successes, errors)
+    }
+
+    fn other_explanation(&self, context: Context<'_>) -> Option<Explanation> {
+        let counts = context.counts;
         let has_usual_successes = |group: &&Group| {
             let successes = group.sides.map(|outcomes| outcomes.successes);
             successes.changed > 0 && successes.changed as f64 >= USUAL_MIN * usual_count(counts, &successes)
         };
         let adds_requests = self.groups.iter().all(has_usual_successes);
         let is_lasting = self.is_frequent() && counts.age_s * 1_000 >= u64::from(HANG_MS);
-        match (self.groups[0].subject, self.blame, self.failure.status()) {
+        // Beside traffic of the same moment, other times or contents on an affected route are the change's own doing.
+        let is_own_doing = counts.is_stage()
+            && !self.groups[0].is_remote()
+            && matches!(self.measure.kind(), Kind::Time | Kind::Content);
+        match (self.groups[0].subject, self.blame, self.measure.status()) {
             (Subject::ServerName, ..) if adds_requests => Some(Explanation::Scanner),
-            (_, Blame::SideEffect | Blame::SideRefusal, 401 | 403 | 404) if adds_requests => {
+            (_, Blame::SideEffect | Blame::SideRefusal, 401 | 403 | 404)
+                if adds_requests && !self.replaces_successes(context) =>
+            {
                 Some(Explanation::Scanner)
             }
             _ if self.may_be_stall() && !is_lasting => Some(Explanation::BusyMachine),
-            (_, Blame::SideEffect, _) if counts.phase == Phase::Committed && !self.is_about_callers() => {
+            (_, Blame::Unexplained, _) if !is_own_doing => Some(Explanation::Unknown),
+            (_, Blame::SideEffect, _)
+                if counts.phase == Phase::Committed && !self.measure.is_client_error() =>
+            {
                 Some(Explanation::Outage)
             }
             (Subject::NewRoute(_), blame, ..500) if blame != Blame::Fault => Some(Explanation::NewRoute),

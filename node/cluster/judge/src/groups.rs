@@ -3,7 +3,9 @@
 
 use crate::{
     change::{Change, Ids},
-    counts::{Counts, Failure, LATEST_S, Outcomes, Phase, Report, Sides},
+    counts::{Counts, LATEST_S, Phase, Report, Sides},
+    measure::{Kind, Measure},
+    outcomes::Outcomes,
     risk::{Risk, Risks},
 };
 use std::{collections::BTreeMap, net::SocketAddr};
@@ -16,7 +18,7 @@ use uuid::Uuid;
 
 /// A route counts as having lost or gained traffic if its request count differs from the usual count by more than this
 /// many standard deviations.
-const SHIFT_MIN: f64 = 3.0;
+pub(crate) const SHIFT_MIN: f64 = 3.0;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Subject {
@@ -28,6 +30,10 @@ pub(crate) enum Subject {
     BeforeRouting,
     ServerName,
     Target(SocketAddr),
+    /// A route that depends on no changed entity. It can still suffer, for example from a plugin that keeps the node busy.
+    OtherRoute(Uuid),
+    /// The client errors of any route, compared only with the past. The nil id stands for requests that matched no route.
+    ClientErrors(Uuid),
 }
 
 pub(crate) struct Group {
@@ -50,16 +56,21 @@ impl Group {
         }
     }
 
-    pub fn is_route(&self) -> bool {
+    pub fn is_affected_route(&self) -> bool {
         matches!(self.subject, Subject::Route(_) | Subject::NewRoute(_))
+    }
+
+    /// Returns whether the group is compared although nothing points to it, so that only clear evidence counts.
+    pub fn is_remote(&self) -> bool {
+        matches!(self.subject, Subject::OtherRoute(_) | Subject::ClientErrors(_))
     }
 }
 
-/// Returns the groups that the change puts at risk, and the outcomes of all counted routes.
+/// Returns the groups that are compared, and the outcomes of the routes in [`Counts::routes`].
 pub(crate) fn groups(change: &Change, counts: &Counts) -> (Vec<Group>, Routes) {
-    let routes = rows_by(&counts.routes, |row| Some(row.route.as_ref()?.id));
+    let routes = routes_of(&counts.routes);
     let mut groups = Vec::new();
-    for (&id, sides) in &routes {
+    for (&id, sides) in routes.iter().filter(|(id, _)| change.affects(**id)) {
         let (mut subject, mut ids, mut sides) = (Subject::Route(id), Ids::from([id]), sides.clone());
         if change.is_new(id) {
             (subject, ids) = (Subject::NewRoute(id), change.with_siblings(&ids));
@@ -70,13 +81,64 @@ pub(crate) fn groups(change: &Change, counts: &Counts) -> (Vec<Group>, Routes) {
         }
         groups.push(Group::new(subject, ids, change.risks_of(id), sides));
     }
-    groups.extend([
+    let others = [
         moved_requests(change, counts, &routes),
         before_routing(change, counts),
-    ]);
-    groups.extend(handshakes(change, counts).chain(new_targets(counts)));
-    groups.retain(|group| !group.risks.is_empty());
+    ];
+    let others = others
+        .into_iter()
+        .chain(handshakes(change, counts))
+        .chain(new_targets(counts));
+    groups.extend(others.filter(|group| !group.risks.is_empty()));
+    if change.affects_requests() {
+        groups.extend(remote_groups(change, counts));
+    }
     (groups, routes)
+}
+
+pub(crate) fn routes_of(reports: &Sides<Report>) -> Routes {
+    rows_by(reports, |row| Some(row.route.as_ref()?.id))
+}
+
+/// Builds the groups in which harm shows that the change does somewhere else, or to a client's later requests.
+fn remote_groups(change: &Change, counts: &Counts) -> Vec<Group> {
+    let mut groups = Vec::new();
+    let mut add = |subject: Subject, id: Uuid, mut sides: Sides<Outcomes>| {
+        let is_of_clients = matches!(subject, Subject::ClientErrors(_));
+        // A block is no part of any change, and is the known cause of its refusals.
+        let is_wanted = |measure: &Measure| {
+            measure.is_client_error() == is_of_clients && !measure.has_cause(Cause::Blocked)
+        };
+        sides.changed.measures.retain(|measure, _| is_wanted(measure));
+        if is_of_clients && counts.is_stage() {
+            sides.latest = Outcomes::default();
+        }
+        if !sides.changed.measures.is_empty() {
+            groups.push(Group::new(subject, Ids::from([id]), Risks::new(), sides));
+        }
+    };
+    for (id, sides) in routes_of(&counts.all_routes) {
+        if !change.may_name(id) || change.is_new(id) {
+            continue;
+        }
+        // Some route of a large cluster always has an incident, which only traffic of the same moment can tell from harm.
+        if counts.is_stage() && !change.affects(id) {
+            add(Subject::OtherRoute(id), id, sides.clone());
+        }
+        if counts.is_stage() || !change.affects(id) {
+            add(Subject::ClientErrors(id), id, sides);
+        }
+    }
+    let routed = counts
+        .all_routes
+        .map(|report| Outcomes::with(report.total.requests));
+    let unrouted = unrouted(counts, Measure::is_client_error);
+    add(
+        Subject::ClientErrors(Uuid::nil()),
+        Uuid::nil(),
+        Sides::sum([&routed, &unrouted]),
+    );
+    groups
 }
 
 fn rows_by<K: Ord>(
@@ -122,17 +184,16 @@ fn moved_requests(change: &Change, counts: &Counts, routes: &Routes) -> Group {
         (&mut unrouted.changed, sessions.changed),
         (&mut unrouted.past, sessions.past),
     ] {
-        outcomes.count(Failure::Signal(Signal::SessionFailed), count);
+        outcomes.count(Measure::Signal(Signal::SessionFailed), count);
     }
     let unrouted = Some(&unrouted).filter(|_| !change.narrowed.is_empty());
     let mut sides = Sides::sum(members.iter().map(|id| &routes[id]).chain(unrouted));
     // A request that has moved can fail only on a route that gained requests, or by matching no route.
     let at_gaining_routes = Sides::sum(gaining_routes.iter().map(|id| &routes[id]).chain(unrouted)).changed;
-    let is_wanted = |failure: &Failure| {
-        failure.has_cause(Cause::NoRoute)
-            || (has_moved && failure.is_loss() && at_gaining_routes.get(failure) > 0)
+    let is_wanted = |measure: &Measure| {
+        measure.has_cause(Cause::NoRoute) || (has_moved && at_gaining_routes.get(measure) > 0)
     };
-    sides.changed.failures.retain(|failure, _| is_wanted(failure));
+    sides.changed.measures.retain(|measure, _| is_wanted(measure));
     members.insert(Uuid::nil());
     Group::new(
         Subject::MovedRequests,
@@ -147,9 +208,9 @@ fn moved_requests(change: &Change, counts: &Counts, routes: &Routes) -> Group {
 fn before_routing(change: &Change, counts: &Counts) -> Group {
     let mut risks = change.global_risks.clone();
     risks.extend((!change.widened.is_empty()).then_some(Risk::Rules));
-    let busy = Failure::Signal(Signal::BusyWorker);
+    let busy = Measure::Signal(Signal::BusyWorker);
     let early = unrouted(counts, |failure| {
-        *failure == busy || matches!(failure, Failure::Error(_, _, Some(_), _))
+        *failure == busy || matches!(failure, Measure::Error(_, _, Some(_), _))
     });
     let routed = counts.routes.map(|report| Outcomes::with(report.total.requests));
     let rows = counts
@@ -167,12 +228,14 @@ fn before_routing(change: &Change, counts: &Counts) -> Group {
     )
 }
 
-fn unrouted(counts: &Counts, is_wanted: impl Fn(&Failure) -> bool) -> Sides<Outcomes> {
+fn unrouted(counts: &Counts, is_wanted: impl Fn(&Measure) -> bool) -> Sides<Outcomes> {
     counts.routes.map(|report| {
         let mut outcomes = Outcomes::of(&report.unrouted);
-        outcomes.successes = 0;
-        outcomes.failures.retain(|failure, _| is_wanted(failure));
-        outcomes
+        outcomes.measures.retain(|measure, _| is_wanted(measure));
+        Outcomes {
+            measures: outcomes.measures,
+            ..Outcomes::default()
+        }
     })
 }
 
@@ -199,7 +262,7 @@ fn handshakes(change: &Change, counts: &Counts) -> impl Iterator<Item = Group> {
             let signals = &report.unrouted.signals;
             let failed = signals.get(Signal::HandshakeFailed(name));
             let mut outcomes = Outcomes::with(signals.get(Signal::Handshake(name)).saturating_sub(failed));
-            outcomes.count(Failure::Signal(Signal::HandshakeFailed(0)), failed);
+            outcomes.count(Measure::Signal(Signal::HandshakeFailed(0)), failed);
             outcomes
         });
         Group::new(Subject::ServerName, Ids::new(), risks.clone(), sides)
@@ -237,10 +300,11 @@ fn new_targets(counts: &Counts) -> impl Iterator<Item = Group> {
             open,
             ..target.changed
         };
-        sides.changed.failures.retain(|failure, _| match failure {
-            Failure::Error(status, ..) => *status >= 500,
-            Failure::Signal(Signal::Slow(_)) => has_peers,
-            Failure::Signal(signal) => matches!(signal, Signal::BrokenBody | Signal::BrokenTunnel),
+        // The route's own group has the other measures. A target may get other callers than its peers, and so other 4xx.
+        sides.changed.measures.retain(|measure, _| match measure {
+            Measure::Error(status, ..) => *status >= 500,
+            Measure::Signal(Signal::BrokenBody | Signal::BrokenTunnel) => true,
+            _ => measure.kind() == Kind::Time && has_peers,
         });
         Group::new(
             Subject::Target(address),

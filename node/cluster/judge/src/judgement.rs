@@ -5,18 +5,23 @@
 use crate::{
     blame::Blame,
     change::{Change, Ids, Scope},
-    comparison::{Comparison, comparisons},
+    comparison::comparisons,
     counts::{Counts, Report},
     coverage::{Coverage, EXTENSION_MAX_S, SAMPLE_EXTENSION_S},
-    finding::Verdict::{self, *},
+    finding::{
+        Context,
+        Verdict::{self, *},
+    },
     groups::{Group, Subject, groups},
+    lost_successes::missing_successes,
     probes::failing_probes,
     risk::Risk,
-    statistics::{Share, rise_max},
-    wording::{culprit, describe, percent},
+    table::{Sum, failures, table},
+    wording::{culprit, describe},
 };
+use std::cmp::Reverse;
 use troop_api_types::{
-    guards::{Advice, GuardTraffic, Responses},
+    guards::{Advice, GuardMeasure, GuardTraffic, MeasureResult, Responses, percent},
     signals::Signal,
     traffic::TrafficRow,
 };
@@ -40,15 +45,22 @@ pub struct Judgement {
     pub advice: Advice,
     /// The response counts of the routes that the change puts at risk, including errors of any cause.
     pub traffic: GuardTraffic,
+    /// The table of the measures that were compared. The figures in `text` come from it.
+    pub measures: Vec<GuardMeasure>,
 }
 
 /// Returns the routes for which [`judge`] needs per-caller counts. An empty set means none, and `None` means all
 /// routes. Counting per caller is expensive, so it is done only if consumers change or 4xx errors need to be explained.
 pub fn routes_needing_callers(change: &Change, counts: &Counts) -> Option<Ids> {
     let ((groups, _), mut routes) = (groups(change, counts), Ids::new());
+    let context = context(counts, &groups);
     for comparison in comparisons(counts, &groups) {
-        let has_risen = comparison.changed.value() > comparison.baseline.value();
-        if comparison.is_about_callers() && (has_risen || comparison.blame == Blame::Refusal) {
+        let is_notable = match comparison.groups[0].is_remote() {
+            true => comparison.verdict(context).is_some(),
+            false if comparison.blame == Blame::Refusal => comparison.changed.failures > 0.0,
+            false => comparison.changed.value() > comparison.baseline.value(),
+        };
+        if comparison.measure.is_client_error() && is_notable {
             routes.extend(comparison.groups.iter().flat_map(|group| &group.routes));
         }
     }
@@ -61,25 +73,31 @@ pub fn routes_needing_callers(change: &Change, counts: &Counts) -> Option<Ids> {
 
 pub fn judge(change: &Change, counts: &Counts) -> Judgement {
     let (groups, routes) = groups(change, counts);
-    let is_used =
-        |group: &&Group| group.sides.changed.successes > 0 && group.subject != Subject::BeforeRouting;
-    let tests = groups.iter().filter(is_used).count().max(1);
+    let context = context(counts, &groups);
     let all = comparisons(counts, &groups).into_iter();
-    let all = Vec::from_iter(all.map(|comparison| comparison.without_failing_callers(counts, tests)));
+    let all = Vec::from_iter(all.map(|comparison| comparison.without_failing_callers(context)));
     let findings = all
         .iter()
-        .filter_map(|comparison| Some((comparison.verdict(counts, tests)?, comparison)));
-    // Among findings with the same verdict, prefer an error response over a signal, and a single route over any other group.
-    let worst = findings.max_by_key(|(verdict, comparison)| {
-        let is_route = comparison.groups.len() == 1 && comparison.groups[0].is_route();
-        (
+        .filter_map(|comparison| Some((comparison.verdict(context)?, comparison)));
+    let mut findings = Vec::from_iter(findings);
+    // Among findings with the same verdict, prefer an error response over another failure and that over any other measure, and
+    // a single affected route over any other group.
+    findings.sort_by_cached_key(|(verdict, comparison)| {
+        let is_route = comparison.only_group().is_some_and(Group::is_affected_route);
+        let measure = comparison.measure;
+        let count = comparison.changed.failures as u64;
+        Reverse((
             *verdict,
-            comparison.failure.status() > 0,
+            measure.status() > 0,
+            Reverse(measure.kind()),
             is_route,
-            comparison.changed.failures as u64,
-        )
+            count,
+            measure.clone(),
+        ))
     });
-    let worst = worst.map(|(verdict, comparison)| {
+    let coverage = Coverage::of(change, counts, &groups, &routes);
+    let (failed, rise) = failures(counts, &groups, &all, coverage.successes);
+    let worst = findings.first().map(|&(verdict, comparison)| {
         let mut text = describe(change, counts, comparison);
         text.extend(culprit(change, comparison).filter(|_| verdict >= Refusing));
         (verdict, text, comparison.blame.is_indirect())
@@ -95,10 +113,10 @@ pub fn judge(change: &Change, counts: &Counts) -> Judgement {
         extension_s: 0,
         advice: Advice::Undo,
         traffic: traffic(change, counts),
+        measures: table((change, counts), &findings, &all, &failed),
     };
     let Some((verdict, text, is_side_effect)) = worst.max_by_key(|finding| finding.0) else {
-        let coverage = Coverage::of(change, counts, &groups, &routes);
-        judgement.by_coverage(change, counts, &coverage, &all);
+        judgement.by_coverage(change, counts, &coverage, (&failed, rise));
         judgement.text += &gaps(counts, &coverage, judgement.verdict);
         return judgement;
     };
@@ -113,26 +131,52 @@ pub fn judge(change: &Change, counts: &Counts) -> Judgement {
     judgement
 }
 
+fn context<'c>(counts: &'c Counts, groups: &[Group]) -> Context<'c> {
+    let is_used =
+        |group: &&Group| group.sides.changed.successes > 0 && group.subject != Subject::BeforeRouting;
+    let affected = groups
+        .iter()
+        .filter(is_used)
+        .filter(|group| !group.is_remote())
+        .count();
+    let remote = groups.iter().filter(|group| group.is_remote()).count();
+    Context {
+        counts,
+        tests: [affected.max(1), remote.max(1)],
+        missing_successes: missing_successes(counts),
+    }
+}
+
 impl Judgement {
-    /// Sets the verdict for a change that shows no sign of harm, based on whether it has served enough requests.
-    fn by_coverage(&mut self, change: &Change, counts: &Counts, coverage: &Coverage, all: &[Comparison<'_>]) {
-        // Count only routes and TLS handshakes, because the other groups contain the same requests as the routes.
-        let is_counted = |group: &Group| group.is_route() || group.subject == Subject::ServerName;
-        let is_loss = |comparison: &&Comparison<'_>| {
-            comparison.failure.is_loss() && matches!(comparison.groups[..], [only] if is_counted(only))
-        };
-        let losses = Vec::from_iter(
-            all.iter()
-                .filter(is_loss)
-                .map(|comparison| (comparison.changed, comparison.baseline)),
+    /// Sets the verdict for a change that shows no sign of harm, based on whether it has served enough requests. `rise` is the
+    /// highest rise of the rate of failures that is not ruled out.
+    fn by_coverage(
+        &mut self,
+        change: &Change,
+        counts: &Counts,
+        coverage: &Coverage,
+        (failed, rise): (&Sum, f64),
+    ) {
+        let (new, has_failures) = (failed.changed, failed.changed.failures > 0.0);
+        let mut seen = format!(
+            "{} of {} requests failed with the change",
+            percent(new.value()),
+            new.trials
         );
-        let has_failures = losses.iter().any(|(changed, _)| changed.failures > 0.0);
-        let rise = rise_max(losses.into_iter(), coverage.successes);
-        let [old, new] = [self.traffic.before, self.traffic.after]
-            .map(|traffic| Share::of(traffic.status_4xx + traffic.status_5xx, traffic.requests));
-        let [before, after] =
-            [old, new].map(|share| format!("{} of {} requests", percent(share.value()), share.trials));
-        let seen = format!("{before} had errors without the change, and {after} with it");
+        seen.extend(
+            failed
+                .share_without()
+                .map(|old| format!(", against {} without it", percent(old))),
+        );
+        let is_accepted = self
+            .measures
+            .iter()
+            .any(|row| row.result == MeasureResult::Accepted);
+        let none_worse = match (counts.has_causes(), is_accepted) {
+            (false, _) => "error statuses are not clearly worse",
+            (true, false) => "no measure is clearly worse",
+            (true, true) => "only what was confirmed is clearly worse",
+        };
         let points = (rise * 100.0).ceil().max(2.0);
         let is_ruled_out = rise
             <= if counts.has_causes() {
@@ -145,9 +189,15 @@ impl Judgement {
         let is_complete = counts.routes.changed.missing.is_empty();
         let (verdict, text) = match &coverage.lack {
             Some(lack) => (Untested, lack.as_str()),
-            None if change.all_risks.is_empty() => {
-                (Passed, "no traffic was affected: it cannot make a request fail")
-            }
+            None if !change.affects_requests() => (
+                Passed,
+                "no traffic was affected: it edits nothing that a request depends on",
+            ),
+            // An edit that only loosens something, such as a longer timeout, is not held up for a sample.
+            None if change.all_risks.is_empty() && !is_ruled_out => (
+                Passed,
+                &*format!("{none_worse}: {seen}; the content of responses was not compared"),
+            ),
             None if is_blind => (
                 Untested,
                 "older nodes cannot see whether health checks or CORS fail",
@@ -155,8 +205,7 @@ impl Judgement {
             None if is_ruled_out => (
                 Passed,
                 &*format!(
-                    "a rise above {points} points is ruled out for {}, but the content of responses was not compared: {seen}",
-                    compared(counts)
+                    "{none_worse}, and a rise above {points} points is ruled out for failures: {seen}; the content of responses was not compared"
                 ),
             ),
             None if is_idle && !is_complete => (Untested, "the nodes that respond have no traffic for it"),
@@ -172,24 +221,18 @@ impl Judgement {
         };
         (self.verdict, self.text) = (verdict, text.to_owned());
         self.extension_s = match verdict {
-            Passed if rise > RISES_MAX[0] && has_failures => coverage.extension_s.max(SAMPLE_EXTENSION_S),
+            Passed if rise > RISES_MAX[0] && has_failures && !change.all_risks.is_empty() => {
+                coverage.extension_s.max(SAMPLE_EXTENSION_S)
+            }
             Untested if coverage.is_untestable || is_blind || is_idle => 0,
             Untested => EXTENSION_MAX_S,
             _ => coverage.extension_s,
         };
-        let is_alarming = coverage.foresees_harm || new.value() >= (old.value() + RISES_MAX[1]).min(1.0);
+        let old = failed.share_without().unwrap_or(0.0);
+        let is_alarming = coverage.foresees_harm || new.value() >= (old + RISES_MAX[1]).min(1.0);
         if verdict != Untested || !is_alarming {
             self.advice = Advice::Confirm;
         }
-    }
-}
-
-/// Names what has been compared between the two sides.
-fn compared(counts: &Counts) -> &'static str {
-    match (counts.has_causes(), counts.is_stage()) {
-        (false, _) => "error statuses",
-        (true, false) => "errors, broken streams and hung requests",
-        (true, true) => "errors and broken streams, and response times are not clearly longer",
     }
 }
 
@@ -209,12 +252,17 @@ fn gaps(counts: &Counts, coverage: &Coverage, verdict: Verdict) -> String {
         .iter()
         .any(|error| error.cause == "overloaded");
     let is_trimmed = counts.routes.all().iter().any(|report| report.is_trimmed);
+    let lacks_contents = counts.has_causes() && report.nodes.iter().any(|node| node.lacks_contents);
     let others = [
         (
             missing > 0,
             &*format!("{missing} of {nodes} nodes (their counts are missing)"),
         ),
         (!counts.has_causes(), "causes (some nodes run an earlier release)"),
+        (
+            lacks_contents,
+            "attempts and media types (some nodes run an earlier release)",
+        ),
         (is_overloaded, "requests that overloaded nodes refused"),
         (is_trimmed, "rare routes whose counts nodes have dropped"),
     ];

@@ -1,8 +1,7 @@
 //! Decides from traffic counts whether a guarded change or a rollout harms clients. It does no I/O and reads no clock.
 //!
-//! Each failure is first classified by its cause. A new failure of a changed entity is evidence by itself. Other
-//! failures that the change may have caused go through a statistical test, and failures that it cannot have caused are
-//! ignored.
+//! The traffic with the change and the traffic without it are compared by every measure that the counts have. Whatever is
+//! clearly worse is held against the change. If the change explains it, less evidence is needed, and the change is aborted.
 
 mod blame;
 mod callers;
@@ -13,9 +12,13 @@ mod coverage;
 mod finding;
 mod groups;
 mod judgement;
+mod lost_successes;
+mod measure;
+mod outcomes;
 mod probes;
 mod risk;
 mod statistics;
+mod table;
 mod wording;
 
 pub use change::{Change, ChangedRecord};

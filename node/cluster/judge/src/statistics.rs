@@ -79,15 +79,20 @@ impl Share {
 /// Returns an upper bound, with 95 % confidence, on how much the change has raised the failure rate. Each pair holds the rate of
 /// one kind of failure with the change, and its baseline. `successes` is the number of successful requests with the change.
 pub(crate) fn rise_max(pairs: impl Iterator<Item = (Share, Share)>, successes: u64) -> f64 {
-    let (mut seen, mut expected, mut variance) = (0.0, 0.0, 0.0);
+    let (mut all, mut seen, mut expected, mut variance) = (0.0, 0.0, 0.0, 0.0);
     for (changed, baseline) in pairs {
         let usual = baseline.value() * changed.trials;
-        seen += changed.failures;
-        expected += usual;
-        variance += changed.failures + usual * usual / baseline.failures.max(1.0);
+        let own_variance = changed.failures + usual * usual / baseline.failures.max(1.0);
+        all += changed.failures;
+        // A kind of failure that is clearly rarer with the change has not risen, and must not hide the rise of another kind.
+        if changed.failures + Z_95 * own_variance.sqrt() > usual {
+            seen += changed.failures;
+            expected += usual;
+            variance += own_variance;
+        }
     }
     let excess = f64::max(seen - expected, 0.0) + Z_95 * variance.sqrt() + UNSEEN_MAX;
-    f64::min(excess / (seen + successes as f64), 1.0)
+    f64::min(excess / (all + successes as f64), 1.0)
 }
 
 #[cfg(test)]

@@ -1,16 +1,18 @@
-//! Describes a comparison of failure rates for the user. The text names only entities that the change's author is allowed to see.
+//! Describes a comparison of rates for the user. The text names only entities that the change's author is allowed to see.
 
 use crate::{
     blame::Blame,
     callers::Callers,
     change::{Change, Scope, Suspect},
-    comparison::{Comparison, SLOW_STEPS},
-    counts::{Counts, Failure},
+    comparison::Comparison,
+    counts::Counts,
     groups::Subject,
+    measure::Measure,
 };
 use troop_api_types::{
-    signals::{LATE_MS, SLOW_MS, Signal::*},
-    traffic::{TrafficRow, message_without_details},
+    guards::percent,
+    signals::{CorsFault, LATE_MS, SLOW_MS, Signal, Signal::*},
+    traffic::{TrafficRow, TrafficStats, message_without_details},
 };
 use troop_reason::Reason;
 use troop_traffic::Cause;
@@ -18,59 +20,93 @@ use troop_traffic::Cause;
 /// Describes a comparison in one sentence, for example "8 of 100 requests of route orders got 504, against 0 % without
 /// the change (…)".
 pub(crate) fn describe(change: &Change, counts: &Counts, comparison: &Comparison<'_>) -> String {
-    let (group, changed, baseline) = (comparison.groups[0], comparison.changed, comparison.baseline);
+    let (changed, baseline) = (comparison.changed, comparison.baseline);
+    let (subject, outcome) = (subject(change, comparison), outcome(change, counts, comparison));
+    if *comparison.measure == Measure::Signal(BusyWorker) {
+        return format!("the {subject} keep workers busy");
+    }
+    let mut text = format!("{} of {} {subject} {outcome}", changed.failures, changed.trials);
+    let usual = percent(baseline.value());
+    match shorter_ms(comparison.measure) {
+        _ if baseline.trials == 0.0 => {}
+        Some(ms) => text += &format!(", against {usual} over {ms} ms without the change"),
+        None => text += &format!(", against {usual} without the change"),
+    }
+    text.extend(message(change, counts, comparison).map(|message| format!(" ({message})")));
+    let mut routes = comparison.groups.iter().flat_map(|group| &group.routes);
+    if comparison.measure.is_client_error() && routes.all(|id| change.may_name(*id)) {
+        text.extend(refused_callers(counts, comparison.measure));
+    }
+    text
+}
+
+/// Names the measure of a comparison in a row of a table. `is_tested` says that the row has the baseline of the statistical
+/// test, which for a time is that of a shorter time.
+pub(crate) fn label(
+    change: &Change,
+    counts: &Counts,
+    comparison: &Comparison<'_>,
+    is_tested: bool,
+) -> String {
+    let shorter = shorter_ms(comparison.measure).filter(|_| is_tested);
+    let detail = shorter.map(|ms| format!("over {ms} ms without the change"));
+    let outcome = outcome(change, counts, comparison);
+    match detail.or_else(|| message(change, counts, comparison)) {
+        Some(detail) => format!("{outcome} ({detail})"),
+        None => outcome,
+    }
+}
+
+/// Names the traffic of a comparison, as in "requests of route orders".
+pub(crate) fn subject(change: &Change, comparison: &Comparison<'_>) -> String {
     let others = if comparison.groups.len() > 1 {
         " and others"
     } else {
         ""
     };
-    let subject = match group.subject {
-        Subject::Route(id) | Subject::NewRoute(id) => {
+    match comparison.groups[0].subject {
+        Subject::ClientErrors(id) if id.is_nil() => "requests".to_owned(),
+        Subject::Route(id) | Subject::NewRoute(id) | Subject::OtherRoute(id) | Subject::ClientErrors(id) => {
             format!("requests of {}{others}", change.route_name(id))
         }
         Subject::MovedRequests => "requests of the routes whose traffic has moved".to_owned(),
         Subject::BeforeRouting => "requests that had no route yet".to_owned(),
         Subject::ServerName => "TLS handshakes for a server name".to_owned(),
         Subject::Target(address) => format!("attempts at the new target {address}"),
-    };
-    let outcome = match comparison.failure {
+    }
+}
+
+fn outcome(change: &Change, counts: &Counts, comparison: &Comparison<'_>) -> String {
+    match (comparison.measure, comparison.groups[0].subject) {
         // A session's failure is counted under a status that its client never sees.
-        Failure::Error(..)
-            if matches!(group.subject, Subject::Target(_)) && has_only_sessions(change, counts) =>
-        {
-            "were TCP sessions that failed"
+        (Measure::Error(..), Subject::Target(_)) if has_only_sessions(change, counts) => {
+            "were TCP sessions that failed".to_owned()
         }
-        Failure::Error(status, ..) => &format!("got {status}"),
-        Failure::Signal(BusyWorker) => return format!("the {subject} keep workers busy"),
-        Failure::Signal(Late(step)) => &format!("waited over {} ms", LATE_MS[usize::from(*step)]),
-        Failure::Signal(Slow(step)) => {
-            let [slow_ms, usual_ms] =
-                [*step, step.saturating_sub(SLOW_STEPS)].map(|step| SLOW_MS[usize::from(step)]);
-            let (slow, all, usual) = (changed.failures, changed.trials, percent(baseline.value()));
-            return format!(
-                "{slow} of {all} {subject} took over {slow_ms} ms, and without the change {usual} took over {usual_ms} ms"
-            );
-        }
-        Failure::Signal(BrokenTunnel) => "were WebSockets or TCP sessions that the service broke off",
-        Failure::Signal(IdleTunnel) => "were WebSockets or TCP sessions that read_timeout cut",
-        Failure::Signal(BrokenBody) => "got a broken body",
-        Failure::Signal(GrpcError) => "got a gRPC error",
-        Failure::Signal(Redirect) => "were redirected",
-        Failure::Signal(UpgradeRefused) => "were refused a WebSocket",
-        Failure::Signal(CorsRefused) => "lacked the CORS headers that their browsers need",
-        Failure::Signal(HandshakeFailed(_)) => "failed",
-        Failure::Signal(_) => "were TCP sessions that failed",
+        (measure, _) => measure.row().text.into_owned(),
+    }
+}
+
+fn shorter_ms(measure: &Measure) -> Option<u32> {
+    match measure.shorter()? {
+        Late(step) => Some(LATE_MS[usize::from(step)]),
+        Slow(step) | Long(step) | Paused(step) => Some(SLOW_MS[usize::from(step)]),
+        _ => None,
+    }
+}
+
+/// Returns the reason for which browsers refuse responses that has grown the most with the change.
+fn cors_fault(comparison: &Comparison<'_>) -> Option<CorsFault> {
+    let growth = |fault: &CorsFault| {
+        let of_groups = comparison.groups.iter().map(|group| {
+            let [changed, past, ..] = group.sides.all().map(|side| {
+                side.signals.get(Signal::CorsFault(*fault as u8)) as f64 / side.successes.max(1) as f64
+            });
+            changed - past
+        });
+        of_groups.sum::<f64>()
     };
-    let mut text = format!("{} of {} {subject} {outcome}", changed.failures, changed.trials);
-    if baseline.trials > 0.0 {
-        text += &format!(", against {} without the change", percent(baseline.value()));
-    }
-    text.extend(message(change, counts, comparison).map(|message| format!(" ({message})")));
-    let mut routes = comparison.groups.iter().flat_map(|group| &group.routes);
-    if comparison.is_about_callers() && routes.all(|id| change.may_name(*id)) {
-        text.extend(refused_callers(counts, comparison.failure));
-    }
-    text
+    let grown = CorsFault::ALL.into_iter().filter(|fault| growth(fault) > 0.0);
+    grown.max_by(|one, other| growth(one).total_cmp(&growth(other)))
 }
 
 /// Whether the routes that the change affects have had TCP sessions, and no HTTP requests.
@@ -97,13 +133,12 @@ fn has_only_sessions(change: &Change, counts: &Counts) -> bool {
 /// Returns a text suffix that names the changed record which explains the failure most directly.
 pub(crate) fn culprit(change: &Change, comparison: &Comparison<'_>) -> Option<String> {
     let reaches = |suspect: &&Suspect| match (&suspect.scope, comparison.groups[0]) {
-        (Scope::Routes(routes), group) if group.is_route() => !routes.is_disjoint(&group.routes),
+        (Scope::Routes(routes), group) if group.is_affected_route() => !routes.is_disjoint(&group.routes),
         _ => true,
     };
     let suspects = change.suspects.iter().filter(reaches);
-    let suspects = Vec::from_iter(
-        suspects.filter_map(|suspect| Some((Blame::of(comparison.failure, &suspect.risks)?, suspect))),
-    );
+    let suspects =
+        Vec::from_iter(suspects.map(|suspect| (Blame::of(comparison.measure, &suspect.risks), suspect)));
     let (most_direct, first) = suspects.iter().min_by_key(|(blame, _)| *blame)?;
     Some(
         match suspects.iter().filter(|(blame, _)| blame == most_direct).count() - 1 {
@@ -114,15 +149,35 @@ pub(crate) fn culprit(change: &Change, comparison: &Comparison<'_>) -> Option<St
 }
 
 fn message(change: &Change, counts: &Counts, comparison: &Comparison<'_>) -> Option<String> {
-    let (group, routes) = (comparison.groups[0], &counts.routes.changed);
+    if *comparison.measure == Measure::Signal(CorsRefused) {
+        return cors_fault(comparison).map(|fault| fault.text().to_owned());
+    }
+    let group = comparison.groups[0];
+    let routes = &if group.is_remote() {
+        &counts.all_routes
+    } else {
+        &counts.routes
+    }
+    .changed;
     let belongs_to_group = |row: &&TrafficRow| match &row.route {
         Some(route) => group.routes.contains(&route.id) && change.may_name(route.id),
         None => row.address.map(Subject::Target) == Some(group.subject),
     };
     let rows = routes.rows.iter().chain(&counts.targets.changed.rows);
-    let errors = rows.filter(belongs_to_group).flat_map(|row| &row.stats.errors);
-    let mut errors = errors.chain(&routes.unrouted.errors);
-    let error = errors.find(|error| Failure::of(error) == *comparison.failure)?;
+    let stats = rows
+        .filter(belongs_to_group)
+        .map(|row| &row.stats)
+        .chain([&routes.unrouted]);
+    let (error, _) = stats
+        .flat_map(TrafficStats::all_errors)
+        .find(|(error, is_late)| {
+            let measure = if *is_late {
+                Measure::of_late_error(error)
+            } else {
+                Measure::of_error(error)
+            };
+            measure == *comparison.measure
+        })?;
     // The details of an error can quote a global plugin, which a limited role may not read.
     let scope = error
         .entity
@@ -136,11 +191,11 @@ fn message(change: &Change, counts: &Counts, comparison: &Comparison<'_>) -> Opt
 
 /// Returns a text suffix that names a caller who was served before the change and is rejected with it. A consumer is preferred,
 /// unless the rejection is based on the client address or no consumer is affected. In those cases a client address is named.
-fn refused_callers(counts: &Counts, failure: &Failure) -> Option<String> {
+fn refused_callers(counts: &Counts, measure: &Measure) -> Option<String> {
     let [clients, consumers] = counts.callers.as_ref()?;
-    let both = match failure {
-        Failure::Error(_, Cause::UpstreamStatus, ..) => return None,
-        Failure::Error(.., reason) if *reason == Some(Reason::AddressDenied.as_str()) => [clients, consumers],
+    let both = match measure {
+        Measure::Error(_, Cause::UpstreamStatus, ..) => return None,
+        Measure::Error(.., reason) if *reason == Some(Reason::AddressDenied.as_str()) => [clients, consumers],
         _ => [consumers, clients],
     };
     let both = both.into_iter().filter_map(Callers::of);
@@ -156,9 +211,4 @@ fn refused_callers(counts: &Counts, failure: &Failure) -> Option<String> {
         0 => format!("; {first} was served before, and is now refused"),
         more => format!("; {first} and {more} more were served before, and are now refused"),
     })
-}
-
-pub(crate) fn percent(share: f64) -> String {
-    let decimals = usize::from(share > 0.0 && share < 0.1);
-    format!("{:.decimals$} %", share * 100.0)
 }

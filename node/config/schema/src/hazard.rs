@@ -1,5 +1,5 @@
-//! Declares how a change of a field or an entity can make requests fail. Guards and roll-outs read these declarations to
-//! decide which failures a change can have caused.
+//! Declares how a change of a field or an entity can make requests fail. A roll-out aborts sooner if these declarations
+//! explain a failure. It never ignores a failure that they do not explain.
 
 /// A way in which a change can make requests fail.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

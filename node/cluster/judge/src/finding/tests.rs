@@ -2,8 +2,9 @@
 
 use super::{Verdict::*, *};
 use crate::{
-    blame::Blame::*,
-    counts::{Outcomes, Phase::*, Sides},
+    blame::Blame::{BackendError, Fault, Refusal, SideEffect},
+    counts::{Phase::*, Sides},
+    outcomes::Outcomes,
 };
 use uuid::Uuid;
 
@@ -16,26 +17,26 @@ struct Case {
     subject: Subject,
     phase: Phase,
     age_s: u64,
-    failure: Failure,
+    measure: Measure,
     blame: Blame,
     with: (u64, u64),
     without: (u64, u64),
 }
 
-fn case(failure: Failure, blame: Blame, with: (u64, u64), without: (u64, u64)) -> Case {
+fn case(measure: Measure, blame: Blame, with: (u64, u64), without: (u64, u64)) -> Case {
     Case {
         subject: ROUTE,
         phase: STAGE,
         age_s: 10,
-        failure,
+        measure,
         blame,
         with,
         without,
     }
 }
 
-fn error(status: u16, cause: Cause) -> Failure {
-    Failure::Error(status, cause, None, None)
+fn error(status: u16, cause: Cause) -> Measure {
+    Measure::Error(status, cause, None, None)
 }
 
 impl Case {
@@ -59,18 +60,24 @@ impl Case {
             age_s: self.age_s,
             moved_requests: None,
             routes: Sides::default(),
+            all_routes: Sides::default(),
             targets: Sides::default(),
             callers: None,
         };
         let [changed, baseline] = [self.with, self.without].map(|(failures, all)| Share::of(failures, all));
         Comparison {
             groups: vec![&group],
-            failure: &self.failure,
+            measure: &self.measure,
+            left_out: 0.0,
             blame: self.blame,
             changed,
             baseline,
         }
-        .verdict(&counts, 1)
+        .verdict(Context {
+            counts: &counts,
+            tests: [1; 2],
+            missing_successes: 0.0,
+        })
     }
 }
 
@@ -123,7 +130,7 @@ fn a_rise_with_another_explanation_aborts_nothing() {
         (50, 100),
         (0, 1_000),
     );
-    let waiting = |with| case(Failure::Signal(Signal::Late(1)), SideEffect, with, (0, 1_000));
+    let waiting = |with| case(Measure::Signal(Signal::Late(1)), SideEffect, with, (0, 1_000));
     let subject = Subject::NewRoute(Uuid::nil());
     check([
         (missing((100, 200)), Some(Unexplained)),
@@ -156,13 +163,61 @@ fn a_rise_with_another_explanation_aborts_nothing() {
 }
 
 #[test]
-fn slow_responses_are_asked_about_if_they_are_frequent_in_a_stage() {
-    let slow = |with, without| case(Failure::Signal(Signal::Slow(4)), SideEffect, with, without);
+fn slow_responses_are_asked_about_and_a_guard_reports_them_if_they_are_frequent() {
+    let slow = |with, without| {
+        case(
+            Measure::Signal(Signal::Slow(4)),
+            Blame::Unexplained,
+            with,
+            without,
+        )
+    };
     check([
         (slow((40, 40), (0, 1_000)), Some(Refusing)),
-        (slow((20, 100), (0, 1_000)), None),
+        (slow((5, 100), (0, 1_000)), None),
+        (slow((200, 1_000), (0, 1_000)), Some(Unexplained)),
         (slow((40, 40), (950, 1_000)), None),
         (slow((40, 40), (0, 0)), None),
-        (slow((40, 40), (0, 1_000)).during(Committed), None),
+        (slow((40, 40), (0, 1_000)).during(Guard), Some(Unexplained)),
+        (slow((200, 1_000), (0, 1_000)).during(Guard), None),
+    ]);
+}
+
+#[test]
+fn a_failure_that_the_change_does_not_explain_is_asked_about_and_never_aborts() {
+    let failed = |with, without| {
+        case(
+            error(401, Cause::UpstreamStatus),
+            Blame::Unexplained,
+            with,
+            without,
+        )
+    };
+    check([
+        (failed((48, 132), (52, 1_002)), Some(Unexplained)),
+        (failed((100, 100), (0, 1_000)).during(Guard), Some(Unexplained)),
+        (failed((10, 10_000), (0, 90_000)), Some(Unexplained)),
+        (failed((9, 10_000), (0, 90_000)), None),
+        (failed((7, 132), (52, 1_002)), None),
+    ]);
+}
+
+#[test]
+fn content_counts_if_it_appears_becomes_universal_or_shifts_far() {
+    let empty = |with, without| {
+        case(
+            Measure::Signal(Signal::EmptyBody),
+            Blame::Unexplained,
+            with,
+            without,
+        )
+    };
+    check([
+        (empty((100, 1_000), (0, 10_000)), Some(Refusing)),
+        (empty((1_000, 1_000), (9_000, 10_000)), Some(Refusing)),
+        (empty((600, 1_000), (2_000, 10_000)), Some(Refusing)),
+        (empty((400, 1_000), (2_000, 10_000)), None),
+        (empty((100, 100), (0, 1_000)).during(Guard), Some(Unexplained)),
+        (empty((100, 100), (0, 1_000)).during(Confirmed), None),
     ]);
 }

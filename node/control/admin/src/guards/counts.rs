@@ -146,6 +146,10 @@ impl Counter<'_> {
             self.ask(TrafficGroup::Targets, Some(change.counted_backends()), sides),
         )
         .await;
+        let all_routes = match listed(change.counted_routes()) {
+            Some(_) if change.affects_requests() => self.ask(TrafficGroup::Routes, None, sides).await,
+            _ => routes.clone(),
+        };
         let progress = row.rollout.as_ref().map(|rollout| &rollout.progress);
         let progress = progress.or(row.committed.as_ref().map(|rollout| &rollout.progress));
         let mut counts = Counts {
@@ -154,6 +158,7 @@ impl Counter<'_> {
             age_s,
             moved_requests: progress.and_then(|rollout| rollout.moved_requests),
             routes: Sides::new(routes),
+            all_routes: Sides::new(all_routes),
             targets: Sides::new(targets),
             callers: None,
         };
@@ -177,7 +182,8 @@ impl Counter<'_> {
         queries: &[TrafficQuery],
     ) -> [Report; N] {
         let (own_revision, routes) = (self.guard.revision.get(), self.watched.change.routes());
-        let is_at_risk = |id: &Uuid| routes.as_ref().is_none_or(|routes| routes.contains(id));
+        let is_at_risk =
+            |id: &Uuid| ids.is_none() || routes.as_ref().is_none_or(|routes| routes.contains(id));
         let OtherChanges {
             mut rollouts,
             mut revisions,

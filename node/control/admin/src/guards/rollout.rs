@@ -237,6 +237,7 @@ impl RolloutWatch {
         .await;
         let mut judgement = judge(&self.watched.change, &counts);
         guard.row.traffic = Some(judgement.traffic);
+        guard.row.measures = std::mem::take(&mut judgement.measures);
         if judgement.verdict >= Verdict::Refusing && self.watched.revokes() {
             judgement.text += "; the credentials that it was to revoke are still valid";
         }

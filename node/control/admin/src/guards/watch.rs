@@ -57,7 +57,11 @@ pub(super) async fn observe(counter: Counter<'_>) -> Observation {
         let last_s = counts.period_s.max(counts.age_s / 3);
         let lately = judge(&watched.change, &counter.of_guard(Some(last_s)).await);
         if lately.verdict == Verdict::Passed {
-            judgement = lately;
+            let text = format!(
+                "in the last {last_s} s, {}; earlier, {}",
+                lately.text, judgement.text
+            );
+            judgement = Judgement { text, ..lately };
             judgement.extension_s = 0;
         }
     }
@@ -78,6 +82,7 @@ pub(super) fn conclude(
 ) -> Option<Decision> {
     let (verdict, advice, mut text) = (seen.judgement.verdict, seen.judgement.advice, seen.judgement.text);
     row.traffic = Some(seen.judgement.traffic);
+    row.measures = seen.judgement.measures;
     let confirmation = row.confirmation().map(str::to_owned);
     let may_ask = row.committed.is_some() && confirmation.is_none() && !seen.is_by_revocation;
     let mut state = match verdict {

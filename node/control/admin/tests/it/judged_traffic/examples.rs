@@ -268,7 +268,7 @@ async fn a_few_failures_of_a_changed_entity_abort_it() {
 async fn a_refusal_is_named_and_no_node_serves_it_while_the_rollout_asks() {
     for (kind, reason) in [
         ("denied client", "client 10.0.0.4 was served before"),
-        ("lost cors header", "lacked the CORS headers"),
+        ("lost cors header", "CORS headers that their browsers refuse"),
         ("stealing route", "would lose"),
     ] {
         let (mut run, guard) = roll_out_quietly(kind, false, ("pending", reason)).await;
