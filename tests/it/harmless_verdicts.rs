@@ -1,9 +1,9 @@
 //! If the verdict of a preview is `harmless`, the recent traffic would fare no worse after the change. The oracle is the
 //! gateway itself, which serves the same generated callers without and with the change.
 //!
-//! The public modules generate configurations and changes, and do not depend on the oracle.
+//! The public modules generate configurations and changes and run them on a node. They do not depend on the oracle.
 
-mod callers;
+pub mod callers;
 pub mod changes;
 mod comparison;
 pub mod configuration;
@@ -11,7 +11,7 @@ pub mod destinations;
 mod editor;
 mod everyday;
 mod examples;
-mod gateway;
+pub mod gateway;
 mod plugin_configs;
 pub mod schemas;
 pub mod servers;

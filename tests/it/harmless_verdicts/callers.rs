@@ -106,21 +106,10 @@ pub fn send_round(calls: &[Call], proxy: Proxy) -> Vec<Outcome> {
 }
 
 impl Call {
-    /// A consumer sends a key, a password and a token. A request with a size is a `POST` of about that many bytes.
+    /// A request with a size is a `POST` of about that many bytes.
     pub fn new(consumer: Option<&str>, source: u8, path: &str, size: Option<usize>) -> Self {
         let method = if size.is_some() { "POST" } else { "GET" };
-        let query = consumer.map_or("item=a".to_owned(), |name| format!("jwt={}", token(name)));
-        let mut request = Request::new(method, &format!("{path}?{query}"))
-            .header("Host", "shop.test")
-            .header("User-Agent", "hello")
-            .header("X-Tier", "gold")
-            .header("Connection", "close");
-        if let Some(name) = consumer {
-            let basic = format!("Basic {}", STANDARD.encode(format!("{name}:{PASSWORD}")));
-            request = request
-                .header("apikey", &format!("key-of-{name}"))
-                .header("Authorization", &basic);
-        }
+        let mut request = request_of(consumer, method, path).header("Connection", "close");
         if let Some(size) = size {
             let message = json!({"role": "user", "content": "hello ".repeat(size / 6)});
             request = request.json(&json!({"item": "a", "messages": [message]}));
@@ -166,6 +155,22 @@ impl Call {
         let connection = ClientConnection::new(Arc::clone(tls), name).map_err(io::Error::other)?;
         wire::send_over(StreamOwned::new(connection, stream), address, &self.request)
     }
+}
+
+/// A consumer sends a key, a password and a token.
+pub fn request_of(consumer: Option<&str>, method: &str, path: &str) -> Request {
+    let query = consumer.map_or("item=a".to_owned(), |name| format!("jwt={}", token(name)));
+    let request = Request::new(method, &format!("{path}?{query}"))
+        .header("Host", "shop.test")
+        .header("User-Agent", "hello")
+        .header("X-Tier", "gold");
+    let Some(name) = consumer else {
+        return request;
+    };
+    let basic = format!("Basic {}", STANDARD.encode(format!("{name}:{PASSWORD}")));
+    request
+        .header("apikey", &format!("key-of-{name}"))
+        .header("Authorization", &basic)
 }
 
 fn token(consumer: &str) -> String {

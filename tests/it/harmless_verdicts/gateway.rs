@@ -24,7 +24,7 @@ const EFFECT_WAIT: Duration = Duration::from_secs(3);
 
 pub struct Gateway<'a> {
     pub node: Node,
-    proxy: Proxy,
+    pub proxy: Proxy,
     servers: &'a Servers,
     configuration: &'a Configuration,
 }

@@ -1,6 +1,7 @@
 //! The servers and files that a generated configuration can name. All servers listen on loopback.
 //!
-//! A backend's response depends only on the method and the path of the request. It names the application and the page.
+//! Unless a test brings its own pages, a backend's response depends only on the method and the path of the request. It names
+//! the application and the page.
 
 use rustls::{ServerConnection, StreamOwned, server::WebPkiClientVerifier};
 use serde_json::json;
@@ -29,6 +30,9 @@ pub const RESPONSE_HEADERS: [&str; 5] = ["x-application", "x-page", "content-typ
 /// The first byte of a TLS handshake.
 const TLS_HANDSHAKE: u8 = 0x16;
 
+/// Writes the response of the named application to a request.
+pub type Pages = Arc<dyn Fn(&str, &Received, &mut dyn Write) -> Result<()> + Send + Sync>;
+
 pub struct Servers {
     pub shop: Listener,
     pub site: Listener,
@@ -53,6 +57,11 @@ pub struct Servers {
 
 impl Servers {
     pub fn start() -> Self {
+        Servers::with_pages(&(Arc::new(respond) as Pages))
+    }
+
+    pub fn with_pages(pages: &Pages) -> Self {
+        let backend = |application, delay| backend(application, delay, Arc::clone(pages));
         let files = TlsFiles::make();
         files.add("shop", "shop.test");
         files.add("other", "other.test");
@@ -62,7 +71,7 @@ impl Servers {
         Servers {
             shop: backend("shop", Duration::ZERO),
             site: backend("site", Duration::ZERO),
-            bank: tls_backend("bank", &files),
+            bank: tls_backend("bank", &files, Arc::clone(pages)),
             pool: [(); 3].map(|()| backend("pool", Duration::ZERO)),
             slow: backend("pool", PAUSE),
             overloaded: backend("pool", PAUSE * 6),
@@ -94,37 +103,42 @@ impl Servers {
 }
 
 /// The port comes from [`ports::free`], so that no other program has the UDP port of the same number.
-fn backend(application: &'static str, delay: Duration) -> Listener {
+fn backend(application: &'static str, delay: Duration, pages: Pages) -> Listener {
     Listener::start_at(ports::free(), move |stream, _| {
         let mut first = [0];
         if stream.peek(&mut first)? == 0 || first[0] == TLS_HANDSHAKE {
             return Ok(());
         }
-        serve(application, delay, stream)
+        serve(application, delay, &pages, stream)
     })
 }
 
-fn tls_backend(application: &'static str, files: &TlsFiles) -> Listener {
+fn tls_backend(application: &'static str, files: &TlsFiles, pages: Pages) -> Listener {
     let config = files.server_config("shop", WebPkiClientVerifier::no_client_auth());
     Listener::start_at(ports::free(), move |stream, _| {
         let connection = ServerConnection::new(Arc::clone(&config)).map_err(Error::other)?;
-        serve(application, Duration::ZERO, StreamOwned::new(connection, stream))
+        serve(
+            application,
+            Duration::ZERO,
+            &pages,
+            StreamOwned::new(connection, stream),
+        )
     })
 }
 
-fn serve(application: &str, delay: Duration, stream: impl Read + Write) -> Result<()> {
+fn serve(application: &str, delay: Duration, pages: &Pages, stream: impl Read + Write) -> Result<()> {
     let mut requests = Requests::new(stream);
     loop {
         let request = requests.read()?;
         thread::sleep(delay);
-        respond(application, &request, &mut requests.stream)?;
+        pages(application, &request, &mut requests.stream)?;
         if request.header("Connection") == Some("close") {
             return Ok(());
         }
     }
 }
 
-fn respond(application: &str, request: &Received, stream: &mut impl Write) -> Result<()> {
+pub fn respond(application: &str, request: &Received, stream: &mut dyn Write) -> Result<()> {
     let page = format!("{} {}", request.method, request.path());
     let status = match request.path() {
         "/" | "/missing" => 404,
