@@ -226,3 +226,39 @@ fn removing_a_route_lists_the_pages_to_which_its_header_then_reroutes_a_request(
     assert_eq!(impact["access"], "wider", "{impact:#}");
     assert!(impact.to_string().contains("127.0.0.1:9001"), "{impact:#}");
 }
+
+#[test]
+fn any_of_several_plugins_that_set_the_path_may_decide_the_page() {
+    let node = node_with(&[
+        "route add admin --path /admin --url http://127.0.0.1:9001/admin",
+        "plugin enable key-auth --route admin",
+        "route add health --path /health --url http://127.0.0.1:9001",
+    ]);
+    let with_path = |name, path| json!({"name": name, "config": {"replace": {"uri": path}}});
+    let admin = node.admin();
+    let first = with_path("request-transformer-advanced", "/health");
+    let first = admin.post("/routes/health/plugins", &first).expecting(201).json();
+    let canary = json!({"percentage": 50, "upstream_port": 9001, "upstream_uri": "/admin"});
+    for later in [
+        json!({"name": "canary", "config": canary}),
+        with_path("request-transformer", "/admin"),
+    ] {
+        let preview = admin.post("/routes/health/plugins?dry_run=1&impact=1", &later);
+        let impact = &preview.expecting(200).json()["impact"];
+        assert_eq!(impact["access"], "open", "{impact:#}");
+    }
+    // The plugin with the protected path runs first, until an ordering makes it the last one.
+    let overridden = with_path("request-transformer-advanced", "/admin");
+    admin
+        .post(
+            "/routes/health/plugins",
+            &with_path("request-transformer", "/health"),
+        )
+        .expecting(201);
+    let path = format!("/plugins/{}", first["id"].as_str().unwrap());
+    admin.patch(&path, &overridden).expecting(200);
+    let ordering = json!({"ordering": {"after": {"access": ["request-transformer"]}}});
+    let preview = admin.patch(&format!("{path}?dry_run=1&impact=1"), &ordering);
+    let impact = &preview.expecting(200).json()["impact"];
+    assert_eq!(impact["access"], "open", "{impact:#}");
+}

@@ -5,7 +5,7 @@ use crate::{
     conditions::{Methods, Overlap, Part},
     gate::Gate,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::{borrow::Cow, collections::BTreeSet, rc::Rc};
 use troop_entities::NewPathRecord;
 use troop_model::{Model, Plugin, Route, Server, Share};
@@ -28,7 +28,7 @@ pub(crate) struct Way {
 }
 
 /// Where a route sends requests, and with which path.
-#[derive(PartialEq)]
+#[derive(Clone, PartialEq)]
 pub(crate) struct Target {
     pub(crate) service: Option<Uuid>,
     pub(crate) servers: BTreeSet<Server>,
@@ -167,8 +167,13 @@ impl Target {
             }
             let of_service = |service| Target::of_service(model, (route, share), service, flavor);
             let mut targets = Vec::from_iter(share.service.and_then(of_service));
+            let is_transformed = transform_paths(&gate, &mut targets);
             for plugin in gate.plugins.values() {
-                add_rerouted(model, plugin, &mut targets);
+                add_rerouted(model, plugin, is_transformed, &mut targets);
+            }
+            let orderings = orderings_of_paths(&gate);
+            for target in &mut targets {
+                target.selected_by.extend_from_slice(&orderings);
             }
             let mirrors = mirrored_services(model, share).into_iter().filter_map(of_service);
             targets.extend(mirrors.map(|mirror| Target {
@@ -231,19 +236,40 @@ pub(crate) fn mirrored_services(model: &Model, share: &Share) -> Vec<Uuid> {
         .collect()
 }
 
+/// Applies the plugins that set the path of all requests, and returns whether there are any. Users can reorder plugins, so any
+/// of them may be the last one, whose path counts.
+fn transform_paths(gate: &Gate<'_>, targets: &mut Vec<Target>) -> bool {
+    let transformers = gate
+        .plugins
+        .values()
+        .filter(|plugin| plugin.effect == Effect::Transforms);
+    let mut paths = Vec::from_iter(transformers.filter_map(|plugin| Mapping::set_by(plugin)));
+    paths.dedup();
+    let Some(target) = targets.pop_if(|_| !paths.is_empty()) else {
+        return false;
+    };
+    let is_for_all = paths.len() == 1;
+    targets.extend(paths.into_iter().map(|mapping| Target {
+        mapping,
+        is_for_all,
+        ..target.clone()
+    }));
+    true
+}
+
+/// Returns the `ordering` of each plugin that sets the path, if there are several such plugins.
+fn orderings_of_paths(gate: &Gate<'_>) -> Vec<Value> {
+    let mut plugins = Vec::from_iter(gate.plugins.values());
+    plugins.retain(|plugin| Mapping::set_by(plugin).is_some());
+    let orderings = plugins
+        .iter()
+        .map(|plugin| json!([plugin.before(), plugin.after()]));
+    orderings.filter(|_| plugins.len() > 1).collect()
+}
+
 /// Applies a plugin that may set the server or the path. Whether it reroutes a request depends on the request, so the earlier
-/// targets stay. A plugin that only transforms requests sets the path of all of them.
-fn add_rerouted(model: &Model, plugin: &Plugin, targets: &mut Vec<Target>) {
-    let path = plugin
-        .texts(Meaning::Path)
-        .first()
-        .map(|path| Mapping::of_plugin(path));
-    if plugin.effect == Effect::Transforms {
-        for target in targets.iter_mut() {
-            target.mapping = path.clone().unwrap_or_else(|| target.mapping.clone());
-        }
-        return;
-    }
+/// targets stay. `is_transformed` says that another plugin may run later, and replace the path that this one sets.
+fn add_rerouted(model: &Model, plugin: &Plugin, is_transformed: bool, targets: &mut Vec<Target>) {
     if !matches!(plugin.effect, Effect::Reroutes | Effect::Forwards) {
         return;
     }
@@ -251,16 +277,18 @@ fn add_rerouted(model: &Model, plugin: &Plugin, targets: &mut Vec<Target>) {
     for target in targets.iter_mut().filter(|_| plugin.effect == Effect::Reroutes) {
         let service = target.service.and_then(|id| model.service(id));
         let rerouted = model.rerouted_servers(plugin, service);
-        added.push(Target {
+        let path = Mapping::set_by(plugin);
+        let earlier = (path.is_none() || is_transformed).then(|| target.mapping.clone());
+        added.extend(path.into_iter().chain(earlier).map(|mapping| Target {
             service: target.service,
             chosen_by: rerouted.is_none().then(|| plugin.name.clone()),
-            servers: rerouted.unwrap_or_default(),
-            mapping: path.clone().unwrap_or_else(|| target.mapping.clone()),
+            servers: rerouted.clone().unwrap_or_default(),
+            mapping,
             is_for_all: false,
             preserves_host: target.preserves_host,
             selected_by: Vec::new(),
             is_rerouted: true,
-        });
+        }));
     }
     added.extend(plugin.urls().into_iter().map(|(server, path)| Target {
         service: None,
@@ -297,6 +325,11 @@ impl Mapping {
             },
             (.., template) => Mapping::of_plugin(template.as_deref().unwrap_or("$")),
         }
+    }
+
+    fn set_by(plugin: &Plugin) -> Option<Mapping> {
+        let paths = plugin.texts(Meaning::Path);
+        paths.first().map(|path| Mapping::of_plugin(path))
     }
 
     fn of_plugin(template: &str) -> Mapping {
