@@ -25,6 +25,7 @@ mod cluster_rate_limits;
 mod cluster_secret;
 mod collectors;
 mod command_line;
+mod committed_rollouts;
 mod concurrent_writes;
 mod config_memory;
 mod confirmations;
