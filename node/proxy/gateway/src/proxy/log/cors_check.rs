@@ -85,6 +85,7 @@ fn items<'h>(headers: &'h HeaderTable, name: &'h str) -> impl Iterator<Item = &'
 #[cfg(test)]
 mod tests {
     use super::{CorsFault::*, *};
+    use http::Method;
     use http::Version;
 
     /// Returns why a browser would reject the response. `sent` and `responded` list headers as `name=value` separated by
