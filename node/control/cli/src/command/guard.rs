@@ -245,7 +245,7 @@ fn conclude(
     let guard: GuardedChange = target.parse(guard)?;
     if target.output == Output::Text {
         // The table goes with the progress, so that scripts still find only the sentence on stdout.
-        write!(errors, "{}", measures(&guard))?;
+        errors.write_all(measures(&guard).as_bytes())?;
     }
     let message = sentence(&guard);
     let code = match guard.state {

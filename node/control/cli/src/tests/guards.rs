@@ -115,3 +115,20 @@ fn following_goes_on_at_another_node() {
     assert_eq!(result.code, exit::UNDONE, "{}", result.errors);
     assert_eq!((lost.join().unwrap().len(), other.join().unwrap().len()), (2, 1));
 }
+
+#[test]
+fn the_table_of_measures_has_a_line_for_each_row() {
+    let end = guard!(
+        "passed",
+        r#""is_comparing":false,"measures":[{"measure":"got\n502","count":1,"total":4,"share_without":0,"result":"worse"}]"#
+    );
+    let (result, _) = roll_back(&["--guard", "2m"], &[end]);
+    let table = Vec::from_iter(
+        result
+            .errors
+            .lines()
+            .skip_while(|line| !line.starts_with("REQUESTS THAT")),
+    );
+    let words = Vec::from_iter(table[1].split_whitespace()).join(" ");
+    assert_eq!(words, "got\\n502 0 % 25 % (1 of 4) worse");
+}
