@@ -102,11 +102,10 @@ signals! {
     CorsFault(u8) = 0x20..0x26,
     /// A 2xx response to a method other than `HEAD`, with the index of its [`MediaClass`].
     Media(u8) = 0x40..0x4b,
-    /// A response took at least the time with this index in [`SLOW_MS`] to begin. Nodes derive this from their
-    /// histograms, and do not exchange it.
+    /// The first byte of a response's body took at least the time with this index in [`SLOW_MS`]. Nodes exchange only the
+    /// responses whose heads came sooner, and a report adds the others from its histogram.
     Slow(u8) = 0x80..0x8a,
-    /// An exchange lasted at least the time with this index in [`SLOW_MS`]. Nodes exchange only those whose responses began
-    /// sooner, and a report adds the count of [`Signal::Slow`].
+    /// An exchange lasted at least the time with this index in [`SLOW_MS`]. It is exchanged like [`Signal::Slow`].
     Long(u8) = 0x90..0x9a,
     /// The body of a response paused for at least the time with this index in [`SLOW_MS`].
     Paused(u8) = 0xa0..0xaa,

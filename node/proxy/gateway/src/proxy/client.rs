@@ -429,12 +429,12 @@ impl Client {
 
     /// Counts how long the body of the current response has paused, and how long its exchange has lasted so far.
     #[cold]
-    pub fn count_pause(&self) {
+    pub fn count_pause(&self, sent_bytes: u64) {
         if let (Some(growth), Some(begun)) = (self.exchange.pauses.resume(), self.exchange.begun.get()) {
             let routing = self.timer.request.routing();
-            self.worker
-                .traffic
-                .count(&routing, &begun.backend, |tally| growth.count(tally));
+            self.worker.traffic.count(&routing, &begun.backend, |tally| {
+                growth.count(tally, sent_bytes == 0)
+            });
         }
     }
 

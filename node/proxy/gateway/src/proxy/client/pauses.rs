@@ -69,15 +69,17 @@ impl Pauses {
 }
 
 impl Growth {
-    pub fn count(&self, tally: &mut Tally) {
+    /// `is_first_data` says that the client has got nothing but the head so far.
+    pub fn count(&self, tally: &mut Tally, is_first_data: bool) {
         let (counted, reached) = (self.counted_ms.map(u64::from), self.reached_ms.map(u64::from));
         for (step, ms) in (0..).zip(SLOW_MS.map(u64::from)).skip(1) {
             let has_passed = |at: usize| counted[at] < ms && ms <= reached[at];
             tally.signals.add(Signal::Paused(step), has_passed(0).into());
             let had_late_head = self.head >= Duration::from_millis(ms);
-            tally
-                .signals
-                .add(Signal::Long(step), (has_passed(1) && !had_late_head).into());
+            if has_passed(1) && !had_late_head {
+                tally.signals.count(Signal::Long(step));
+                tally.signals.add(Signal::Slow(step), is_first_data.into());
+            }
         }
         let measures = tally.measures();
         measures.pause_ms.raise(counted[0], reached[0]);

@@ -364,7 +364,7 @@ impl ResponseBody {
         if is_pending {
             pauses.wait();
         } else if pauses.is_waiting() {
-            self.client.count_pause();
+            self.client.count_pause(self.sent);
         }
     }
 
@@ -537,7 +537,7 @@ impl Drop for ResponseBody {
     fn drop(&mut self) {
         // A large body can take long without a pause, if its client is slow.
         if self.sent > FRAME_MAX_BYTES as u64 || self.client.exchange.pauses.is_waiting() {
-            self.client.count_pause();
+            self.client.count_pause(self.sent);
         }
         let is_whole = self.source.is_done()
             && self.chunk.is_empty()
