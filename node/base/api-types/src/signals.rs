@@ -97,6 +97,10 @@ signals! {
     EmptyBody = 19,
     /// A response that [`Signal::Media`] counts had no `Set-Cookie` header.
     WithoutCookie = 20,
+    /// The service closed a WebSocket with a code other than 1000 and 1001.
+    AbnormalClose = 21,
+    /// A response that [`Signal::Media`] counts came from a backend, and not from a cache or a plugin.
+    FromBackend = 22,
     ;
     /// The reason for a [`Signal::CorsRefused`], as the index of a [`CorsFault`].
     CorsFault(u8) = 0x20..0x26,

@@ -98,6 +98,11 @@ fn row_of(signal: Signal) -> Option<Row> {
             "got CORS headers that their browsers refuse".into(),
         ),
         UpgradeRefused => (Symptom, Upgrades, "were refused a WebSocket".into()),
+        AbnormalClose => (
+            Symptom,
+            Exchanges,
+            "were WebSockets that the service closed with an error code".into(),
+        ),
         AttemptUnsent => (
             Symptom,
             Exchanges,
@@ -137,6 +142,7 @@ fn row_of(signal: Signal) -> Option<Row> {
         ),
         EmptyBody => (Content, Contents, "got an empty body".into()),
         WithoutCookie => (Content, Contents, "got no Set-Cookie".into()),
+        FromBackend => (Content, Contents, "were passed to a backend".into()),
         Media(class) => (
             Content,
             Contents,

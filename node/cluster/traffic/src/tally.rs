@@ -131,8 +131,13 @@ impl Tally {
         for (class, count) in (0..).zip(self.media) {
             counts.signals.add(Signal::Media(class), count.into());
         }
-        let without_cookie = self.media.iter().sum::<u32>() - self.cookies;
-        counts.signals.add(Signal::WithoutCookie, without_cookie.into());
+        let contents = u64::from(self.media.iter().sum::<u32>());
+        counts
+            .signals
+            .add(Signal::WithoutCookie, contents - u64::from(self.cookies));
+        counts
+            .signals
+            .add(Signal::FromBackend, self.backend.map_or(0, |_| contents));
         counts
     }
 

@@ -87,6 +87,8 @@ pub(crate) struct TunnelRecord {
     pub outcome: Cell<Option<Outcome>>,
     pub from_client: Cell<u64>,
     pub from_upstream: Cell<u64>,
+    /// Whether the service has closed a WebSocket with a code that is not normal.
+    is_closed_abnormally: Cell<bool>,
 }
 
 /// An exchange that became a tunnel. Dropping it logs the exchange, so the log entry is also written when the node ends
@@ -105,6 +107,9 @@ impl Drop for TunneledExchange<'_> {
             .outcome
             .take()
             .unwrap_or_else(|| Outcome::of_timer(&self.client.timer));
+        if self.record.is_closed_abnormally.get() {
+            self.client.signal(Signal::AbnormalClose);
+        }
         let outcome = self.client.end_exchange(outcome);
         let (worker, exchange) = (&self.client.worker, &self.client.exchange);
         exchange.add_usage(worker, Column::BytesReceived, self.record.from_client.get());
@@ -213,6 +218,10 @@ where
         Poll::Pending
     })
     .await;
+    let frames = upstream.frames.as_ref();
+    record
+        .is_closed_abnormally
+        .set(frames.is_some_and(FramePosition::has_closed_abnormally));
     let may_be_sending = !client.has_ended && !client.is_broken;
     // Lingering is pointless if the client was sent no data. An immediate close tells it sooner that its input is not
     // being read.

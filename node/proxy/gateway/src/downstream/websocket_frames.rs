@@ -1,6 +1,6 @@
 //! Finds the boundaries between the frames of a WebSocket (RFC 6455 §5.2), so that the gateway can insert a close frame.
 //!
-//! It validates nothing and keeps no payload.
+//! It validates nothing and keeps no payload but the status code of a close frame.
 
 /// A server's close frame with the code 1001, "going away".
 pub(super) const GOING_AWAY: &[u8] = &[0x88, 0x02, 0x03, 0xe9];
@@ -18,6 +18,8 @@ pub(super) struct FramePosition {
     /// Whether a close frame has begun.
     pub has_closed: bool,
     payload_left: u64,
+    /// The first two bytes of the close frame's payload, and how many of them have been seen.
+    close_code: (u16, u8),
 }
 
 impl FramePosition {
@@ -39,6 +41,12 @@ impl FramePosition {
     pub fn advance(&mut self, mut data: &[u8]) {
         loop {
             let count = self.payload_left().min(data.len());
+            if self.has_closed {
+                let (code, seen) = &mut self.close_code;
+                for byte in data[..count].iter().take(usize::from(2 - *seen)) {
+                    (*code, *seen) = ((*code << 8) | u16::from(*byte), *seen + 1);
+                }
+            }
             self.skip(count);
             let Some((byte, rest)) = data[count..].split_first() else {
                 return;
@@ -46,6 +54,12 @@ impl FramePosition {
             self.push_header(*byte);
             data = rest;
         }
+    }
+
+    /// Returns whether a server has closed with a code other than 1000, "normal closure", and 1001, "going away". The payload of
+    /// a client's frame is masked, so the result means nothing for a client.
+    pub fn has_closed_abnormally(&self) -> bool {
+        matches!(self.close_code, (code, 2) if code != 1_000 && code != 1_001)
     }
 
     fn push_header(&mut self, byte: u8) {
@@ -67,6 +81,25 @@ impl FramePosition {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_close_code_is_read_however_its_bytes_arrive() {
+        let frames: [(&[u8], bool); 4] = [
+            (&[0x88, 0], false),
+            (GOING_AWAY, false),
+            (&[0x81, 2, 0x03, 0xf3], false),
+            (&[0x88, 4, 0x03, 0xf3, b'n', b'o'], true),
+        ];
+        for (frame, is_abnormal) in frames {
+            for piece_bytes in [1, 3, 9] {
+                let mut position = FramePosition::default();
+                frame
+                    .chunks(piece_bytes)
+                    .for_each(|piece| position.advance(piece));
+                assert_eq!(position.has_closed_abnormally(), is_abnormal, "{frame:?}");
+            }
+        }
+    }
 
     #[test]
     fn only_the_ends_of_frames_are_boundaries_however_the_bytes_arrive() {
