@@ -124,8 +124,10 @@ fn of_signal(signal: Signal) -> Explanations {
         IdleTunnel => &[BY_TIMEOUT, BY_REQUEST],
         AttemptTimedOut => &[BY_TIMEOUT, BY_BACKEND],
         BrokenBody => &[BY_TIMEOUT, BY_BACKEND, BY_REQUEST, (SideEffect, &[Response])],
-        BrokenTunnel | GrpcError | UpgradeRefused => &[BY_BACKEND, BY_REQUEST],
-        AttemptUnsent | SessionFailed => &[BY_TIMEOUT, BY_ADDRESS],
+        BrokenTunnel | AbnormalClose | GrpcError | UpgradeRefused => &[BY_BACKEND, BY_REQUEST],
+        // A new address that cannot be reached is blamed as a target. Otherwise the next attempt has spared the client.
+        AttemptUnsent => &[BY_TIMEOUT],
+        SessionFailed => &[BY_TIMEOUT, BY_ADDRESS],
         SessionRefused => &[(Refusal, ANY_PLUGIN)],
         SessionUnanswered => &[(BackendError, &[Timeout]), BY_BACKEND, BY_REQUEST],
         HandshakeFailed(_) => &[(BackendError, &[Certificates]), BY_CODE],
