@@ -215,7 +215,7 @@ pub struct GuardMeasure {
     pub total: u64,
     /// The rate from 0 to 1 that comparable traffic has without the change. `None` if there is no such traffic.
     pub share_without: Option<f64>,
-    /// The number of further errors, whose callers fail with and without the change.
+    /// The number of further errors, whose callers get hardly anything but errors, as scanners do.
     #[serde(default)]
     pub left_out: u64,
     pub result: MeasureResult,
@@ -245,7 +245,10 @@ impl GuardMeasure {
         let share = self.count as f64 / self.total.max(1) as f64;
         let mut with = format!("{} ({} of {})", percent(share), self.count, self.total);
         if self.left_out > 0 {
-            with += &format!(", and {} from callers that fail either way", self.left_out);
+            with += &format!(
+                ", and {} from callers that get hardly anything but errors",
+                self.left_out
+            );
         }
         let result = match self.result {
             MeasureResult::NotWorse => "not clearly worse",

@@ -100,18 +100,25 @@ fn compare<'g>(counts: &Counts, group: &'g Group, measure: &'g Measure) -> Optio
 /// Returns the baseline of a time. It is the highest control rate, because the rate of long polls depends on when they started.
 fn highest_control_rate(group: &Group, signal: Signal, among: Among) -> Share {
     let [_, past, latest, node_baseline] = group.sides.all().map(|side| side.share_of_signal(signal, among));
+    let highest = past.value().max(latest.value()).max(node_baseline.value());
     past.plus(latest)
-        .with_value(past.value().max(latest.value()).max(node_baseline.value()))
+        .with_value(highest.max(past.value() + rise_by_incident(past, latest)))
+}
+
+/// Returns by how much an incident that shows in the `latest` control sample may have raised the rate with the change.
+fn rise_by_incident(past: Share, latest: Share) -> f64 {
+    let has_trend = latest.difference(past) > CONTROL_LEVEL;
+    (latest.value() - past.value()).max(0.0) * INCIDENT_FACTOR * f64::from(has_trend)
 }
 
 /// Computes the baseline rate of `measure` from the control samples, which are pooled unless they differ significantly.
 /// `latest` differs if an incident has begun or ended. `node_baseline` differs if the nodes in the stage have different
 /// clients from the other nodes.
-pub(crate) fn control_rate(counts: &Counts, group: &Group, measure: &Measure) -> Share {
+fn control_rate(counts: &Counts, group: &Group, measure: &Measure) -> Share {
     let among = measure.row().among;
     let [_, past, latest, node_baseline] = group.sides.all().map(|control| control.share(measure, among));
     let has_trend = latest.difference(past) > CONTROL_LEVEL;
-    let rise = (latest.value() - past.value()).max(0.0) * INCIDENT_FACTOR * f64::from(has_trend);
+    let rise = rise_by_incident(past, latest);
     let control = Some(node_baseline).filter(|control| control.difference(past) > CONTROL_LEVEL);
     match control {
         _ if rise > 0.0 => latest.with_value(control.unwrap_or(past).value() + rise),

@@ -106,7 +106,15 @@ impl Comparison<'_> {
         let of_served = |reports| {
             let [baseline, served] = Callers::of(reports)?.shares_of_served(is_refusal)?;
             let mut comparison = self.clone();
-            comparison.left_out = (comparison.changed.failures - served.failures).max(0.0);
+            // A group that counts both sides of a stage also has the errors that served callers got without the change.
+            let has_both_sides = self.groups[0].is_compared_with_past() && context.counts.is_stage();
+            let is_new = self.baseline.failures == 0.0;
+            let of_other_side = if has_both_sides && is_new {
+                baseline.failures
+            } else {
+                0.0
+            };
+            comparison.left_out = (comparison.changed.failures - served.failures - of_other_side).max(0.0);
             comparison.changed.failures -= comparison.left_out;
             comparison.changed.trials -= comparison.left_out;
             // The callers' counts without the change include the present, which a remote group leaves out.
@@ -138,7 +146,7 @@ impl Comparison<'_> {
         ) {
             (Evidence::Nothing, _) => None,
             // Some measure of some route always looks suspicious, and waiting for each would make every roll-out long.
-            (Evidence::Suspicion | Evidence::NewFailures, _) if is_remote => None,
+            (Evidence::Suspicion | Evidence::NewFailures, _) if is_remote && !self.is_new_follow_up() => None,
             (Evidence::Suspicion, _) if self.measure.kind() == Kind::Time && !self.is_frequent() => None,
             (Evidence::Suspicion, _) => Some(Verdict::Suspicious),
             (Evidence::NewFailures, _) | (Evidence::Proof, Some(_)) => Some(Verdict::Unexplained),
@@ -170,10 +178,27 @@ impl Comparison<'_> {
         }
     }
 
+    /// Returns whether clients have begun to get what follows from a wrong link or a lost cookie: a refusal or a redirect by the
+    /// backend of an affected route, or no route at all.
+    fn is_new_follow_up(&self) -> bool {
+        let is_typical = matches!(
+            self.measure,
+            Measure::Error(401 | 403 | 404, Cause::UpstreamStatus, ..) | Measure::Signal(Signal::Redirect)
+        );
+        let may_follow = match self.groups[0].subject {
+            Subject::FollowUps(_) => is_typical,
+            Subject::ClientErrors(_) => self.measure.has_cause(Cause::NoRoute),
+            _ => false,
+        };
+        may_follow && self.baseline.failures == 0.0
+    }
+
     /// Returns whether traffic varies this much by itself, however significant the difference is.
     fn is_variation(&self, context: Context<'_>) -> bool {
         match (self.measure.kind(), self.groups[0].subject) {
-            (_, Subject::ClientErrors(_)) => !self.replaces_successes(context),
+            (_, Subject::ClientErrors(_) | Subject::FollowUps(_)) => {
+                !self.is_new_follow_up() && !self.replaces_successes(context)
+            }
             // Response times follow the load, so a rare slowdown counts only beside traffic of the same moment.
             (Kind::Time, _) => !self.is_frequent() && !context.counts.is_stage(),
             (Kind::Content, _) => {
@@ -219,11 +244,16 @@ impl Comparison<'_> {
                 Evidence::NewFailures
             }
             _ if exceeds(0) => Evidence::Suspicion,
+            // The traffic before the change may be short, and the stage goes on until these errors are many or rare.
+            _ if self.is_new_follow_up() && self.changed.difference(baseline) > DIRECT_LEVELS[0] => {
+                Evidence::Suspicion
+            }
             _ => Evidence::Nothing,
         };
         let is_rare =
             self.changed.failures < FAILURES_MIN && *self.measure != Measure::Signal(Signal::BusyWorker);
         match evidence {
+            _ if is_rare && self.groups[0].is_remote() => Evidence::Nothing,
             Evidence::Proof if is_rare => Evidence::Suspicion,
             evidence => evidence,
         }

@@ -32,8 +32,11 @@ pub(crate) enum Subject {
     Target(SocketAddr),
     /// A route that depends on no changed entity. It can still suffer, for example from a plugin that keeps the node busy.
     OtherRoute(Uuid),
-    /// The client errors of any route, compared only with the past. The nil id stands for requests that matched no route.
+    /// The client errors and redirects of any other route, compared only with the past. The nil id stands for requests that matched no route.
     ClientErrors(Uuid),
+    /// The client errors and redirects of an affected route during a stage, compared only with the past. A client follows a wrong
+    /// link on either side of a stage, so this and the previous group count both sides.
+    FollowUps(Uuid),
 }
 
 pub(crate) struct Group {
@@ -60,9 +63,16 @@ impl Group {
         matches!(self.subject, Subject::Route(_) | Subject::NewRoute(_))
     }
 
+    pub fn is_compared_with_past(&self) -> bool {
+        matches!(self.subject, Subject::ClientErrors(_) | Subject::FollowUps(_))
+    }
+
     /// Returns whether the group is compared although nothing points to it, so that only clear evidence counts.
     pub fn is_remote(&self) -> bool {
-        matches!(self.subject, Subject::OtherRoute(_) | Subject::ClientErrors(_))
+        matches!(
+            self.subject,
+            Subject::OtherRoute(_) | Subject::ClientErrors(_) | Subject::FollowUps(_)
+        )
     }
 }
 
@@ -104,13 +114,18 @@ pub(crate) fn routes_of(reports: &Sides<Report>) -> Routes {
 fn remote_groups(change: &Change, counts: &Counts) -> Vec<Group> {
     let mut groups = Vec::new();
     let mut add = |subject: Subject, id: Uuid, mut sides: Sides<Outcomes>| {
-        let is_of_clients = matches!(subject, Subject::ClientErrors(_));
+        let is_of_clients = matches!(subject, Subject::ClientErrors(_) | Subject::FollowUps(_));
         // A block is no part of any change, and is the known cause of its refusals.
         let is_wanted = |measure: &Measure| {
-            measure.is_client_error() == is_of_clients && !measure.has_cause(Cause::Blocked)
+            let may_follow = measure.is_client_error() || *measure == Measure::Signal(Signal::Redirect);
+            may_follow == is_of_clients && !measure.has_cause(Cause::Blocked)
         };
-        sides.changed.measures.retain(|measure, _| is_wanted(measure));
         if is_of_clients && counts.is_stage() {
+            sides.changed.add(&sides.latest);
+        }
+        sides.changed.measures.retain(|measure, _| is_wanted(measure));
+        // The stages of a roll-out leave their follow-up errors in the last seconds before its commit, too.
+        if is_of_clients && counts.phase != Phase::Guard {
             sides.latest = Outcomes::default();
         }
         if !sides.changed.measures.is_empty() {
@@ -125,8 +140,10 @@ fn remote_groups(change: &Change, counts: &Counts) -> Vec<Group> {
         if counts.is_stage() && !change.affects(id) {
             add(Subject::OtherRoute(id), id, sides.clone());
         }
-        if counts.is_stage() || !change.affects(id) {
+        if !change.affects(id) {
             add(Subject::ClientErrors(id), id, sides);
+        } else if counts.is_stage() {
+            add(Subject::FollowUps(id), id, sides);
         }
     }
     let routed = counts

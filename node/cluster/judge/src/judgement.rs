@@ -62,6 +62,10 @@ pub fn routes_needing_callers(change: &Change, counts: &Counts) -> Option<Ids> {
         };
         if comparison.measure.is_client_error() && is_notable {
             routes.extend(comparison.groups.iter().flat_map(|group| &group.routes));
+            // A caller that follows wrong links gets only errors where they lead, and is known by its successes elsewhere.
+            if comparison.groups[0].is_compared_with_past() {
+                routes.extend(change.routes()?);
+            }
         }
     }
     let mut scopes = change.entities.keys();
@@ -214,6 +218,7 @@ impl Judgement {
                 "no traffic was affected: it reaches no recent request",
             ),
             None if is_idle => (Unaffected, &*format!("no earlier traffic was affected: {seen}")),
+            None if rise >= 1.0 => (Untested, &*format!("too little traffic to judge: {seen}")),
             None => (
                 Untested,
                 &*format!("too little traffic to rule out a rise of failures by {points} points: {seen}"),

@@ -3,8 +3,8 @@
 
 use crate::{
     change::Change,
-    comparison::{Comparison, control_rate},
-    counts::Counts,
+    comparison::Comparison,
+    counts::{Counts, Sides},
     finding::Verdict,
     groups::{Group, Subject},
     measure::{Kind, Measure, SLOW_STEP_MIN},
@@ -50,12 +50,8 @@ pub(crate) fn failures(
     }
     sum.changed.trials = sum.changed.failures + successes as f64;
     for group in groups.iter().filter(|group| is_counted(group)) {
-        let [changed, past, latest, _] = group.sides.all().map(Outcomes::failed_share);
-        let without = if counts.is_stage() && latest.trials > 0.0 {
-            latest
-        } else {
-            past
-        };
+        let shares = group.sides.map(Outcomes::failed_share);
+        let (changed, without) = (shares.changed, seen_without(counts, shares));
         if without.trials > 0.0 {
             sum.expected = sum.expected.plus(changed.with_value(without.value()));
         }
@@ -98,6 +94,9 @@ pub(crate) fn table(
     }
     if failures.changed.trials > 0.0 {
         let mut row = failures.row("failed in any way".to_owned());
+        if findings.iter().any(|(_, one)| !one.groups[0].is_affected_route()) {
+            row.requests = Some("requests of the routes that depend on the change".to_owned());
+        }
         let has_failures = |verdict| {
             let mut of_routes = findings
                 .iter()
@@ -116,7 +115,7 @@ pub(crate) fn table(
         let is_constant = |value: f64| sum.changed.value() == value && sum.expected.value() == value;
         let is_dull = match measure {
             Measure::Signal(Signal::Slow(SLOW_STEP_MIN) | Signal::Long(SLOW_STEP_MIN)) => false,
-            Measure::Signal(Signal::WithoutCookie) => is_constant(1.0),
+            Measure::Signal(Signal::WithoutCookie | Signal::FromBackend) => is_constant(1.0),
             _ => is_constant(0.0),
         };
         if !is_dull && !shown.contains(measure) {
@@ -138,11 +137,13 @@ fn sums<'c, 'g>(
             continue;
         };
         let (sum, example) = sums.entry(one.measure).or_insert((Sum::default(), one));
-        // The test compares a time with a shorter one, but a row shows the same time on both sides.
-        let without = match one.measure.shorter() {
-            Some(_) => control_rate(counts, group, one.measure),
-            None => one.baseline,
-        };
+        // The baseline of the test allows for incidents and shorter times, but a row shows what was seen.
+        let without = seen_without(
+            counts,
+            group
+                .sides
+                .map(|side| side.share(one.measure, one.measure.row().among)),
+        );
         sum.changed = sum.changed.plus(one.changed);
         if without.trials > 0.0 {
             sum.expected = sum.expected.plus(one.changed.with_value(without.value()));
@@ -154,6 +155,14 @@ fn sums<'c, 'g>(
         }
     }
     sums
+}
+
+/// Returns the rate of the same moment during a stage, and otherwise the rate before the change.
+fn seen_without(counts: &Counts, shares: Sides<Share>) -> Share {
+    match counts.is_stage() && shares.latest.trials > 0.0 {
+        true => shares.latest,
+        false => shares.past,
+    }
 }
 
 impl Sum {

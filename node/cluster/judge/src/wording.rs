@@ -30,6 +30,9 @@ pub(crate) fn describe(change: &Change, counts: &Counts, comparison: &Comparison
     match shorter_ms(comparison.measure) {
         _ if baseline.trials == 0.0 => {}
         Some(ms) => text += &format!(", against {usual} over {ms} ms without the change"),
+        None if comparison.groups[0].is_compared_with_past() => {
+            text += &format!(", against {usual} before the change")
+        }
         None => text += &format!(", against {usual} without the change"),
     }
     text.extend(message(change, counts, comparison).map(|message| format!(" ({message})")));
@@ -51,9 +54,13 @@ pub(crate) fn label(
     let shorter = shorter_ms(comparison.measure).filter(|_| is_tested);
     let detail = shorter.map(|ms| format!("over {ms} ms without the change"));
     let outcome = outcome(change, counts, comparison);
-    match detail.or_else(|| message(change, counts, comparison)) {
-        Some(detail) => format!("{outcome} ({detail})"),
-        None => outcome,
+    let is_of_past = is_tested && comparison.groups[0].is_compared_with_past();
+    let details = detail.or_else(|| message(change, counts, comparison)).into_iter();
+    let details =
+        Vec::from_iter(details.chain(is_of_past.then(|| "compared with the time before".to_owned())));
+    match details.is_empty() {
+        true => outcome,
+        false => format!("{outcome} ({})", details.join("; ")),
     }
 }
 
@@ -66,7 +73,11 @@ pub(crate) fn subject(change: &Change, comparison: &Comparison<'_>) -> String {
     };
     match comparison.groups[0].subject {
         Subject::ClientErrors(id) if id.is_nil() => "requests".to_owned(),
-        Subject::Route(id) | Subject::NewRoute(id) | Subject::OtherRoute(id) | Subject::ClientErrors(id) => {
+        Subject::Route(id)
+        | Subject::NewRoute(id)
+        | Subject::OtherRoute(id)
+        | Subject::ClientErrors(id)
+        | Subject::FollowUps(id) => {
             format!("requests of {}{others}", change.route_name(id))
         }
         Subject::MovedRequests => "requests of the routes whose traffic has moved".to_owned(),
