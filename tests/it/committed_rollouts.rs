@@ -31,8 +31,6 @@ use troop_tests::{node::Node, seeds::seeds};
 
 /// A roll-out mostly waits for its stages, so this many seeds run at once. A run without variables has as many seeds.
 const THREADS: u64 = 4;
-/// Blocks take effect at once, and the Admin API refuses to roll them out.
-const NEVER_ROLLED_OUT: &str = "caller_blocks";
 
 #[derive(Debug, Default)]
 struct Tally {
@@ -84,10 +82,7 @@ fn check_seed(
     changes.shuffle(random);
     // A roll-out asks about whatever the preview calls harmful, so the other changes are the interesting ones.
     let mut is_interesting = |gateway: &Gateway<'_>, change: &Change| {
-        let preview = gateway
-            .preview(change)
-            .ok()
-            .filter(|_| change.owner != NEVER_ROLLED_OUT);
+        let preview = gateway.preview(change).ok();
         let preview = preview.filter(|preview| preview.may_be_applied && !preview.is_empty);
         preview.is_some_and(|preview| preview.impact["verdict"] == "unknown" || random.random_bool(0.1))
     };
@@ -117,8 +112,9 @@ fn check_seed(
         println!("{report}");
         report
     };
-    if let Some(change) = harmful {
-        let (decision, guard, _) = scene.roll_out(change, Disturbance::None);
+    if let Some(change) = harmful
+        && let Some((decision, guard, _)) = scene.roll_out(change, Disturbance::None)
+    {
         let confirmed = (decision == Decision::Committed).then(|| scene.effect_of(change, BASELINE_RUNS));
         if let Some(Effect::Clear(harm)) = &confirmed {
             lock(tally)
@@ -129,10 +125,11 @@ fn check_seed(
             *lock(tally).harmful.entry(decision).or_default() += 1;
         }
     }
-    if let Some(change) = harmless {
-        let disturbances = [Disturbance::None, Disturbance::Incident, Disturbance::Scanner];
-        let disturbance = *disturbances.choose(random).expect("a disturbance");
-        let (decision, guard, runs) = scene.roll_out(change, disturbance);
+    let disturbances = [Disturbance::None, Disturbance::Incident, Disturbance::Scanner];
+    let disturbance = *disturbances.choose(random).expect("a disturbance");
+    if let Some(change) = harmless
+        && let Some((decision, guard, runs)) = scene.roll_out(change, disturbance)
+    {
         if decision >= Decision::Asked {
             if scene.effect_of(change, runs.min(10 * BASELINE_RUNS)) != Effect::None {
                 return;

@@ -26,6 +26,8 @@ const PERIOD: Duration = Duration::from_millis(200);
 /// A client gives up after this long without data.
 const PATIENCE: Duration = Duration::from_secs(3);
 const SCANNER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 9);
+/// The failure of a run in which only the content of a body is wrong.
+pub const DAMAGED_BODY: &str = "got a damaged body";
 const ORIGIN: &str = "https://app.test";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -225,7 +227,7 @@ impl Browser {
             .is_some_and(|name| name.contains("json"));
         require(is_json, "got another media type")?;
         require(!response.body.is_empty(), "got an empty body")?;
-        require(content(&response).is_object(), "got a damaged body")?;
+        require(content(&response).is_object(), DAMAGED_BODY)?;
         Ok(response)
     }
 }

@@ -45,12 +45,23 @@ fn a_rollout_asks_about_a_limit_that_only_the_whole_traffic_reaches() {
 }
 
 #[test]
+fn a_rollout_asks_about_links_that_lead_to_missing_pages() {
+    let links = plugin(
+        "response-transformer",
+        json!({"replace": {"json": ["item:/nowhere"]}}),
+    );
+    let (decision, guard) = roll_out_harmful(&links);
+    assert!(decision >= Decision::Asked, "{guard}");
+    assert!(guard["reason"].to_string().contains("got 404"), "{guard}");
+}
+
+#[test]
 fn a_guard_does_not_pass_the_loss_of_a_cookie_and_shows_its_table() {
     let removal = plugin(
         "response-transformer",
         json!({"remove": {"headers": ["Set-Cookie"]}}),
     );
-    let guard = with_scene(|scene| scene.guard(&removal));
+    let guard = with_scene(|scene| scene.guard(&removal)).expect("a guard");
     // A few seconds of traffic may be too few to rule out a scanner, and the guard is then inconclusive.
     assert_ne!(guard["state"], "passed", "{guard}");
     // Of the seven requests of all jobs, an order is slow to begin, and a stream is slow to end.
@@ -71,7 +82,7 @@ fn plugin(name: &str, config: Value) -> Change {
 fn roll_out_harmful(change: &Change) -> (Decision, Value) {
     with_scene(|scene| {
         assert_ne!(scene.effect_of(change, 10), Effect::None, "{change}");
-        let (decision, guard, _) = scene.roll_out(change, Disturbance::None);
+        let (decision, guard, _) = scene.roll_out(change, Disturbance::None).expect("a roll-out");
         (decision, guard)
     })
 }

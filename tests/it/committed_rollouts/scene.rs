@@ -87,7 +87,8 @@ impl<'a> Scene<'a> {
     }
 
     /// Rolls a change out, and returns the first decision, its guard, and the number of runs that each client had.
-    pub fn roll_out(&self, change: &Change, disturbance: Disturbance) -> (Decision, Value, usize) {
+    /// There is no result for the types of entities that cannot be rolled out, such as blocks.
+    pub fn roll_out(&self, change: &Change, disturbance: Disturbance) -> Option<(Decision, Value, usize)> {
         let gateway = self.gateway();
         let (record, guard) = self.clients(&gateway).around(BASELINE_RUNS, || {
             self.application
@@ -96,6 +97,7 @@ impl<'a> Scene<'a> {
             while_repeating(scanner, || decided(&gateway, change, "rollout=5s"))
         });
         self.application.set_incident(false);
+        let guard = guard?;
         let rollout = &guard["rollout"];
         let is_by_preview = rollout["findings"][0].as_str().is_some_and(|finding| {
             rollout["objection"]
@@ -109,11 +111,11 @@ impl<'a> Scene<'a> {
             Some("undone") => Decision::Aborted,
             _ => Decision::Committed,
         };
-        (decision, guard, record.values().map(Vec::len).max().unwrap_or(0))
+        Some((decision, guard, record.values().map(Vec::len).max()?))
     }
 
     /// Makes a change with a guard, and returns the guard when it has ended.
-    pub fn guard(&self, change: &Change) -> Value {
+    pub fn guard(&self, change: &Change) -> Option<Value> {
         let gateway = self.gateway();
         let clients = self.clients(&gateway);
         clients
@@ -122,9 +124,12 @@ impl<'a> Scene<'a> {
     }
 }
 
-fn decided(gateway: &Gateway<'_>, change: &Change, query: &str) -> Value {
+fn decided(gateway: &Gateway<'_>, change: &Change, query: &str) -> Option<Value> {
     let admin = gateway.node.admin();
     let response = admin.send(&change.request(query));
+    if response.status == 400 && response.text().contains("cannot be guarded") {
+        return None;
+    }
     assert!(response.status < 300, "{change}: {}", response.text());
     let path = format!("/troop/guards/{}", response.required_header("X-Troop-Guard"));
     let began = Instant::now();
@@ -136,6 +141,6 @@ fn decided(gateway: &Gateway<'_>, change: &Change, query: &str) -> Value {
         let is_decided = guard["state"] != "pending"
             || rollout["needs_confirmation"] == true
             || rollout["committed_revision"].is_u64();
-        if is_decided { Ok(guard) } else { Err(guard) }
+        if is_decided { Ok(Some(guard)) } else { Err(guard) }
     })
 }
