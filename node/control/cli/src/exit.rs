@@ -45,6 +45,7 @@ exit_codes! {
     /// The automatic undo of a guarded change failed, so the change is still in effect.
     UNDO_FAILED = 11,
     /// The cluster could not tell whether the change is safe, or whether its refusals are intended. A guarded change
-    /// stays in effect, and a roll-out waits for a confirmation. The output says how to confirm or undo the change.
+    /// stays in effect, and a roll-out waits for a confirmation. The output says whether the roll-out is committed
+    /// already, and how to confirm or undo the change.
     INCONCLUSIVE = 12,
 }

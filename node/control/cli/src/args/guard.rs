@@ -14,7 +14,7 @@ pub(crate) struct GuardArgs {
     /// rises. The command waits for the result.
     #[arg(long, value_name = "TIME", group = "guarded", help_heading = "Change options", value_parser = troop_stdx::parse_duration)]
     pub(crate) guard: Option<Duration>,
-    /// Roll out the change in three stages: one node, up to half of the nodes, and all nodes. TIME is the duration
+    /// Roll out the change in stages: one node, up to half of the nodes if that is more, and then all. TIME is the duration
     /// of each stage, from 5s to 30m. The cluster undoes the change if it makes requests fail. The command waits
     /// for the result.
     #[arg(long, value_name = "TIME", group = "guarded", help_heading = "Change options", conflicts_with = "guard", value_parser = troop_stdx::parse_duration)]
