@@ -1,4 +1,5 @@
-//! The wall clock. It can jump, so deadlines use `Instant` instead. A clock that is set before 1970 reads as 0.
+//! The wall clock, for dates. It can jump, so lifetimes in memory use `Instant` or [`Deadline`] instead. A clock that is
+//! set before 1970 reads as 0.
 //!
 //! On a node whose machine has the wrong time, this clock follows the cluster's time; see [`correct`].
 
@@ -13,6 +14,40 @@ use std::{
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 /// The [`Origin`] of the corrected clock, or zero while the machine's clock is used.
 static CORRECTED_MS: AtomicU64 = AtomicU64::new(0);
+
+/// The end of a lifetime in memory. No jump of the wall clock postpones it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Deadline {
+    monotonic_ms: u64,
+    /// The monotonic clock stops while a machine is suspended, so the date counts too.
+    date_ms: u64,
+}
+
+impl Deadline {
+    /// Returns the deadline that is as far ahead as this date, in seconds since 1970, is now.
+    pub fn at_s(date_s: u64) -> Self {
+        let date_ms = date_s.saturating_mul(1_000);
+        Deadline {
+            monotonic_ms: monotonic_ms().saturating_add(date_ms.saturating_sub(now_ms())),
+            date_ms,
+        }
+    }
+
+    pub fn has_passed(self) -> bool {
+        self.monotonic_ms <= monotonic_ms() || self.date_ms <= now_ms()
+    }
+}
+
+/// Returns the milliseconds since some moment early in this process, which no jump of the wall clock changes. The result is
+/// never 0, so that 0 can mean "never".
+pub fn monotonic_ms() -> u64 {
+    START.elapsed().as_millis() as u64 + 1
+}
+
+/// The date as a `SystemTime`. Unlike `SystemTime::now`, it follows the corrected clock.
+pub fn now() -> SystemTime {
+    UNIX_EPOCH + since_1970()
+}
 
 /// Seconds since 1970.
 pub fn now_s() -> u64 {
@@ -75,6 +110,11 @@ impl Origin {
         Origin(self.0.saturating_add_signed(ms))
     }
 
+    /// Returns the time of this clock in milliseconds since 1970.
+    pub fn now_ms(self) -> u64 {
+        u64::try_from(self.time().as_millis()).unwrap_or(u64::MAX)
+    }
+
     pub fn distance_ms(self, other: Self) -> u64 {
         self.0.abs_diff(other.0)
     }
@@ -85,6 +125,10 @@ impl Origin {
     }
 }
 
+#[allow(
+    clippy::disallowed_methods,
+    reason = "this is the one place that reads the wall clock"
+)]
 fn system_time() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
