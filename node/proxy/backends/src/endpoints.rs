@@ -4,13 +4,13 @@
 //! position carry over. Only the current generation may replace the backends, so a late DNS answer for an older one is
 //! ignored. Any generation may change the health.
 
-use crate::clock::now_ms;
 use arc_swap::{ArcSwap, Guard};
 use std::sync::{
     Arc,
     atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
 };
 use troop_balancer::{Backend, Backends, BalancingPolicy, Cursor};
+use troop_stdx::clock::monotonic_ms;
 
 pub struct SharedBackends {
     pub cursor: Cursor,
@@ -81,7 +81,7 @@ impl SharedBackends {
 
     fn following(&self, before: &Backends, next: Backends) -> Arc<Backends> {
         if self.is_used.load(SeqCst) {
-            next.start_slowly(before, now_ms());
+            next.start_slowly(before, monotonic_ms());
         }
         Arc::new(next)
     }

@@ -1,9 +1,9 @@
 //! Measures an attempt's duration for the `latency` algorithm. If an attempt is dropped without a result, because its
 //! client disconnected or a route's timeout expired, the elapsed time counts as a lower bound on the backend's latency.
 
-use crate::clock::now_ms;
 use std::{sync::Arc, time::Duration};
 use troop_balancer::{BackendStats, Backends};
+use troop_stdx::clock::monotonic_ms;
 
 /// A failed attempt counts as this many times the mean latency. That penalty takes 23 s to decay.
 const FAILURE_FACTOR: f32 = 10.0;
@@ -21,13 +21,13 @@ impl TimedAttempt {
     pub fn begin(stats: &Arc<BackendStats>) -> Self {
         TimedAttempt {
             stats: Some(Arc::clone(stats)),
-            began_ms: now_ms(),
+            began_ms: monotonic_ms(),
         }
     }
 
     pub fn succeeded(mut self) {
         if let Some(stats) = self.stats.take() {
-            let now = now_ms();
+            let now = monotonic_ms();
             // Record at least 1 ms, because no other backend's latency could ever decay below 0.
             let took_ms = now.saturating_sub(self.began_ms).max(1);
             stats.record_latency(now, u32::try_from(took_ms).unwrap_or(u32::MAX));
@@ -38,7 +38,7 @@ impl TimedAttempt {
     /// depends on the mean latency, so `timeout` caps it to keep failures from escalating each other.
     pub fn failed(self, backends: &Backends, timeout: Duration) {
         if let Some(stats) = &self.stats {
-            let now = now_ms();
+            let now = monotonic_ms();
             let cost_ms = (backends.mean_latency(now) * FAILURE_FACTOR).max(FAILURE_MIN_MS);
             stats.raise_latency(now, cost_ms.min(timeout.as_millis() as f32));
         }
@@ -53,7 +53,7 @@ impl TimedAttempt {
 impl Drop for TimedAttempt {
     fn drop(&mut self) {
         if let Some(stats) = &self.stats {
-            let now = now_ms();
+            let now = monotonic_ms();
             stats.raise_latency(now, now.saturating_sub(self.began_ms) as f32);
         }
     }

@@ -3,7 +3,6 @@
 
 mod affinity;
 pub mod certified_keys;
-pub mod clock;
 mod concurrency;
 mod condition;
 pub mod endpoint_changes;

@@ -1,10 +1,11 @@
 //! Collects the problems of this node's upstreams for the health verdict. This runs once a second, outside of the
 //! workers. An upstream without problems costs a few loads per backend and no allocation.
 
-use crate::{clock::now_ms, condition::why_down, upstream::Upstream};
+use crate::{condition::why_down, upstream::Upstream};
 use std::sync::Arc;
 use troop_api_types::targets::{DownTarget, DownTargets, SkippedZones};
 use troop_endpoints::{EndpointName, EndpointTable};
+use troop_stdx::clock::monotonic_ms;
 
 /// The maximum number of entries in each list of problems. It is small, because every node sends its lists to other
 /// nodes each second.
@@ -25,7 +26,7 @@ impl UpstreamProblems {
         services: impl Iterator<Item = (&'a str, u16)>,
         endpoints: &EndpointTable,
     ) -> Self {
-        let (mut listed, mut without_zone, now_ms) = (Vec::new(), Vec::new(), now_ms());
+        let (mut listed, mut without_zone, now_ms) = (Vec::new(), Vec::new(), monotonic_ms());
         let mut targets = Vec::new();
         for upstream in upstreams {
             if upstream.names_endpoints() {

@@ -6,7 +6,6 @@
 use crate::{
     affinity::Affinity,
     certified_keys::CertifiedKeys,
-    clock::now_ms,
     condition,
     endpoints::{Generation, SharedBackends},
     health_checks::{self, ActiveCheck, HealthChecks},
@@ -36,6 +35,7 @@ use troop_dns::{NameError, Resolution, ResolvedAddress};
 use troop_endpoints::{EndpointName, EndpointSets, EndpointTable};
 use troop_entities::{TargetRecord, UpstreamRecord};
 use troop_schema::managed::EXTERNAL_ONLY_TAG;
+use troop_stdx::clock::monotonic_ms;
 use uuid::Uuid;
 
 /// The range to which a DNS answer's TTL is clamped to schedule the next lookup of a target's name.
@@ -379,7 +379,7 @@ impl Upstream {
                 self.shared_backends.refresh();
             }
             Some(change) => {
-                stats.set_ejected((change == HealthChange::WentDown).then(now_ms));
+                stats.set_ejected((change == HealthChange::WentDown).then(monotonic_ms));
                 stats
                     .faults
                     .record_mark((change == HealthChange::WentDown).then_some(fault));
@@ -688,7 +688,7 @@ impl Upstream {
     ) -> TargetCondition {
         let (state, cause) = match dns {
             _ if entry.weight == 0 && backends.is_empty() => (TargetState::Drained, None),
-            Ok(_) => return condition::of_target(backends, &self.checks, now_ms()),
+            Ok(_) => return condition::of_target(backends, &self.checks, monotonic_ms()),
             Err(error) if self.dns_error(entry).is_some() => (
                 TargetState::Down,
                 Some(format!("its name cannot be resolved ({error})")),

@@ -13,8 +13,9 @@ use crate::{
 };
 use bytes::Bytes;
 use std::{collections::HashSet, sync::Arc};
-use troop_backends::{Resolver, Upstream, clock::now_ms};
+use troop_backends::{Resolver, Upstream};
 use troop_catalog::PLUGIN_CODE;
+use troop_stdx::clock::monotonic_ms;
 use troop_store::{Event, EventBody, EventPage, Operation, Revision};
 use uuid::Uuid;
 
@@ -173,7 +174,9 @@ fn copy_health(from: &Upstream, to: &Upstream) {
             .filter(|entry| entry.backend.address == down.backend.address)
         {
             entry.stats.health.set(false);
-            entry.stats.set_ejected(down.stats.is_ejected().then(now_ms));
+            entry
+                .stats
+                .set_ejected(down.stats.is_ejected().then(monotonic_ms));
         }
     }
     to.shared_backends.refresh();

@@ -35,7 +35,7 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
-    time::{Duration, Instant, SystemTime},
+    time::{Duration, Instant},
 };
 use tokio::{sync::watch, time::MissedTickBehavior};
 use troop_backends::{DefaultTls, Resolver};
@@ -479,7 +479,7 @@ impl Worker {
 
 fn formatted_date() -> [u8; DATE_LENGTH] {
     let mut date = [0; DATE_LENGTH];
-    date.copy_from_slice(httpdate::fmt_http_date(SystemTime::now()).as_bytes());
+    date.copy_from_slice(httpdate::fmt_http_date(troop_stdx::clock::now()).as_bytes());
     date
 }
 

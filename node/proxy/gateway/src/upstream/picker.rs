@@ -8,8 +8,7 @@ use crate::upstream::{context::UpstreamContext, http1::send::UpstreamError, pool
 use http::HeaderValue;
 use std::{borrow::Cow, io, net::SocketAddr, sync::Arc};
 use troop_backends::{
-    CertifiedKeys, HashInputs, HashKey, NameError, Resolution, Resolver, TimedAttempt, Upstream,
-    clock::now_ms, shortage,
+    CertifiedKeys, HashInputs, HashKey, NameError, Resolution, Resolver, TimedAttempt, Upstream, shortage,
 };
 use troop_balancer::{
     ActiveRequest, BackendEntry, BackendId, BackendStats, Backends, Fault, PickInput, health::Report,
@@ -18,6 +17,7 @@ use troop_client::TrustGeneration;
 use troop_compiled::{CompiledConfig, Service, ServiceHost, compile::with_port};
 use troop_endpoints::EndpointName;
 use troop_http::{ConnectionState, ConnectionTimer, ProxyError, Refusal, host::host_name};
+use troop_stdx::clock::monotonic_ms;
 
 pub(crate) struct PickedBackend<'p> {
     pub address: SocketAddr,
@@ -148,7 +148,7 @@ impl<'p> Picker<'p> {
         let budget = &self.service.retry_budget;
         budget.responded();
         match status {
-            429 | 500.. => budget.streak.record_failure(now_ms()),
+            429 | 500.. => budget.streak.record_failure(monotonic_ms()),
             _ => budget.streak.record_success(),
         }
         if picked.stats.is_some() {
@@ -219,7 +219,7 @@ impl<'p> Picker<'p> {
             UpstreamError::Connect(_) => Report::TcpFailure,
             _ => Report::Broken,
         };
-        let (fault, now_ms) = (fault_of(error), now_ms());
+        let (fault, now_ms) = (fault_of(error), monotonic_ms());
         self.service.retry_budget.failed(now_ms);
         if !matches!(fault, Fault::Refused | Fault::Unreachable) {
             self.service.retry_budget.streak.record_failure(now_ms);
@@ -269,7 +269,7 @@ impl<'p> Picker<'p> {
                 let input = PickInput {
                     hash: *hash,
                     tried,
-                    now_ms: if upstream.needs_clock() { now_ms() } else { 0 },
+                    now_ms: if upstream.needs_clock() { monotonic_ms() } else { 0 },
                 };
                 let cursor = &upstream.shared_backends.cursor;
                 let picked = match &upstream.sticky {
