@@ -97,6 +97,9 @@ pub(super) struct StoredResponse {
     /// Whether a hit is hidden from the response filters, because a filter that skips hits may need to change this
     /// response's body.
     pub conceals_hit: bool,
+    /// The date of storing in seconds since 1970, which is only shown.
+    pub stored_at_s: u64,
+    /// When the response was stored, by the monotonic clock. All other times of the cache use that clock too.
     pub stored_at_ms: u64,
     /// The value of the response's `Age` header when it arrived, in seconds.
     pub initial_age_s: u64,
@@ -127,6 +130,7 @@ impl StoredResponse {
             is_marked_private: false,
             is_filtered: false,
             conceals_hit: false,
+            stored_at_s: 0,
             stored_at_ms: 0,
             initial_age_s: 0,
             lifetime: Lifetime::default(),

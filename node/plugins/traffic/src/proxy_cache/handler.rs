@@ -33,7 +33,7 @@ use troop_plugin_api::{
     AccessResult, Action, Chunk, Edits, Exchange, Handler, Head, Phases, PluginError, Reply, ReplyBody,
     Response, ScriptValue, Shared, keys,
 };
-use troop_stdx::clock::now_ms;
+use troop_stdx::clock::monotonic_ms;
 
 /// `LOOKUP` and `STORING` are the keys of the shared values for the lookup result and for the response that is being
 /// cached.
@@ -165,7 +165,7 @@ impl CacheHandler {
         if !self.is_cacheable(exchange, &directives) {
             return self.bypass(exchange);
         }
-        let (keys, now_ms) = (self.rules.keys(exchange, body), now_ms());
+        let (keys, now_ms) = (self.rules.keys(exchange, body), monotonic_ms());
         if let Some(found) = find(&keys, |key| self.cache.newest(key, now_ms))
             && self.is_served_at_first_lookup(&found)
             && found.port == exchange.info.published_port
@@ -204,7 +204,7 @@ impl CacheHandler {
         // The cache is checked again after joining a fetch and after each wait, because the response may have been
         // stored in between.
         let (stale, fetch) = loop {
-            let now_ms = now_ms();
+            let now_ms = monotonic_ms();
             let found = find(&keys, |key| self.cache.get(key, forwarded.port, &header, now_ms));
             if let Some(found) = &found {
                 let usable_s = match matches!(turn, Some(FetchRole::Wait(_))) || waiter.has_waited() {
@@ -349,7 +349,7 @@ impl CacheHandler {
     /// Returns the stale cached response in place of a failure, if `stale-if-error` allows it and it has not been
     /// purged. It counts as a hit, so the `response` phase does not run for it.
     fn instead_of_failure(&self, shared: &mut Shared, miss: CacheMiss) -> Option<Reply> {
-        let now_ms = now_ms();
+        let now_ms = monotonic_ms();
         let found = self.cache.successor(miss.stale.as_ref()?, now_ms)?;
         let stored_for_s = found.stored_for_s(now_ms);
         if stored_for_s >= found.lifetime.failing_s {
@@ -381,7 +381,7 @@ impl CacheHandler {
         if let Some(stale) = &miss.stale
             && forms.as_ref().is_none_or(|[new, _]| new.key != stale.key)
             && supersedes
-            && stale.stored_for_s(now_ms()) >= stale.lifetime.fresh_s
+            && stale.stored_for_s(monotonic_ms()) >= stale.lifetime.fresh_s
         {
             self.cache.update(stale, None);
         }
@@ -528,7 +528,7 @@ fn for_scripts(found: Arc<StoredResponse>) -> ScriptValue {
             .collect();
         let response = json!({
             "status": found.status, "headers": headers, "body_len": found.body.len(),
-            "timestamp": found.stored_at_ms / 1_000, "ttl": found.lifetime.fresh_s,
+            "timestamp": found.stored_at_s, "ttl": found.lifetime.fresh_s,
         });
         json!({ "res": response, "req": {} })
     })

@@ -12,7 +12,7 @@ use crate::proxy_cache::{
     vary::Vary,
 };
 use troop_plugin_api::{Head, Response, Source};
-use troop_stdx::clock::now_ms;
+use troop_stdx::clock::{monotonic_ms, now_s};
 
 /// The TTL that is used if `cache_ttl` is null.
 const TTL_DEFAULT_S: u64 = 300;
@@ -32,12 +32,12 @@ impl CacheHandler {
         sent: StoredHead,
         mut vary: Vary,
     ) -> Option<[StoredResponse; 2]> {
-        let (head, now_ms) = (response.arrived(), now_ms());
+        let (head, now_ms) = (response.arrived(), monotonic_ms());
         if !self.is_of_stored_kind(response, sent.status) {
             return None;
         }
         let directives = Directives::of_response(head);
-        let allowed = directives.lifetime(head, now_ms / 1_000);
+        let allowed = directives.lifetime(head, now_s());
         let is_allowed = directives.allow_storing() && allowed.failing_s > 0;
         // If no plugin has verified the request's `Authorization`, the response must explicitly allow caching (RFC 9111
         // §3.5).
@@ -77,6 +77,7 @@ impl CacheHandler {
             is_marked_private: directives.private || directives.no_store,
             is_edited_later: miss.is_edited_later,
             conceals_hit: confirmed.is_some_and(|stale| stale.conceals_hit),
+            stored_at_s: now_s(),
             stored_at_ms: now_ms,
             initial_age_s: age_s(head),
             lifetime,
