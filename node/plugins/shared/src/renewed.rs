@@ -9,9 +9,10 @@ use arc_swap::ArcSwapOption;
 use std::{
     future::Future,
     sync::Arc,
-    time::{Duration, SystemTime},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 use troop_plugin_api::BackgroundTasks;
+use troop_stdx::clock::Deadline;
 
 /// A value is refreshed this long before it expires, so that requests which carry it still arrive while it is valid.
 const MARGIN: Duration = Duration::from_secs(60);
@@ -24,7 +25,8 @@ pub struct Expiring<T> {
 }
 
 pub struct RefreshingCache<T, E> {
-    cached: Arc<ArcSwapOption<Expiring<T>>>,
+    /// The value, and when it is to be refreshed.
+    cached: Arc<ArcSwapOption<(T, Option<Deadline>)>>,
     calls: SharedCalls<Result<T, Arc<E>>>,
     key: SecretHash,
 }
@@ -44,15 +46,20 @@ impl<T: Clone + Send + Sync + 'static, E: Send + Sync + 'static> RefreshingCache
     where
         F: Future<Output = Result<Expiring<T>, E>> + Send + 'static,
     {
-        let lasts = |cached: &&Expiring<T>| cached.ends.is_none_or(|ends| SystemTime::now() + MARGIN < ends);
-        if let Some(cached) = self.cached.load().as_deref().filter(lasts) {
-            return Some(Ok(cached.value.clone()));
+        if let Some((value, refresh)) = self.cached.load().as_deref()
+            && !refresh.is_some_and(Deadline::has_passed)
+        {
+            return Some(Ok(value.clone()));
         }
         let begin = || {
             let (fetching, cached) = (fetch(), Arc::clone(&self.cached));
             Some(async move {
                 let found = fetching.await.map_err(Arc::new)?;
-                cached.store(Some(Arc::new(found.clone())));
+                let ends = found
+                    .ends
+                    .map(|ends| ends.duration_since(UNIX_EPOCH).unwrap_or_default());
+                let refresh = ends.map(|ends| Deadline::at_s(ends.saturating_sub(MARGIN).as_secs()));
+                cached.store(Some(Arc::new((found.value.clone(), refresh))));
                 Ok(found.value)
             })
         };
@@ -82,7 +89,7 @@ mod tests {
                 let fetch = || async move {
                     Ok(Expiring {
                         value: count.fetch_add(1, Relaxed),
-                        ends: Some(SystemTime::now() + Duration::from_secs(seconds)),
+                        ends: Some(troop_stdx::clock::now() + Duration::from_secs(seconds)),
                     })
                 };
                 assert!(renewed.get(fetch).await.is_some_and(|found| found.is_ok()));

@@ -6,7 +6,7 @@ use arc_swap::ArcSwapOption;
 use aws_lc_rs::digest::{Context, SHA256};
 use std::sync::Arc;
 use troop_stdx::{
-    clock::now_s,
+    clock::Deadline,
     memory::{self, Part},
 };
 
@@ -31,8 +31,7 @@ struct Share<T> {
 
 pub struct Entry<T> {
     key: SecretHash,
-    /// When the entry expires, in seconds since 1970.
-    ends_s: u64,
+    ends: Deadline,
     pub value: T,
 }
 
@@ -82,18 +81,19 @@ impl<T> SecretCache<T> {
             let entry = entry.load();
             entry.as_ref().filter(|entry| entry.key == key).cloned()
         });
-        found.filter(|entry| entry.ends_s > now_s())
+        found.filter(|entry| !entry.ends.has_passed())
     }
 
+    /// `ends_s` is when the entry expires, in seconds since 1970.
     pub fn put(&self, key: SecretHash, value: T, ends_s: u64) {
-        if ends_s <= now_s() {
+        let ends = Deadline::at_s(ends_s);
+        if ends.has_passed() {
             return;
         }
         let group = self.group(key);
         let rank = |entry: &&ArcSwapOption<Entry<T>>| match &*entry.load() {
-            None => 0,
-            Some(entry) if entry.key == key => 0,
-            Some(entry) => entry.ends_s,
+            Some(entry) if entry.key != key => Some(entry.ends),
+            _ => None,
         };
         // An existing entry with the same key is replaced, so that it cannot shadow the new entry.
         let same = group.iter().find(|entry| {
@@ -101,7 +101,7 @@ impl<T> SecretCache<T> {
             entry.as_ref().is_some_and(|entry| entry.key == key)
         });
         if let Some(place) = same.or_else(|| group.iter().min_by_key(rank)) {
-            place.store(Some(Arc::new(Entry { key, ends_s, value })));
+            place.store(Some(Arc::new(Entry { key, ends, value })));
         }
     }
 
@@ -131,6 +131,7 @@ impl<T> Share<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use troop_stdx::clock::now_s;
 
     #[test]
     fn an_entry_is_found_by_its_secret_until_it_ends() {

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use futures_util::future::{LocalBoxFuture, ready};
 use http::Method;
 use serde::Deserialize;
-use std::{sync::Arc, time::SystemTime};
+use std::sync::Arc;
 use troop_client::retry_after;
 use troop_plugin_api::{
     AccessResult, Action, BodyCheck, Chunk, Edits, Exchange, Handler, LogRecord, Misconfigured, Phases,
@@ -28,7 +28,7 @@ use troop_plugins_shared::{
     json_object::JsonObject,
     stop::{Stop, finish},
 };
-use troop_stdx::clock::now_ms;
+use troop_stdx::clock::monotonic_ms;
 
 /// The key under which `Attempts` is stored in the request's shared context.
 const ATTEMPTS: &str = "ai-proxy-advanced";
@@ -164,13 +164,13 @@ impl BalancingProxy {
             let comes_first = |at: &usize| !attempts.candidates.fallbacks.contains(at);
             if untried
                 .iter()
-                .any(|at| comes_first(at) && !self.balancer.is_avoided(*at, now_ms()))
+                .any(|at| comes_first(at) && !self.balancer.is_avoided(*at, monotonic_ms()))
             {
                 untried.retain(comes_first);
             }
             let Some(at) = self
                 .balancer
-                .pick(&untried, attempts.original.hashed.as_deref(), now_ms())
+                .pick(&untried, attempts.original.hashed.as_deref(), monotonic_ms())
             else {
                 return Err(refused.unwrap_or_else(|| refusal("there is no target for this request")));
             };
@@ -273,15 +273,15 @@ impl BalancingProxy {
             attempts.count -= 1;
             return true;
         }
-        let wait = headers.and_then(|headers| retry_after(&headers, SystemTime::now()));
+        let wait = headers.and_then(|headers| retry_after(&headers, troop_stdx::clock::now()));
         let wait = wait.filter(|wait| !wait.is_zero());
         // An error caused by one client's own API key must not make the balancer avoid the target for other clients.
         let takes_keys = self.targets[at].proxy.options.caller.model.auth.keeps_clients_key;
         if !(takes_keys && matches!(status, Some(401 | 402 | 429))) {
-            self.balancer.failed(at, failure, now_ms());
+            self.balancer.failed(at, failure, monotonic_ms());
             self.outages.failed(at, &self.targets[at], failure);
             if let Some(wait) = wait {
-                self.balancer.avoid(at, wait, now_ms());
+                self.balancer.avoid(at, wait, monotonic_ms());
             }
         }
         // Do not try this target again for this request, because it would give the same response.
