@@ -1,5 +1,7 @@
 //! A node whose clock is wrong destroys nothing, and uses the time of the others.
 
+#![allow(clippy::disallowed_methods, reason = "the test needs the date of the machine")]
+
 use crate::verdict::wait_named;
 use serde_json::json;
 use std::{
@@ -201,4 +203,25 @@ fn a_correction_ends_when_all_clocks_agree_also_with_two_voters() {
             check_stamps_the_right_time(cluster.node(n), &format!("at-{n}"));
         }
     });
+}
+
+#[test]
+fn a_single_node_names_a_jump_and_a_page_that_it_caches_meanwhile_expires_in_time() {
+    let (origin, mut node) = (Origin::start("origin"), Node::single(&[]));
+    node.admin().publish("a", origin.address(), "/a");
+    let config = json!({"strategy": "memory", "cache_ttl": 5, "content_type": ["application/json"]});
+    node.admin()
+        .create("/plugins", &json!({"name": "proxy-cache", "config": config}));
+    let clock = Clock::of(&mut node, false);
+    clock.set_a_day_ahead();
+    wait_named(&node, "clock_jumped", Some(node.id()));
+    let wait_for_status = |wanted: &str| {
+        eventually(DEADLINE, wanted, || {
+            let status = node.fetch("/a").required_header("X-Cache-Status").to_owned();
+            (status == wanted).then_some(()).ok_or(status)
+        });
+    };
+    wait_for_status("Hit");
+    clock.set_right();
+    wait_for_status("Miss");
 }

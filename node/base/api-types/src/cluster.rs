@@ -403,6 +403,8 @@ reason_codes! {
     /// A rate limit or an AI budget has more clients than troop can track in its [memory for
     /// counters](rate-limits.md#memory-for-counters).
     CountersFull = "counters_full": Warning,
+    /// The node's [clock has jumped](../operate/cluster.md#latency-and-clocks), or the node was off for more than a day.
+    ClockJumped = "clock_jumped": Warning,
     /// The node has deleted old [usage](../guides/usage.md#space) early, or has dropped new usage, for lack of room.
     LedgerFull = "ledger_full": Warning,
     /// The [metrics](metrics.md) leave out some requests, because they have reached their limit of services or labels.

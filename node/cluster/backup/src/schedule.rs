@@ -54,6 +54,11 @@ pub trait Node: Send + Sync + 'static {
     /// Returns the current time in milliseconds since 1970.
     fn now_ms(&self) -> u64;
 
+    /// Whether the clock has jumped, and may be wrong.
+    fn has_clock_jumped(&self) -> bool {
+        false
+    }
+
     /// Whether this node is in contact with a quorum. Returns `None` once Raft has stopped.
     fn has_quorum(&self) -> Option<bool>;
 
@@ -91,6 +96,7 @@ pub struct Backups {
     /// This lock is held while a backup is made, so that only one runs at a time.
     turn: tokio::sync::Mutex<()>,
     last_attempt: Mutex<Option<Attempt>>,
+    started: Instant,
     failures: AtomicU64,
     tasks: TaskSet,
     shutdown: Shutdown,
@@ -135,6 +141,7 @@ impl Backups {
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
             turn: tokio::sync::Mutex::default(),
             last_attempt: Mutex::default(),
+            started: Instant::now(),
             failures: AtomicU64::new(0),
             tasks: tasks.clone(),
             shutdown: shutdown.clone(),
@@ -172,6 +179,11 @@ impl Backups {
             .as_ref()
             .is_some_and(|attempt| attempt.at.elapsed() < attempt.pause)
         {
+            return false;
+        }
+        // Each backup replaces the oldest one, so a jump of the clock must not cause any.
+        let since = attempt.as_ref().map_or(self.started, |attempt| attempt.at);
+        if self.node.has_clock_jumped() && since.elapsed() < self.schedule {
             return false;
         }
         let schedule_ms = u64::try_from(self.schedule.as_millis()).unwrap_or(u64::MAX);

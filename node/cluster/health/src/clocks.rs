@@ -38,6 +38,29 @@ pub(crate) fn reasons(seen: &Observations) -> Vec<Reason> {
     seen.members().filter_map(judge).collect()
 }
 
+pub(crate) fn jumped((ahead_ms, is_over): (i64, bool)) -> Reason {
+    let amount = match ahead_ms.unsigned_abs() / 60_000 {
+        minutes @ ..120 => format!("{minutes} min"),
+        minutes @ ..2_880 => format!("{} hours", minutes / 60),
+        minutes => format!("{} days", minutes / 1_440),
+    };
+    let message = match (ahead_ms > 0, is_over) {
+        (true, false) => format!(
+            "the clock has jumped ahead by {amount}, or the node was off for so long; nothing is deleted by the new time until it has held for a day"
+        ),
+        (false, false) => format!(
+            "the clock has jumped back by {amount}; the node goes on with its earlier time for an hour"
+        ),
+        (true, true) => format!("the clock had jumped ahead by {amount} until a few minutes ago"),
+        (false, true) => format!("the clock had jumped back by {amount} until a few minutes ago"),
+    };
+    reason(
+        ReasonCode::ClockJumped,
+        message,
+        "Check the time of the machine (NTP)",
+    )
+}
+
 pub(crate) fn wrong(ahead_ms: i64, whose: &str) -> Option<Reason> {
     let side = if ahead_ms < 0 { "behind" } else { "ahead of" };
     let seconds = ahead_ms.unsigned_abs().saturating_add(500) / 1_000;

@@ -196,6 +196,8 @@ pub struct LocalState {
     pub disk_hangs_for: Option<Duration>,
     /// On an edge, its system clock minus the time of its source.
     pub clock_ahead_ms: Option<i64>,
+    /// How far the wall clock has jumped ahead, in milliseconds, and whether that jump is over.
+    pub clock_jump: Option<(i64, bool)>,
     /// The time until the certificate with which this node calls other nodes expires.
     pub certificate_left: Option<Duration>,
     /// Whether this node is alone, was never configured, and is called by nodes of another cluster.

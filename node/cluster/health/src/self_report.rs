@@ -48,6 +48,7 @@ pub fn local_reasons(state: &LocalState) -> Vec<Reason> {
     reasons.extend(disk_time(state));
     reasons.extend(disk_space(state));
     reasons.extend(other_claims(state));
+    reasons.extend(state.clock_jump.map(clocks::jumped));
     reasons.extend(
         state
             .clock_ahead_ms

@@ -14,3 +14,4 @@ pub(crate) mod process;
 pub(crate) mod query;
 pub(crate) mod read_index;
 pub(crate) mod reports;
+pub(crate) mod trusted_clock;

@@ -250,6 +250,10 @@ impl ClusterControl for AdminCluster {
         self.backups.clone()
     }
 
+    fn trusted_time_ms(&self) -> u64 {
+        troop_cluster::clocks::trusted_time_ms(&self.cluster)
+    }
+
     fn ledger(&self) -> Option<Arc<Ledger>> {
         self.ledger.clone()
     }

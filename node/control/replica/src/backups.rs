@@ -57,6 +57,10 @@ impl Node for BackupNode {
         now_ms()
     }
 
+    fn has_clock_jumped(&self) -> bool {
+        troop_cluster::clocks::has_jumped(&self.cluster)
+    }
+
     fn has_quorum(&self) -> Option<bool> {
         let raft = self.store.status();
         raft.stopped.is_none().then_some(raft.quorum)

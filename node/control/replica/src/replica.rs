@@ -151,6 +151,7 @@ impl Replica {
         if let Some(open) = self.ledger() {
             open.ledger.close().await;
         }
+        troop_cluster::clocks::store(&self.cluster).await;
         tokio::select! {
             () = EdgeList(&self.cluster).report_stop() => {}
             () = process.shutdown.stopping() => {}

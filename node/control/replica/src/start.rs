@@ -17,7 +17,7 @@ use troop_catalog::CurrentCatalog;
 use troop_cluster::{
     bootstrap::{Bootstrapped, JoinOptions, load_or_create_identity},
     catch_up::{catch_up, delete_edge_seeds},
-    clocks::agreed_time_ms,
+    clocks::{self, agreed_time_ms},
     cluster::{Cluster, ClusterAddresses},
     cluster_secret::ClusterSecret,
     connect::PeerConnector,
@@ -191,6 +191,7 @@ pub(crate) async fn open_store(
 
 fn start_upkeep(process: &Process<'_>, replica: &Replica) {
     let (cluster, catalog) = (|| Arc::clone(&replica.cluster), || replica.catalog.clone());
+    process.spawn("trusted clock", clocks::keep_storing(cluster()));
     // An edge never leads.
     if !replica.cluster.is_edge() {
         let watching = lost_fields::watch(cluster(), replica.records.clone(), catalog());

@@ -1,4 +1,4 @@
-//! The node's data directory: `node.lock`, `identity/node.json`, and `removed.json` once the node has been permanently
+//! The node's data directory: `node.lock`, `identity/node.json`, `clock.json`, and `removed.json` once the node has been permanently
 //! removed. Everything else in it (the Raft log, the state machine) belongs to the store.
 //!
 //! The lock is a kernel file lock that ends with the process; the process id in the file only serves the error message.
@@ -25,6 +25,7 @@ use uuid::Uuid;
 const LOCK_FILE: &str = "node.lock";
 const IDENTITY_DIR: &str = "identity";
 const IDENTITY_FILE: &str = "node.json";
+const CLOCK_FILE: &str = "clock.json";
 const REMOVAL_FILE: &str = "removed.json";
 /// A temporary file that is created and removed to find out which mode a new file gets.
 const MODE_TEST_FILE: &str = "mode.test";
@@ -111,6 +112,15 @@ impl DataDir {
 
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Returns the stored state of the trusted clock. A file that cannot be read is written anew soon.
+    pub(crate) fn stored_clock<T: DeserializeOwned>(&self) -> Option<T> {
+        serde_json::from_slice(&fs::read(self.clock_path()).ok()?).ok()
+    }
+
+    pub(crate) fn clock_path(&self) -> PathBuf {
+        self.path.join(CLOCK_FILE)
     }
 
     /// Loads the stored identity, or returns `None` in a new directory. Fails if the node was removed from its cluster.

@@ -1,11 +1,45 @@
-//! The time that the cluster agrees on. Data is deleted for its age only if it is old enough by the clocks of a
-//! majority of the voters.
+//! The time by which data is deleted for its age. The [trusted clock](crate::state::trusted_clock) of this node must have reached
+//! it. For replicated data, so must the clocks of a majority of the voters.
 
-use crate::{membership::members::Members, state::cluster::Cluster};
+use crate::{credentials::durable::write_private, membership::members::Members, state::cluster::Cluster};
 use futures_util::future::join_all;
+use std::{sync::Arc, time::Duration};
+use tokio::time::{sleep, timeout};
+use troop_runtime::blocking;
 use troop_stdx::clock::now_ms;
 
-/// Returns the latest time that both this node's clock and the clocks of a majority of the voters have reached, in
+/// How often the trusted clock is stored. After a crash, deletions are late by up to this much for a day.
+const STORE_INTERVAL: Duration = Duration::from_secs(600);
+/// How long a stop waits for a disk that hangs.
+const STORE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns a time that has certainly passed, in milliseconds since 1970. It asks no other node.
+pub fn trusted_time_ms(cluster: &Cluster) -> u64 {
+    cluster.time.trusted_ms()
+}
+
+/// Whether the wall clock has jumped, and is not believed yet.
+pub fn has_jumped(cluster: &Cluster) -> bool {
+    cluster.time.jump().is_some_and(|jump| !jump.is_over)
+}
+
+pub async fn keep_storing(cluster: Arc<Cluster>) {
+    loop {
+        store(&cluster).await;
+        sleep(STORE_INTERVAL).await;
+    }
+}
+
+/// Writes the trusted clock to the data directory. After a failure the stored time is older, which only delays deletions.
+pub async fn store(cluster: &Cluster) {
+    let (path, stored) = (cluster.dir.clock_path(), cluster.time.stored());
+    let writing = blocking::spawn(move || write_private(&path, &serde_json::to_vec(&stored)?));
+    if let Ok(Ok(Err(error))) = timeout(STORE_TIMEOUT, writing).await {
+        tracing::debug!(%error, "cannot store the trusted time");
+    }
+}
+
+/// Returns the latest time that both this node's trusted clock and the clocks of a majority of the voters have reached, in
 /// milliseconds since 1970. Returns zero if no majority responds. This calls all voters, so use it only after something
 /// has expired by the local clock.
 pub async fn agreed_time_ms(cluster: &Cluster) -> u64 {
@@ -14,7 +48,9 @@ pub async fn agreed_time_ms(cluster: &Cluster) -> u64 {
         let report = Members(cluster).report_of(&voter).await;
         report.map_or(0, |report| report.clock_ms)
     });
-    passed_for_majority(join_all(clocks).await).min(now_ms())
+    passed_for_majority(join_all(clocks).await)
+        .min(trusted_time_ms(cluster))
+        .min(now_ms())
 }
 
 fn passed_for_majority(mut clocks_ms: Vec<u64>) -> u64 {

@@ -7,6 +7,7 @@
 
 use crate::{
     credentials::token::Role,
+    duties::clocks::trusted_time_ms,
     duties::feature_levels::{FeatureLevels, SECOND_LEVEL},
     records::{
         member_records::{self, ABSENT, MEMBER_RECORDS_MAX, MemberRecordsError, NodeRow},
@@ -50,7 +51,10 @@ pub(crate) async fn run(cluster: &Cluster) {
         }
         if purged_at.elapsed() >= PURGE_INTERVAL && cluster.store.status().leader == Some(cluster.node_id()) {
             purged_at = Instant::now();
-            if let Err(error) = EdgeList(cluster).purge_absent(MEMBER_RECORDS_MAX, now_ms()).await {
+            if let Err(error) = EdgeList(cluster)
+                .purge_absent(MEMBER_RECORDS_MAX, trusted_time_ms(cluster))
+                .await
+            {
                 tracing::debug!(error, "cannot purge the records of absent edges; retrying");
             }
         }

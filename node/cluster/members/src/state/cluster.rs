@@ -148,6 +148,7 @@ impl Cluster {
         runtime: Handle,
     ) -> Arc<Self> {
         let identity = Arc::clone(connector.identity());
+        let time = ClusterTime::new(dir.stored_clock());
         let port: Arc<dyn WritableStore> = store.clone();
         let writer = Writer::new(port, format!("node {}", identity.node_id()));
         Arc::new(Cluster {
@@ -170,7 +171,7 @@ impl Cluster {
             endpoints: Arc::default(),
             missing_edges: MissingEdges::default(),
             last_contacts: LastContacts::new(),
-            time: ClusterTime::default(),
+            time,
             freshness: Freshness::default(),
             other_cluster: watch::Sender::new(None),
             exclusion: watch::Sender::new(None),

@@ -1,10 +1,11 @@
 //! Corrects the wall clock of this process while the machine's clock differs from the cluster's time. Otherwise the
 //! node would hide entities that have not expired, and would give new entities timestamps that make them expire too
-//! early or too late on other nodes.
+//! early or too late on other nodes. The same holds if all clocks jump back, which only the trusted clock can tell.
 
+use crate::state::trusted_clock::{Jump, StoredClock, TrustedClock};
 use std::{
     sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
+    time::{Duration, Instant},
 };
 use troop_health::clocks::DIFFERENCE_MAX_MS;
 use troop_stdx::clock::{Origin, correct, corrected, now_ms, system_ms};
@@ -21,11 +22,12 @@ const STEP_MIN_MS: u64 = 500;
 /// The longest round trip of a usable time reply. A slower reply, as after a pause of the process, is too imprecise.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(3);
 
-#[derive(Default)]
 pub(crate) struct ClusterTime(Mutex<Known>);
 
-#[derive(Default)]
 struct Known {
+    trusted: TrustedClock,
+    /// The clock that the other nodes have made this one use instead of its machine's.
+    correction: Option<Origin>,
     /// The clock that a majority of the voters agreed on at the last comparison. It is set only if there are at least
     /// three voters.
     agreed: Option<Origin>,
@@ -53,6 +55,30 @@ pub(crate) struct SourceTime {
 }
 
 impl ClusterTime {
+    pub(crate) fn new(stored: Option<StoredClock>) -> Self {
+        let time = ClusterTime(Mutex::new(Known {
+            trusted: TrustedClock::new(stored, system_ms(), Instant::now()),
+            correction: None,
+            agreed: None,
+            source: None,
+        }));
+        time.adjust();
+        time
+    }
+
+    /// Returns a time that has certainly passed, in milliseconds since 1970.
+    pub(crate) fn trusted_ms(&self) -> u64 {
+        self.known().trusted.time_ms(Instant::now())
+    }
+
+    pub(crate) fn jump(&self) -> Option<Jump> {
+        self.known().trusted.jump(Instant::now())
+    }
+
+    pub(crate) fn stored(&self) -> StoredClock {
+        self.known().trusted.stored(Instant::now())
+    }
+
     /// Updates the clock correction from a comparison. `compared_with` is this machine's clock at the start of the
     /// comparison.
     pub(crate) fn record(&self, comparison: Comparison, compared_with: Origin) {
@@ -69,16 +95,16 @@ impl ClusterTime {
         };
         let right = match comparison {
             Comparison::Unconfirmed(ahead_ms) if ahead_ms.unsigned_abs() <= DIFFERENCE_MAX_MS => None,
-            _ => known.agreed.or(corrected()),
+            _ => known.agreed.or(known.correction),
         };
-        follow(right, machine);
+        known.follow(right, machine);
     }
 
     /// Re-evaluates the correction without a new comparison, so that it ends when an operator fixes the machine's
     /// clock.
     pub(crate) fn adjust(&self) {
-        let _turn = self.known();
-        follow(corrected(), Origin::of_machine());
+        let known = &mut *self.known();
+        known.follow(known.correction, Origin::of_machine());
     }
 
     /// Encodes the reply to an edge's time query. The reply is empty if this node's clock has jumped since the last
@@ -129,19 +155,39 @@ pub(crate) fn ahead_ms(clock_ms: u64, round_trip: Duration) -> Option<i64> {
         .filter(|_| round_trip <= ROUND_TRIP_MAX)
 }
 
-/// Makes this process use the clock `right` if the machine's clock is too far from it, and the machine's clock
-/// otherwise.
-fn follow(right: Option<Origin>, machine: Origin) {
-    let before = corrected();
-    let after = right.and_then(|right| next_correction(before, right, machine));
-    correct(after);
-    match (before, after) {
-        (None, Some(_)) => tracing::warn!(
-            correction_ms = now_ms().checked_signed_diff(system_ms()),
-            "the clock of this machine is wrong; using the time of the cluster"
-        ),
-        (Some(_), None) => tracing::info!("the clock of this machine is right again"),
-        _ => {}
+impl Known {
+    /// Makes this process use the clock `right` if the machine's clock is too far from it, and the machine's clock
+    /// otherwise. If that clock has jumped back, the process uses the trusted clock.
+    fn follow(&mut self, right: Option<Origin>, machine: Origin) {
+        let before = self.correction;
+        self.correction = right.and_then(|right| next_correction(before, right, machine));
+        let (wall, now) = (self.correction.unwrap_or(machine), Instant::now());
+        match (before, self.correction) {
+            (None, Some(_)) => tracing::warn!(
+                correction_ms = wall.now_ms().checked_signed_diff(system_ms()),
+                "the clock of this machine is wrong; using the time of the cluster"
+            ),
+            (Some(_), None) => tracing::info!("the clock of this machine is right again"),
+            _ => {}
+        }
+        let (wall_ms, known_jump) = (wall.now_ms(), self.trusted.jump(now));
+        self.trusted.observe(wall_ms, now);
+        if let Some(Jump {
+            ahead_ms,
+            is_over: false,
+        }) = self.trusted.jump(now).filter(|jump| Some(*jump) != known_jump)
+        {
+            tracing::warn!(
+                ahead_ms,
+                "the clock has jumped; nothing is deleted by the new time yet"
+            );
+        }
+        let behind_ms = self.trusted.time_ms(now).saturating_sub(wall_ms);
+        let trusted = self
+            .trusted
+            .is_behind()
+            .then(|| wall.plus_ms(behind_ms.cast_signed()));
+        correct(trusted.or(self.correction));
     }
 }
 
@@ -181,7 +227,7 @@ mod tests {
     #[test]
     fn a_comparison_during_which_the_clock_was_set_is_ignored() {
         const DAY_MS: i64 = 86_400_000;
-        let time = ClusterTime::default();
+        let time = ClusterTime::new(None);
         time.record(Comparison::Agreed(-DAY_MS), Origin::of_machine().plus_ms(DAY_MS));
         assert_eq!((time.known().agreed, corrected()), (None, None));
     }

@@ -232,6 +232,7 @@ impl Reporter<'_> {
             sync: measured.disk.sync,
             disk_hangs_for: measured.disk.hangs().then_some(measured.disk.pending_for),
             clock_ahead_ms: self.source_time().map(|source| source.ahead_ms.saturating_neg()),
+            clock_jump: self.0.time.jump().map(|jump| (jump.ahead_ms, jump.is_over)),
             certificate_left: Some(Duration::from_millis(certificate_left_ms)),
             is_called_by_other_cluster: self.0.seems_lost(),
             other_cluster,

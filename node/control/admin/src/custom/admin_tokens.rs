@@ -90,7 +90,7 @@ async fn create(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             let text = format!("role: there is no '{role}'; GET /troop/admin-roles lists the roles");
             return Err(ApiError::bad(text));
         }
-        let now_ms = context.now_ms();
+        let now_ms = context.now_ms().min(api.cluster.trusted_time_ms());
         let is_old = |stored: &StoredToken| stored.expires_at.saturating_add(EXPIRED_KEPT_MS) <= now_ms;
         let (old, remaining): (Vec<_>, Vec<_>) = existing.into_iter().partition(|(_, stored)| is_old(stored));
         if remaining.len() >= TOKENS_MAX {

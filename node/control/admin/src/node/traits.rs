@@ -124,6 +124,11 @@ pub trait ClusterControl: Send + Sync + 'static {
         Box::pin(ready(Vec::new()))
     }
 
+    /// Returns a time that has certainly passed, in milliseconds since 1970. Only this time may decide on a deletion.
+    fn trusted_time_ms(&self) -> u64 {
+        troop_stdx::clock::now_ms()
+    }
+
     /// Returns the nodes that are not known to be down, or `None` if this node cannot tell. No other node is contacted.
     fn running_nodes(&self) -> Option<Vec<NodeId>> {
         None

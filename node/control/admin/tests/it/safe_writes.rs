@@ -189,7 +189,7 @@ async fn stored_responses_expire_after_an_hour() {
     )
     .await;
     let now_ms = || {
-        let since = std::time::SystemTime::now()
+        let since = troop_stdx::clock::now()
             .duration_since(std::time::UNIX_EPOCH)
             .unwrap();
         u64::try_from(since.as_millis()).unwrap()
