@@ -100,7 +100,7 @@ fn write_day(book: &Book, day: Day, random: &mut StdRng) -> io::Result<u64> {
             all += requests;
         }
         intake.add(&mut counted, day.start_s() * 1_000);
-        intake.take().write(book, day)?;
+        intake.take(0).write(book, day)?;
     }
     Ok(all)
 }

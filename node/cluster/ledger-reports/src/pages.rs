@@ -43,6 +43,21 @@ pub struct UsageQuery {
     pub size: usize,
 }
 
+impl UsageQuery {
+    /// Returns the query for the first thousand rows of these days, with one row for each consumer and day.
+    pub fn of_days(days: Range<Day>) -> Self {
+        UsageQuery {
+            days,
+            is_by_month: false,
+            by: By::Consumer,
+            consumer: None,
+            services: None,
+            offset: None,
+            size: 1_000,
+        }
+    }
+}
+
 /// The period, the consumer and the service with which a page begins.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Offset(Day, Uuid, Uuid);

@@ -27,7 +27,7 @@ fn open() -> Book {
 fn write(book: &Book, day: Day, mut counted: Counted) {
     let intake = Intake::new(10);
     intake.add(&mut counted, day.start_s() * 1_000);
-    intake.take().write(book, day).unwrap();
+    intake.take(0).write(book, day).unwrap();
 }
 
 #[test]

@@ -36,8 +36,10 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 pub trait Host: Send + Sync {
     fn channel(&self) -> Channel<'_>;
 
-    /// Returns a time that the clocks of this node and of a majority have reached, or 0 if there is no majority. A single
-    /// wrong clock thus deletes nothing.
+    /// Returns a time that has certainly passed, however wrong the wall clock is. Nothing is deleted or folded by a later one.
+    fn trusted_time_ms(&self) -> u64;
+
+    /// Returns a trusted time that the clocks of a majority have reached too, or 0 if there is no majority.
     fn agreed_time_ms(&self) -> BoxFuture<'_, u64>;
 }
 
@@ -81,6 +83,9 @@ impl Ledger {
     ) -> io::Result<Arc<Ledger>> {
         let book = Book::open(storage, options.waiting_rows_max)?;
         tables.push(quotas.accounts.clone());
+        tables
+            .iter()
+            .for_each(|table| table.trust(host.trusted_time_ms()));
         tables.iter().try_for_each(|table| table.attach(&book))?;
         Ok(Arc::new(Ledger {
             has_company: AtomicBool::new(book.first_number(Kind::Cursor.all())?.is_some()),
@@ -147,7 +152,7 @@ impl Ledger {
         let (now_ms, is_closed) = (now_ms(), self.is_closed.load(SeqCst));
         let today = Day::of(now_ms / 1_000);
         unwritten.write(&self.book, today)?;
-        *unwritten = self.intake.take();
+        *unwritten = self.intake.take(self.host.trusted_time_ms() / 1_000);
         if unwritten.is_empty() && !(is_closed && noted_ms.is_some()) {
             return Ok(());
         }

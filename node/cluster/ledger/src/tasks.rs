@@ -15,7 +15,6 @@ use std::{
     time::Duration,
 };
 use tokio::time::{Instant, sleep, timeout};
-use troop_stdx::clock::now_s;
 use troop_telemetry::{
     background,
     incident::{self, IncidentKind},
@@ -70,7 +69,10 @@ impl Ledger {
                 SYNC_INTERVAL
             })
             .await;
-            self.tables.iter().for_each(|table| table.sweep());
+            for table in &self.tables {
+                table.trust(self.host.trusted_time_ms());
+                table.sweep();
+            }
             let is_unsynced = has_failed || !self.intake.is_empty() || !self.book.is_synced();
             let syncs = is_unsynced && synced_at.elapsed() >= SYNC_INTERVAL;
             if syncs {
@@ -138,7 +140,7 @@ impl Ledger {
                 Ok(next) => done = next,
                 Err(error) => background::retrying(NO_UPKEEP, &error),
             }
-            if done.overflowed >= Some(Day::of(now_s()).minus(1)) {
+            if done.overflowed >= Some(Day::of(self.host.trusted_time_ms() / 1_000).minus(1)) {
                 incident::report(IncidentKind::LedgerFull, "size", || {
                     "it has reached ledger_max_size, so the oldest days of usage are deleted early".to_owned()
                 });
@@ -147,7 +149,7 @@ impl Ledger {
     }
 
     async fn upkeep(self: &Arc<Self>, mut done: Done) -> io::Result<Done> {
-        let (has_heard_all, mut now_s) = (self.has_heard_all(), now_s());
+        let (has_heard_all, mut now_s) = (self.has_heard_all(), self.host.trusted_time_ms() / 1_000);
         let mut is_due = now_s / 3_600 != done.expired_hour || (has_heard_all && !done.folded.1);
         // An edge need not reach the voters, and it deletes only what the members have.
         if is_due && !self.is_edge() {

@@ -81,7 +81,7 @@ fn count(book: &Book, day: Day, subjects: &[Subject]) -> io::Result<()> {
             .add(Column::Requests, 1);
     }
     intake.add(&mut counted, day.start_s() * 1_000);
-    intake.take().write(book, day)
+    intake.take(0).write(book, day)
 }
 
 fn upkeep(book: &Book, day: Day) -> Upkeep<'_> {

@@ -227,12 +227,18 @@ impl Intake {
         self.has_dropped.swap(false, SeqCst)
     }
 
-    pub fn take(&self) -> Unwritten {
+    /// Empties the intake. Usage that is dated more than a day before `trusted_s` comes from a clock that has just jumped back,
+    /// and gets the day of that time, because it might be deleted as expired otherwise.
+    pub fn take(&self, trusted_s: u64) -> Unwritten {
         let pending = std::mem::take(&mut *locked(&self.pending));
         let mut counts = BTreeMap::<Key, Columns>::new();
         for ((day_s, subject), Usage(usage)) in pending.usage {
             let (day, everybody) = (
-                Day::of(day_s),
+                Day::of(if day_s + 2 * DAY_S <= trusted_s {
+                    trusted_s
+                } else {
+                    day_s
+                }),
                 Subject {
                     consumer: Uuid::nil(),
                     ..subject
@@ -294,7 +300,12 @@ impl Unwritten {
                     let is_recent = noted.note.at_ms < row.note.at_ms + NAME_RENEWAL_S * 1_000;
                     let is_known_name =
                         Kind::Name.has(key) && is_recent && row.note.bytes == noted.note.bytes;
-                    !is_known_name && row.merge(noted.clone())
+                    // A new name must also replace one that was noted while the clock was ahead.
+                    let mut noted = noted.clone();
+                    if Kind::Name.has(key) {
+                        noted.note.at_ms = noted.note.at_ms.max(row.note.at_ms + 1);
+                    }
+                    !is_known_name && row.merge(noted)
                 })?;
             }
             Ok(())

@@ -5,7 +5,10 @@ use anyhow::{Context as _, Result};
 use futures_util::{FutureExt as _, future::BoxFuture};
 use std::{io, sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
-use troop_cluster::{clocks::agreed_time_ms, cluster::Cluster};
+use troop_cluster::{
+    clocks::{agreed_time_ms, trusted_time_ms},
+    cluster::Cluster,
+};
 use troop_encryption::Keys;
 use troop_ledger::{Host, Ledger, Options, accounts::Table, quotas::Quotas};
 use troop_ledger_store::{Database, FOLDER, Sealed};
@@ -35,6 +38,10 @@ struct ClusterHost(Arc<Cluster>);
 impl Host for ClusterHost {
     fn channel(&self) -> Channel<'_> {
         self.0.channel()
+    }
+
+    fn trusted_time_ms(&self) -> u64 {
+        trusted_time_ms(&self.0)
     }
 
     fn agreed_time_ms(&self) -> BoxFuture<'_, u64> {

@@ -42,6 +42,8 @@ pub struct Accounts<K> {
     pub(super) unheard: ArcSwap<Vec<String>>,
     /// The position in the sequence of shares up to which they are in the book.
     pub(super) saved: AtomicU64,
+    /// A time that has certainly passed, in seconds since 1970.
+    pub(super) trusted_s: AtomicU64,
 }
 
 impl<K: AccountKey> Default for Accounts<K> {
@@ -59,6 +61,7 @@ impl<K: AccountKey> Default for Accounts<K> {
             is_synchronized: AtomicBool::new(false),
             unheard: ArcSwap::default(),
             saved: AtomicU64::new(0),
+            trusted_s: AtomicU64::new(u64::MAX),
         }
     }
 }
@@ -121,6 +124,10 @@ impl<K: AccountKey> Accounts<K> {
         }
     }
 
+    pub(super) fn has_expired(&self, expires_s: u64, now_ms: u64) -> bool {
+        expires_s <= (now_ms / 1_000).min(self.trusted_s.load(SeqCst))
+    }
+
     pub(super) fn change_size(&self, key: &K, by: isize) {
         let Some(group) = key.group() else { return };
         self.sizes.rcu(
@@ -164,7 +171,7 @@ impl<K: AccountKey> Accounts<K> {
             // A share that finds no room here still arrives in the book.
             let (count, count_max) = self.occupancy();
             let has_room = K::IS_RESIDENT || count < count_max / 4 * 3 || self.get(&key).is_some();
-            if has_room && now_ms / 1_000 < key.expires_s() {
+            if has_room && !self.has_expired(key.expires_s(), now_ms) {
                 self.entry(&mut shares, &key);
                 shares.put(&key, share, now_ms);
             }

@@ -35,6 +35,9 @@ pub trait Table: Send + Sync {
     /// Reads the accounts that are always in memory. From now on, requests wait for the others.
     fn attach(&self, book: &Book) -> io::Result<()>;
 
+    /// Sets the time by which accounts expire, which a wrong clock does not move.
+    fn trust(&self, time_ms: u64);
+
     fn is_needed(&self) -> bool;
 
     /// Returns whether all shares that this node knows have been written.
@@ -121,6 +124,10 @@ impl<K: AccountKey> Table for Accounts<K> {
         Ok(())
     }
 
+    fn trust(&self, time_ms: u64) {
+        self.trusted_s.store(time_ms / 1_000, SeqCst);
+    }
+
     fn is_needed(&self) -> bool {
         *self.is_needed.borrow()
     }
@@ -160,7 +167,7 @@ impl<K: AccountKey> Table for Accounts<K> {
         let now_ms = now_ms();
         for (key, row) in rows
             .iter()
-            .filter(|(key, _)| K::KIND.has(key) && now_ms / 1_000 < key::number(key))
+            .filter(|(key, _)| K::KIND.has(key) && !self.has_expired(key::number(key), now_ms))
         {
             let key = K::from_stored(key::number(key), key::subject(key), &row.note.bytes);
             if let Some(key) = key
@@ -190,7 +197,7 @@ impl<K: AccountKey> Table for Accounts<K> {
                 && now_ms.abs_diff(entry.used_at_ms) >= idle_ms
                 && entry.last_position() <= self.saved.load(SeqCst)
                 && !account.is_changed.load(SeqCst);
-            if (is_idle || now_ms / 1_000 >= key.expires_s()) && !account.is_wanted.load(SeqCst) {
+            if (is_idle || self.has_expired(key.expires_s(), now_ms)) && !account.is_wanted.load(SeqCst) {
                 // Accounts are removed one at a time. A rebuilt map would keep losing the race against new accounts.
                 self.open.rcu(|open| open.without(key));
                 self.change_size(key, -1);
