@@ -12,6 +12,7 @@ use crate::{
         crash_points::{self, CrashPoint, Operation},
         fan_out, long_life, random_faults,
         transfers::{self, Transfer},
+        wrong_clocks,
     },
 };
 use anyhow::{Context as _, Error, Result, anyhow, ensure};
@@ -37,6 +38,7 @@ pub enum Scenario {
     FanOut,
     Counting,
     LongLife,
+    WrongClocks,
     /// Without a crash point, the case only counts the durable steps of the operation.
     Operation(Operation, Option<CrashPoint>),
 }
@@ -73,6 +75,9 @@ impl Case {
                 counting::run(&mut operator, self.seed).map(|figures| report.figures = Some(figures))
             }
             Scenario::LongLife => long_life::run(&mut operator).map(|figures| report.figures = Some(figures)),
+            Scenario::WrongClocks => {
+                wrong_clocks::run(&mut operator).map(|figures| report.figures = Some(figures))
+            }
             Scenario::FanOut => {
                 fan_out::run(&mut operator, 1_000).map(|figures| report.figures = Some(figures))
             }
@@ -125,6 +130,7 @@ impl FromStr for Case {
             ("random", []) => Scenario::RandomFaults,
             ("counting", []) => Scenario::Counting,
             ("long-life", []) => Scenario::LongLife,
+            ("wrong-clocks", []) => Scenario::WrongClocks,
             ("fan-out", []) => Scenario::FanOut,
             (name, []) if let Ok(transfer) = Transfer::from_str(name, false) => Scenario::Transfer(transfer),
             (operation, _) => {
@@ -160,6 +166,7 @@ impl fmt::Display for Case {
             ),
             Scenario::Counting => write!(formatter, "counting/{seed}"),
             Scenario::LongLife => write!(formatter, "long-life/{seed}"),
+            Scenario::WrongClocks => write!(formatter, "wrong-clocks/{seed}"),
             Scenario::FanOut => write!(formatter, "fan-out/{seed}"),
             Scenario::Operation(operation, point) => {
                 let name = operation.to_possible_value().ok_or(fmt::Error)?;

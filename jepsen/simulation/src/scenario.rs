@@ -7,3 +7,4 @@ pub mod fan_out;
 pub mod long_life;
 pub mod random_faults;
 pub mod transfers;
+pub mod wrong_clocks;

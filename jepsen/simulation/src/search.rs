@@ -49,7 +49,8 @@ enum Kind {
     CrashPoints,
 }
 
-/// One of so many random cases tests the ledger. The number is odd, because only odd seeds of that scenario have crashes.
+/// One of so many random cases tests the ledger, and as many test wrong clocks. The number is odd, because only odd seeds of the
+/// ledger's scenario have crashes.
 const COUNTING_SHARE: u64 = 7;
 
 #[derive(Default)]
@@ -140,6 +141,7 @@ impl Search {
                 Scenario::Transfer(all[(progress.next_seed >> 4) as usize % all.len()])
             }
             Kind::Random if progress.next_seed % COUNTING_SHARE == 1 => Scenario::Counting,
+            Kind::Random if progress.next_seed % COUNTING_SHARE == 2 => Scenario::WrongClocks,
             Kind::Random => Scenario::RandomFaults,
         };
         let seed = progress.next_seed;

@@ -4,12 +4,7 @@
 
 use super::random_faults::{break_links, pick, present};
 use crate::{
-    host::{
-        clock,
-        disk::Crash,
-        machine::{MACHINES_MAX, Machine},
-        network, trace,
-    },
+    host::{clock, disk::Crash, machine::Machine, trace},
     operator::{Operator, PATIENCE},
     world::Process,
 };
@@ -24,10 +19,7 @@ use troop_ledger::{
     quotas::{Callers, QuotaKey},
     usage::{Column, Counted, Subject},
 };
-use troop_ledger_reports::{
-    Reports,
-    pages::{By, UsageQuery},
-};
+use troop_ledger_reports::{Reports, pages::UsageQuery};
 use troop_stdx::clock::now_ms;
 use uuid::Uuid;
 
@@ -101,8 +93,7 @@ pub fn run(operator: &mut Operator, seed: u64) -> Result<String> {
         counted = story.check()?;
         if round < ROUNDS {
             trace::note("days pass");
-            let ahead_ms = (round * DAYS_PER_ROUND * DAY_S * 1_000) as i64;
-            (0..MACHINES_MAX).for_each(|machine| clock::set_ahead(Machine(machine), ahead_ms));
+            clock::skip(Duration::from_secs(DAYS_PER_ROUND * DAY_S));
             // Each node looks for old shares every ten seconds, so only some have folded theirs after this time.
             story.operator.wait(Duration::from_secs(7))?;
         }
@@ -180,16 +171,8 @@ impl Story<'_> {
         }
     }
 
-    /// Unlike [`Operator::heal`], this leaves the clocks as they are.
     fn heal(&mut self) -> Result<()> {
-        let machines = self.operator.world.machines();
-        for (&one, &other) in machines
-            .iter()
-            .flat_map(|one| machines.iter().map(move |other| (one, other)))
-        {
-            network::set_condition(one, other, network::Condition::Open);
-            network::set_latency(one, other, clock::STEP);
-        }
+        self.operator.heal();
         self.operator.settle()?;
         self.check().map(drop)
     }
@@ -284,15 +267,7 @@ async fn quota(ledger: &Ledger, consumer: u64) -> Option<Arc<Account<QuotaKey>>>
 }
 
 async fn reported(ledger: &Arc<Ledger>) -> Option<Totals> {
-    let query = UsageQuery {
-        days: Day(0)..Day(100_000),
-        is_by_month: false,
-        by: By::Consumer,
-        consumer: None,
-        services: None,
-        offset: None,
-        size: 1_000,
-    };
+    let query = UsageQuery::of_days(Day(0)..Day(100_000));
     let mut totals = Totals::new();
     for row in Reports(Arc::clone(ledger)).usage(query).await.ok()?.data {
         totals.insert((row.period, row.consumer?.id.as_u64_pair().1), row.requests);

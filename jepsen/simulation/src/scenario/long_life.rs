@@ -23,10 +23,7 @@ use troop_ledger::{
     quotas::{Callers, QuotaKey},
     usage::{Column, Counted, Subject},
 };
-use troop_ledger_reports::{
-    Reports,
-    pages::{By, UsageQuery},
-};
+use troop_ledger_reports::{Reports, pages::UsageQuery};
 use troop_stdx::clock::now_ms;
 use troop_store::{Revision, read};
 use uuid::Uuid;
@@ -218,13 +215,8 @@ impl Life {
                 *expected.entry(period_name(day, is_by_month)).or_insert(0) += 1;
             }
             let query = UsageQuery {
-                days: Day(0)..Day(100_000),
                 is_by_month,
-                by: By::Consumer,
-                consumer: None,
-                services: None,
-                offset: None,
-                size: 1_000,
+                ..UsageQuery::of_days(Day(0)..Day(100_000))
             };
             let rows = Reports(Arc::clone(ledger))
                 .usage(query)
@@ -271,13 +263,13 @@ fn period_name(day: u64, is_by_month: bool) -> String {
     }
 }
 
-fn ledger_of(node: &Node) -> Result<Arc<Ledger>> {
+pub(super) fn ledger_of(node: &Node) -> Result<Arc<Ledger>> {
     Ok(Arc::clone(
         &node.replica.ledger().context("the node has no ledger")?.ledger,
     ))
 }
 
-async fn monthly_quota(ledger: &Ledger) -> Result<Arc<Account<QuotaKey>>> {
+pub(super) async fn monthly_quota(ledger: &Ledger) -> Result<Arc<Account<QuotaKey>>> {
     let ends_s = Day::of(now_ms() / 1_000).month().end.start_s();
     let account = ledger
         .quotas()
@@ -287,7 +279,7 @@ async fn monthly_quota(ledger: &Ledger) -> Result<Arc<Account<QuotaKey>>> {
     Ok(account)
 }
 
-async fn post(node: &Node, path: &str, body: Value) -> Result<Value> {
+pub(super) async fn post(node: &Node, path: &str, body: Value) -> Result<Value> {
     let request = Request::post(path)
         .header(header::CONTENT_TYPE, "application/json")
         .body(Bytes::from(body.to_string()))?;

@@ -152,6 +152,13 @@ fn all_nodes_count_what_was_served_through_stops_crashes_partitions_and_replacem
 }
 
 #[test]
+fn nothing_stored_is_missing_after_clocks_have_been_wrong() {
+    for seed in 1..=4 {
+        assert!(passes(&format!("wrong-clocks/{seed}"))["figures"].is_string());
+    }
+}
+
+#[test]
 fn a_node_lives_for_more_than_400_days_without_an_operator() {
     let report = passes("long-life/1");
     assert!(
