@@ -3,6 +3,8 @@
 //! A figure may have a ceiling. Counts (instructions, memory) are the same on a busy machine, and the run
 //! fails if they exceed their ceiling. Times are only marked, unless the run is strict.
 
+#![allow(clippy::disallowed_methods, reason = "a result has the date of its run")]
+
 use crate::{ceilings::Ceilings, machine, program};
 use anyhow::{Context, Result};
 use serde_json::{Value, json};

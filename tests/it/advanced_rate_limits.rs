@@ -1,5 +1,7 @@
 //! The plugin `rate-limiting-advanced`. Its windows are long wherever a test must not see one end.
 
+#![allow(clippy::disallowed_methods, reason = "the test needs the date of the machine")]
+
 use serde_json::{Value, json};
 use std::{
     thread,

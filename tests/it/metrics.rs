@@ -1,5 +1,7 @@
 //! Metrics of a node at `/metrics`.
 
+#![allow(clippy::disallowed_methods, reason = "the test needs the date of the machine")]
+
 mod dashboard;
 mod memory;
 

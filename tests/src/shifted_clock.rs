@@ -1,5 +1,7 @@
 //! Runs a node at a chosen date. Its wall clock keeps running from there, also while the node is stopped.
 
+#![allow(clippy::disallowed_methods, reason = "the test needs the date of the machine")]
+
 use crate::{node::Node, preload};
 use std::time::{SystemTime, UNIX_EPOCH};
 use tempfile::TempDir;

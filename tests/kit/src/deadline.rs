@@ -1,5 +1,7 @@
 //! Polling for a condition with a deadline. After the deadline, the error is the last state that was seen.
 
+#![allow(clippy::disallowed_methods, reason = "the test needs the date of the machine")]
+
 use std::{
     fmt::Display,
     fs,

@@ -1,5 +1,7 @@
 //! Signed requests to AWS.
 
+#![allow(clippy::disallowed_methods, reason = "a signature has a date")]
+
 use aws_credential_types::Credentials;
 use aws_sigv4::{
     http_request::{SignableBody, SignableRequest, SigningSettings, sign as make_signature},

@@ -2,6 +2,11 @@
 //! file, the container agent, and the instance metadata service. The credentials for a role come from the Security
 //! Token Service (STS).
 
+#![allow(
+    clippy::disallowed_methods,
+    reason = "AWS states the end of credentials as a date"
+)]
+
 use crate::{
     environment::{Environment, Section},
     signature::{AwsError, host, sign},

@@ -15,7 +15,7 @@ use std::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 use thiserror::Error;
 use tokio::{
@@ -130,7 +130,7 @@ pub enum SendError {
 impl SendError {
     /// Builds the error for a response with a retryable status, honouring `Retry-After`.
     pub fn of_response(head: &Parts) -> Self {
-        match retry_after(&head.headers, SystemTime::now()) {
+        match retry_after(&head.headers, troop_stdx::clock::now()) {
             Some(wait) => SendError::Throttled(head.status.as_u16(), wait.min(THROTTLE_MAX)),
             None => SendError::Status(head.status.as_u16()),
         }

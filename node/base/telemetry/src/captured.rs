@@ -47,7 +47,7 @@ pub(crate) fn keep(event: &Event<'_>) {
     if wanted.ok().flatten().is_none_or(|wanted| level > wanted) {
         return;
     }
-    let (at, fields) = (SystemTime::now(), Vec::new());
+    let (at, fields) = (troop_stdx::clock::now(), Vec::new());
     let mut captured = Captured { level, at, fields };
     event.record(&mut captured);
     CAPTURED.with_borrow_mut(|buffer| {

@@ -63,8 +63,11 @@ impl CredentialProvider for FoundCredentials {
 
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
         let mut known = self.known.lock().await;
-        let lasts =
-            |known: &&CachedCredentials| known.ends.is_none_or(|ends| ends > SystemTime::now() + MARGIN);
+        let lasts = |known: &&CachedCredentials| {
+            known
+                .ends
+                .is_none_or(|ends| ends > troop_stdx::clock::now() + MARGIN)
+        };
         if let Some(known) = known.as_ref().filter(lasts) {
             return Ok(Arc::clone(&known.credential));
         }

@@ -147,7 +147,7 @@ impl Aws {
     async fn credentials(&self, region: &str) -> Result<Credentials, Failure> {
         let mut cached = self.credentials.lock().await;
         if let Some((result, until)) = &*cached
-            && until.is_none_or(|until| SystemTime::now() < until)
+            && until.is_none_or(|until| troop_stdx::clock::now() < until)
         {
             return result.clone();
         }
@@ -156,7 +156,7 @@ impl Aws {
             (Ok(node_credentials), Some(role)) => sources.assume(role, &node_credentials).await,
             (found, _) => found,
         };
-        let soon = SystemTime::now() + RENEWAL_PAUSE;
+        let soon = troop_stdx::clock::now() + RENEWAL_PAUSE;
         let until = match &found {
             Ok(found) => found
                 .expiry()

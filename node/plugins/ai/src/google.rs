@@ -65,7 +65,7 @@ impl GoogleAccount {
             let key = self.key.clone();
             async move {
                 let (client, request) = match &key {
-                    Some(key) => (&TOKEN_CLIENT, key.token_request(SystemTime::now())),
+                    Some(key) => (&TOKEN_CLIENT, key.token_request(troop_stdx::clock::now())),
                     None => (&METADATA_CLIENT, machine_request()),
                 };
                 fetch_token(
@@ -128,7 +128,7 @@ async fn fetch_token(client: &HttpClient, request: Request<Bytes>) -> Result<Exp
     let lifetime = Duration::from_secs(document["expires_in"].as_u64().unwrap_or_default());
     Ok(Expiring {
         value: token.to_owned(),
-        ends: Some(SystemTime::now() + lifetime),
+        ends: Some(troop_stdx::clock::now() + lifetime),
     })
 }
 

@@ -93,7 +93,7 @@ impl CompressionOptions {
         if let Some(expires) = response.first("expires") {
             let now = response
                 .get(KnownHeader::Date)
-                .map_or(Some(SystemTime::now()), date);
+                .map_or(Some(troop_stdx::clock::now()), date);
             return has(Expired) && date(expires).zip(now).is_some_and(|(expires, now)| expires < now);
         }
         if response.first("cache-control").is_some() {

@@ -43,7 +43,7 @@ impl CredentialCheck for SignatureCheck {
         if !request.has_header("authorization") && !request.has_header("proxy-authorization") {
             return Err(refused(UNAUTHORIZED, Reason::MissingCredential));
         }
-        if !self.is_recent(exchange, SystemTime::now()) {
+        if !self.is_recent(exchange, troop_stdx::clock::now()) {
             let reason = Refused::because(
                 Reason::Expired,
                 "the date of the request is missing or beyond clock_skew",

@@ -2,7 +2,7 @@
 
 use http::HeaderValue;
 use serde::Deserialize;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 use troop_plugin_api::Misconfigured;
 use troop_plugins_shared::config::wrong;
 
@@ -55,7 +55,7 @@ impl CookieFormat {
     /// `None`.
     pub fn value(&self, content: &str, age_s: Option<u64>) -> Option<HeaderValue> {
         let age = age_s.map_or_else(String::new, |age_s| {
-            let end = SystemTime::now() + Duration::from_secs(age_s.min(EXPIRES_MAX_S));
+            let end = troop_stdx::clock::now() + Duration::from_secs(age_s.min(EXPIRES_MAX_S));
             format!("; Expires={}; Max-Age={age_s}", httpdate::fmt_http_date(end))
         });
         sensitive(format!("{}={content}{}{age}", self.name, self.attributes))

@@ -114,7 +114,7 @@ impl Sink for Syslog {
 
     fn format(&self, record: Map<String, Value>) -> Option<Bytes> {
         let priority = self.facility * 8 + self.severities.of(&record)?;
-        let (time, process) = (time_text(SystemTime::now()), process::id());
+        let (time, process) = (time_text(troop_stdx::clock::now()), process::id());
         let record = Value::Object(record);
         Some(format!("<{priority}>{time} {NAME}[{process}]: {record}").into())
     }

@@ -10,7 +10,6 @@ use std::{
     collections::HashMap,
     ops::Range,
     sync::{Mutex, MutexGuard, PoisonError},
-    time::SystemTime,
 };
 use tokio::sync::Semaphore;
 use troop_client::{HttpClient, retry_after};
@@ -140,7 +139,7 @@ impl Advisor {
         } else {
             USUAL_PAUSE_S
         };
-        let asked = retry_after(response.headers(), SystemTime::now());
+        let asked = retry_after(response.headers(), troop_stdx::clock::now());
         let pause_s = asked.map_or(usual_s, |pause| pause.as_secs().clamp(PAUSE_MIN_S, PAUSE_MAX_S));
         let document = match status.as_u16() {
             200 => serde_json::from_slice(response.body()).map_err(|_| format!("{url}: not JSON")),

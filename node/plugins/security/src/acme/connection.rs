@@ -10,7 +10,7 @@ use serde::de::IgnoredAny;
 use std::{
     pin::Pin,
     sync::{Arc, Mutex, PoisonError},
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 use troop_client::{HttpClient, Trust, retry_after};
 
@@ -90,7 +90,7 @@ impl Connection {
         let status = response.status().as_u16();
         self.set_last(LastResponse {
             status,
-            retry_after: retry_after(response.headers(), SystemTime::now()),
+            retry_after: retry_after(response.headers(), troop_stdx::clock::now()),
             alternates: alternates(response.headers()),
             body: response.body().clone(),
         });

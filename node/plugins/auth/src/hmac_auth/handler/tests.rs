@@ -4,7 +4,7 @@ use crate::hmac_auth::HmacAuth;
 use aws_lc_rs::hmac;
 use base64::Engine as _;
 use serde_json::{Value, json};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 use troop_plugins_shared::base64_engines::BASE64;
 use troop_plugins_testing::{TOO_LARGE, TestExchange, TestResult, configured, consumer};
 
@@ -14,7 +14,7 @@ fn leak(text: String) -> &'static str {
 }
 
 fn now() -> String {
-    httpdate::fmt_http_date(SystemTime::now())
+    httpdate::fmt_http_date(troop_stdx::clock::now())
 }
 
 fn authorization(username: &str, secret: &str, fields: &str, signed: &str) -> &'static str {
@@ -89,7 +89,7 @@ fn a_valid_signature_with_a_recent_date_is_accepted() {
 #[test]
 fn a_signature_without_a_recent_date_is_refused() {
     let old = leak(httpdate::fmt_http_date(
-        SystemTime::now() - Duration::from_secs(60),
+        troop_stdx::clock::now() - Duration::from_secs(60),
     ));
     let value = authorization("h", "s3", "date", &format!("date: {old}"));
     let with = || vec![("date", old), ("authorization", value)];

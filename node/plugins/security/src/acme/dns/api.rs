@@ -3,7 +3,7 @@
 use super::txt_record::DnsError;
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 use tokio::time::sleep;
 use troop_client::{HttpClient, Trust, retry_after};
 
@@ -74,7 +74,7 @@ impl ProviderApi {
                 {
                     (
                         "limits the rate of calls".to_owned(),
-                        retry_after(response.headers(), SystemTime::now()),
+                        retry_after(response.headers(), troop_stdx::clock::now()),
                     )
                 }
                 Ok(response) if !response.status().is_server_error() => {

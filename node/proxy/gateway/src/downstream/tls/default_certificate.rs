@@ -18,7 +18,7 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 use thiserror::Error;
 use troop_backends::{
@@ -199,7 +199,7 @@ fn read(source: &PemSource) -> Result<String, CertificateError> {
 fn self_signed(provider: &CryptoProvider) -> Result<CertifiedKeys, CertificateError> {
     let key = KeyPair::generate()?;
     let mut params = CertificateParams::new(vec!["localhost".to_owned()])?;
-    let now = SystemTime::now();
+    let now = troop_stdx::clock::now();
     params.not_before = (now - CLOCK_LEEWAY).into();
     params.not_after = (now + SELF_SIGNED_LIFETIME).into();
     params.distinguished_name.push(DnType::CommonName, "localhost");
