@@ -67,7 +67,7 @@ pub use keys::Key;
 pub use loader::{PluginFiles, PluginLoader};
 pub use log::{Attempt, LogRecord, Source, Timing};
 pub use lookup::{Lookup, LookupError, LookupFuture};
-pub use model_usage::ModelUsage;
+pub use model_usage::{ModelCharge, ModelCharges, ModelUsage};
 pub use phase::Phases;
 pub use plugin::{BackgroundTasks, Misconfigured, Plugin, Setup};
 pub use records::{KeyRotation, NoRecords, RecordError, RecordFuture, Records};
