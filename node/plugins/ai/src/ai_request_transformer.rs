@@ -80,13 +80,12 @@ impl RequestTransformer {
             return Err(too_large());
         }
         let text = String::from_utf8_lossy(&body);
-        let permits = self.model.admit(&exchange.shared, &text).await?;
+        let permits = self.model.admit(&mut exchange.shared, &text).await?;
         let transformed = self.model.transform(&text, permits).await;
         let (text, call) = transformed.map_err(|reason| {
             tracing::info!(reason, plugin = NAME, "a request was not transformed");
             refusal(&reason)
         })?;
-        usage::expect_calls(&mut exchange.shared);
         let logged = self.model.logs_statistics().then_some((NAME, self.id));
         usage::record(&exchange.shared, call, logged);
         exchange.request.body().replace(text.into());

@@ -215,10 +215,7 @@ impl TextTransformer {
     ///
     /// # Errors
     /// Returns the error response of a limit that is exhausted.
-    pub async fn admit(&self, shared: &Shared, text: &str) -> Result<Permits, Stop> {
-        if !call_limits::apply_to(shared) {
-            return Ok(Permits::default());
-        }
+    pub async fn admit(&self, shared: &mut Shared, text: &str) -> Result<Permits, Stop> {
         let model = &self.caller.model;
         let request = object! {"system": &*self.prompt, "prompt": text};
         let planned = PlannedCall {
@@ -228,6 +225,7 @@ impl TextTransformer {
             demand: Demand::of(&request, model.options.sampling().max_tokens),
         };
         let mut permits = call_limits::admit(shared, &planned, &mut Edits::new()).await?;
+        permits.bill(shared, &planned);
         permits.if_dropped = Some(Spent::unanswered(planned.demand));
         Ok(permits)
     }
@@ -286,6 +284,7 @@ impl TextTransformer {
         let estimate = permits.if_dropped.map_or(0, |spent| spent.tokens.prompt);
         permits.settle(Spent {
             tokens: meter.limited_tokens(estimate),
+            logged_tokens: meter.tokens(),
             is_cut: false,
         });
         // Truncated, filtered or empty model output must not become the body.

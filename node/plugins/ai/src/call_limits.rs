@@ -1,12 +1,13 @@
 //! The interface between the plugins that limit model calls and the plugins that make them. A limiting plugin runs
 //! first and knows the client, but not yet the model, so it attaches a [`CallLimit`] to the request. Each model call
 //! asks all attached limits for admission, and afterwards reports its usage to them.
+//! The usage reports get the same figures at the same moment, so that a bill agrees with a budget.
 
 use super::json::Json;
 use futures_util::future::LocalBoxFuture;
 use serde::Deserialize;
 use std::sync::Arc;
-use troop_plugin_api::{Edits, PluginError, Reason, Refused, Reply, Shared};
+use troop_plugin_api::{Edits, ModelCharge, ModelCharges, PluginError, Reason, Refused, Reply, Shared, keys};
 use troop_plugins_shared::{stop::Stop, usage};
 use troop_schema::Field;
 
@@ -24,6 +25,9 @@ const MEDIA_MAX_TOKENS: u64 = 2_000;
 /// OpenAI returns for one request.
 const COMPLETION_MAX_TOKENS: u64 = 131_072;
 const CHOICES_MAX: u64 = 128;
+
+/// A client may choose the name of the model, which the usage reports store. Bedrock's ARNs, the longest names, fit.
+const MODEL_NAME_MAX_CHARS: usize = 200;
 
 /// Costs are counted in millionths of the currency unit, because prices are given per million tokens.
 const MILLION: f64 = 1_000_000.0;
@@ -229,6 +233,9 @@ impl PlannedCall<'_> {
 pub(crate) struct Spent {
     /// The token counts that the provider reported, or else an estimate.
     pub tokens: Tokens,
+    /// The token counts in the log, which the usage reports get if no limit applies. They differ from `tokens` only where they
+    /// are estimated.
+    pub logged_tokens: Tokens,
     /// Whether the call ended before the provider's token count arrived, possibly because the client disconnected. The
     /// model may then have generated far more than the gateway saw, such as reasoning tokens.
     pub is_cut: bool,
@@ -237,8 +244,10 @@ pub(crate) struct Spent {
 impl Spent {
     /// Returns the usage to charge if the client disconnected before any response arrived.
     pub fn unanswered(demand: Demand) -> Self {
+        let tokens = Tokens::uncached(demand.prompt_tokens, 0);
         Spent {
-            tokens: Tokens::uncached(demand.prompt_tokens, 0),
+            tokens,
+            logged_tokens: tokens,
             is_cut: true,
         }
     }
@@ -262,7 +271,8 @@ pub(crate) trait CallLimit: Send + Sync {
 
 /// A limit's permission for one model call. Dropping the permit without settling it charges nothing.
 pub(crate) trait Permit: Send + Sync {
-    fn settle(self: Box<Self>, spent: Spent);
+    /// Returns the tokens that the limit has charged.
+    fn settle(self: Box<Self>, spent: Spent) -> Tokens;
 }
 
 type CallLimits = Vec<Arc<dyn CallLimit>>;
@@ -315,19 +325,48 @@ pub(crate) async fn admit(
 #[derive(Default)]
 pub(crate) struct Permits {
     all: Vec<Box<dyn Permit>>,
+    bill: Option<Bill>,
     /// The usage to charge if the permits are dropped. It is set for calls that no later phase could settle after the
     /// client has disconnected.
     pub if_dropped: Option<Spent>,
 }
 
+/// What the usage reports need to know of a call, besides its tokens.
+struct Bill {
+    charges: ModelCharges,
+    model: String,
+    prices: Prices,
+}
+
 impl Permits {
+    /// Makes the call count in the usage reports when it is settled.
+    pub fn bill(&mut self, shared: &mut Shared, call: &PlannedCall<'_>) {
+        usage::expect_calls(shared);
+        self.bill = shared.value(keys::MODEL_USAGE).map(|usage| Bill {
+            charges: usage.charges().clone(),
+            model: call.model.chars().take(MODEL_NAME_MAX_CHARS).collect(),
+            prices: call.prices.unwrap_or_default(),
+        });
+    }
+
     pub fn settle(&mut self, spent: Spent) {
-        self.all.drain(..).for_each(|permit| permit.settle(spent));
+        let charged = self.all.drain(..).map(|permit| permit.settle(spent));
+        let highest = charged.max_by_key(|tokens| tokens.completion);
+        let tokens = highest.unwrap_or(spent.logged_tokens);
+        if let Some(bill) = self.bill.take().filter(|_| tokens != Tokens::default()) {
+            bill.charges.add(ModelCharge {
+                model: bill.model,
+                prompt_tokens: tokens.prompt,
+                completion_tokens: tokens.completion,
+                cost: bill.prices.of(tokens) / MILLION,
+            });
+        }
     }
 
     /// Releases the permits without charging any usage.
     pub fn release(&mut self) {
         self.all.clear();
+        self.bill = None;
     }
 }
 

@@ -1,4 +1,4 @@
-//! Records the token counts, costs and latencies of calls to AI models, for logs, metrics and usage reports.
+//! Records the token counts, costs and latencies of calls to AI models, for logs, metrics and traces.
 
 use crate::log_fields;
 use serde_json::json;
@@ -63,9 +63,6 @@ pub fn record(shared: &Shared, call: ModelCall, instance: Option<(&str, Uuid)>) 
         });
         log_fields::set_late(shared, &format!("ai.{part}.meta"), meta);
         log_fields::set_late(shared, &format!("ai.{part}.usage"), usage);
-    }
-    if let Some(usage) = shared.value(keys::MODEL_USAGE) {
-        usage.add(call.prompt_tokens, call.completion_tokens, call.cost);
     }
     if let Some(ModelCalls(calls)) = shared.get(NAME) {
         calls.lock().unwrap_or_else(PoisonError::into_inner).push(call);

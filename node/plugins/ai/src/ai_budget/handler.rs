@@ -7,7 +7,7 @@ use crate::{
         account::{BudgetKey, Per, TEXT_MAX_BYTES},
         spending::{Denial, Reservation, Spending},
     },
-    call_limits::{self, CallLimit, Measure, Permit, PlannedCall, Prices, Spent},
+    call_limits::{self, CallLimit, Measure, Permit, PlannedCall, Prices, Spent, Tokens},
     conditions::{self, ConditionOptions, Conditions},
     request::error,
 };
@@ -325,7 +325,7 @@ impl Budget {
 }
 
 impl Permit for Reservations {
-    fn settle(self: Box<Self>, spent: Spent) {
+    fn settle(self: Box<Self>, spent: Spent) -> Tokens {
         let mut tokens = spent.tokens;
         if spent.is_cut {
             // Raise only the completion tokens to the reserved amount. The prompt tokens stay, because the provider may
@@ -335,5 +335,6 @@ impl Permit for Reservations {
         for (measure, reservation) in self.all {
             reservation.settle(measure.amount(tokens, self.prices));
         }
+        tokens
     }
 }

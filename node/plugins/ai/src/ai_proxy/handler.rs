@@ -156,7 +156,7 @@ impl ModelProxy {
             prices: model.options.costs(),
             demand: prepared.demand,
         };
-        let permits = match prepared.estimated_prompt_tokens {
+        let mut permits = match prepared.estimated_prompt_tokens {
             Some(_) => call_limits::admit(&exchange.shared, &planned, &mut exchange.response_headers).await?,
             None => Permits::default(),
         };
@@ -169,7 +169,7 @@ impl ModelProxy {
         if prepared.is_translated {
             exchange.request.edits_mut().upstream_mut().buffer_response = !prepared.streams;
         }
-        usage::expect_calls(&mut exchange.shared);
+        permits.bill(&mut exchange.shared, &planned);
         let call = Call {
             instance: self.id,
             demand: prepared.demand,
@@ -222,6 +222,7 @@ impl ModelProxy {
         let may_lack_count = !has_ended || (!self.translates() && call.demand.is_in_background);
         Spent {
             tokens: meter.limited_tokens(call.demand.prompt_tokens),
+            logged_tokens: meter.tokens(),
             is_cut: may_lack_count && !meter.has_completion_count(),
         }
     }

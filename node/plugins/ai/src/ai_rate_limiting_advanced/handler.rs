@@ -3,7 +3,7 @@
 
 use super::rules::{self, Options, Rule};
 use crate::{
-    call_limits::{self, CallLimit, Measure, Permit, PlannedCall, Prices, Spent},
+    call_limits::{self, CallLimit, Measure, Permit, PlannedCall, Prices, Spent, Tokens},
     conditions,
 };
 use futures_util::future::{LocalBoxFuture, join_all};
@@ -230,7 +230,7 @@ fn write_headers(headers: &mut Edits, rule: &str, measure: Measure, count: &Wind
 
 impl Permit for CallPermit {
     /// Adds the call's usage to the window in which the call ends.
-    fn settle(self: Box<Self>, spent: Spent) {
+    fn settle(self: Box<Self>, spent: Spent) -> Tokens {
         let (limits, now_ms) = (&self.limits, now_ms());
         for (at, identifier) in &self.selection {
             for (measure, window) in &limits.rules[*at].windows {
@@ -240,5 +240,6 @@ impl Permit for CallPermit {
                     .add(window.count(identifier, now_ms), identifier, amount);
             }
         }
+        spent.tokens
     }
 }
