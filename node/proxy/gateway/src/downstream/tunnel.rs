@@ -20,7 +20,7 @@ use std::{
     cell::Cell,
     future::poll_fn,
     mem::MaybeUninit,
-    pin::Pin,
+    pin::{Pin, pin},
     rc::Rc,
     task::{Context, Poll, ready},
     time::Duration,
@@ -97,7 +97,22 @@ struct TunneledExchange<'a> {
     client: &'a Client,
     exchange_log: Option<Box<ExchangeLog>>,
     record: TunnelRecord,
+    /// The bytes from the client and from the upstream that are in the usage.
+    counted: [Cell<u64>; 2],
     _active_request: Option<ActiveRequest>,
+}
+
+impl TunneledExchange<'_> {
+    fn count_bytes(&self) {
+        let carried = [
+            (Column::BytesReceived, self.record.from_client.get()),
+            (Column::BytesSent, self.record.from_upstream.get()),
+        ];
+        for ((column, total), counted) in carried.into_iter().zip(&self.counted) {
+            let bytes = total - counted.replace(total);
+            self.client.exchange.add_usage(&self.client.worker, column, bytes);
+        }
+    }
 }
 
 impl Drop for TunneledExchange<'_> {
@@ -111,9 +126,6 @@ impl Drop for TunneledExchange<'_> {
             self.client.signal(Signal::AbnormalClose);
         }
         let outcome = self.client.end_exchange(outcome);
-        let (worker, exchange) = (&self.client.worker, &self.client.exchange);
-        exchange.add_usage(worker, Column::BytesReceived, self.record.from_client.get());
-        exchange.add_usage(worker, Column::BytesSent, self.record.from_upstream.get());
         if let Some(mut exchange_log) = self.exchange_log.take() {
             exchange_log.request_body_bytes += self.record.from_client.get();
             exchange_log.finish(&self.client.worker, self.record.from_upstream.get(), &outcome);
@@ -139,22 +151,30 @@ pub(crate) async fn run<S: TunnelStream>(client: Rc<Client>, stream: S, early: B
         exchange_log: tunnel.exchange_log,
         _active_request: tunnel.active_request,
         record: TunnelRecord::default(),
+        counted: Default::default(),
     };
     let _open = client.worker.open_websocket();
     let content = Content::WebSocket {
         from_client: early,
         from_upstream: tunnel.early,
     };
-    let still_sending = copy_both_ways(
-        &client.timer,
-        &*client,
-        stream,
-        tunnel.stream,
-        tunnel.idle_timeout,
-        content,
-        &exchange.record,
-    )
-    .await;
+    let still_sending = {
+        let mut copying = pin!(copy_both_ways(
+            &client.timer,
+            &*client,
+            stream,
+            tunnel.stream,
+            tunnel.idle_timeout,
+            content,
+            &exchange.record,
+        ));
+        poll_fn(|cx| {
+            let polled = copying.as_mut().poll(cx);
+            exchange.count_bytes();
+            polled
+        })
+        .await
+    };
     // The tunnel has ended. Dropping the exchange logs it before the lingering close.
     drop((exchange, tunnel.share));
     if let Some(mut stream) = still_sending {

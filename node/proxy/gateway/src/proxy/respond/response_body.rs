@@ -291,7 +291,7 @@ impl ResponseBody {
         };
         let count = body.splice_to(client, cx)?;
         body.grow_reads(count, &*self.client);
-        self.sent += count as u64;
+        self.count_sent(count);
         if count > 0 {
             self.measure_pause(false);
         }
@@ -307,7 +307,7 @@ impl ResponseBody {
 
     /// Marks `count` bytes of the current data as sent.
     pub fn consume(&mut self, count: usize) {
-        self.sent += count as u64;
+        self.count_sent(count);
         match &mut self.source {
             ResponseSource::Http1(body) if self.filters.is_none() => body.consume(count),
             _ => self.chunk.advance(count),
@@ -356,6 +356,15 @@ impl ResponseBody {
         };
         self.measure_pause(polled.is_pending());
         polled
+    }
+
+    #[inline]
+    fn count_sent(&mut self, bytes: usize) {
+        self.sent += bytes as u64;
+        let client = &self.client;
+        client
+            .exchange
+            .add_usage(&client.worker, Column::BytesSent, bytes as u64);
     }
 
     #[inline]
@@ -473,7 +482,7 @@ impl Body for ResponseBody {
         if let Some(splitter) = &mut this.splitter {
             this.client.record_progress(splitter.take_written());
             if let Some(frame) = splitter.next_frame() {
-                this.sent += frame.len() as u64;
+                this.count_sent(frame.len());
                 return Poll::Ready(Some(Ok(Frame::data(frame))));
             }
         }
@@ -504,7 +513,7 @@ impl Body for ResponseBody {
             if let Some(splitter) = &mut this.splitter {
                 data = splitter.split(data);
             }
-            this.sent += data.len() as u64;
+            this.count_sent(data.len());
             Ok(Frame::data(data))
         }))
     }
@@ -545,14 +554,15 @@ impl Drop for ResponseBody {
         if self.sent == 0 && is_whole && self.is_content_counted {
             self.client.signal(Signal::EmptyBody);
         }
+        // A plugin such as grpc-web may have put the trailers into the body, so that the sender has not taken them.
+        if self.filters.is_some() {
+            self.take_trailers();
+        }
         let outcome = self.client.end_exchange(if is_whole {
             Outcome::Complete
         } else {
             self.unfinished()
         });
-        self.client
-            .exchange
-            .add_usage(&self.client.worker, Column::BytesSent, self.sent);
         self.client.response_ended();
         if let Some(exchange_log) = self.exchange_log.take() {
             exchange_log.finish(&self.client.worker, self.sent, &outcome);
