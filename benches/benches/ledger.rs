@@ -1,7 +1,7 @@
 //! Writes a year of usage for a million consumers, of which 100,000 are active each day, into a real ledger. It prints the
 //! size on disk and the memory after each month, and then the time of a month's reports. An argument sets the number of days.
 //!
-//! Each active consumer uses one of 100 services with one key. The benchmark fails if the ledger exceeds its stated size.
+//! Each active consumer uses one of 100 routes with one key. The benchmark fails if the ledger exceeds its stated size.
 
 #![allow(clippy::print_stdout, reason = "the figures are the output")]
 
@@ -16,7 +16,7 @@ use troop_ledger::{
     book::Book,
     calendar::{DAY_S, Day},
     upkeep::Upkeep,
-    usage::{Column, Counted, Intake, Subject},
+    usage::{Column, Counted, Intake, Label, Subject},
 };
 use troop_ledger_reports::pages::{self, By, Offset, UsageQuery};
 use troop_ledger_store::{Database, FOLDER};
@@ -84,6 +84,7 @@ fn write_day(book: &Book, day: Day, random: &mut StdRng) -> io::Result<u64> {
             let subject = Subject {
                 consumer: id(consumer),
                 service: id(2 * CONSUMERS + consumer % SERVICES),
+                route: id(3 * CONSUMERS + consumer % SERVICES),
             };
             let (usage, requests) = (
                 counted.usage.entry(subject).or_default(),
@@ -93,9 +94,8 @@ fn write_day(book: &Book, day: Day, random: &mut StdRng) -> io::Result<u64> {
             usage.add(Column::ClientErrors, requests / 50);
             usage.add(Column::BytesReceived, requests * random.random_range(0..1_000));
             usage.add(Column::BytesSent, requests * random.random_range(100..20_000));
-            counted
-                .names
-                .push((subject.consumer, format!("customer-{consumer}").into_bytes()));
+            let name = format!("customer-{consumer}").into_bytes();
+            counted.names.push((Label::Name, subject.consumer, name));
             counted.credentials.insert(id(CONSUMERS + consumer).as_u128());
             all += requests;
         }

@@ -131,6 +131,7 @@ impl Story<'_> {
                 let subject = Subject {
                     consumer: Uuid::from_u128(consumer.into()),
                     service: Uuid::max(),
+                    route: Uuid::max(),
                 };
                 counted.usage.entry(subject).or_default().add(Column::Requests, 1);
                 ledger.intake()?.add(&mut counted, now_ms);

@@ -141,6 +141,7 @@ async fn visit(node: Node) -> Result<Visit> {
     let subject = Subject {
         consumer: Uuid::from_u128(1),
         service: Uuid::max(),
+        route: Uuid::max(),
     };
     counted.usage.entry(subject).or_default().add(Column::Requests, 1);
     ledger

@@ -8,7 +8,7 @@ use uuid::Uuid;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct UsageReport {
-    /// The rows, ordered by period, and then by the ids of consumer and service.
+    /// The rows, ordered by period, and then by the ids of consumer, service and route.
     pub data: Vec<UsageRow>,
     /// The value of `offset` for the next page, or `None` on the last page.
     pub offset: Option<String>,
@@ -25,7 +25,13 @@ pub struct UsageRow {
     pub period: String,
     /// `None` for requests without a consumer, and in a report by service. A deleted entity has its last known name.
     pub consumer: Option<TrafficEntity>,
+    /// The `custom_id` of the consumer.
+    pub custom_id: Option<String>,
     pub service: Option<TrafficEntity>,
+    /// `None` unless the report is by route, and for usage that release 0.5.0 has counted.
+    pub route: Option<TrafficEntity>,
+    /// The row of a model has only calls, tokens and cost. The requests and their bytes are in the row without a model.
+    pub model: Option<String>,
     /// The sum of the four outcomes that follow.
     pub requests: u64,
     pub succeeded: u64,
@@ -39,6 +45,7 @@ pub struct UsageRow {
     pub bytes_received: u64,
     /// The size of the responses' bodies.
     pub bytes_sent: u64,
+    pub model_calls: u64,
     pub prompt_tokens: u64,
     pub completion_tokens: u64,
     /// The cost of calls to models, in the currency of their prices.

@@ -1,11 +1,11 @@
 //! Reads reports from a book. A page of usage needs memory only for its own rows, because the days of a month are each
 //! stored in the order of their subjects, and are read side by side.
 
-use serde::{Deserialize, Serialize};
+use crate::query::Ids;
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet, BinaryHeap},
-    fmt, io,
+    io,
     ops::Range,
 };
 use troop_api_types::{
@@ -17,67 +17,14 @@ use troop_ledger::{
     calendar::Day,
     key::{self, Kind},
     row::{Columns, Row},
-    usage::{COST_SCALE, Column, Subject, TRAFFIC_KINDS, TRAFFIC_RESOLUTIONS_S},
+    usage::{COST_SCALE, Column, Label, TRAFFIC_KINDS, TRAFFIC_RESOLUTIONS_S},
 };
 use uuid::Uuid;
 
+pub use crate::query::{By, Offset, UsageQuery};
+
 /// A page ends after this many stored rows even if a filter has left it short, so that it takes about a second at most.
 const READ_ROWS_MAX: usize = 500_000;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum By {
-    Consumer,
-    Service,
-    Both,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct UsageQuery {
-    pub days: Range<Day>,
-    pub is_by_month: bool,
-    pub by: By,
-    pub consumer: Option<Uuid>,
-    /// `None` selects all services.
-    pub services: Option<BTreeSet<Uuid>>,
-    pub offset: Option<Offset>,
-    pub size: usize,
-}
-
-impl UsageQuery {
-    /// Returns the query for the first thousand rows of these days, with one row for each consumer and day.
-    pub fn of_days(days: Range<Day>) -> Self {
-        UsageQuery {
-            days,
-            is_by_month: false,
-            by: By::Consumer,
-            consumer: None,
-            services: None,
-            offset: None,
-            size: 1_000,
-        }
-    }
-}
-
-/// The period, the consumer and the service with which a page begins.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Offset(Day, Uuid, Uuid);
-
-impl Offset {
-    pub fn parse(text: &str) -> Option<Offset> {
-        let mut parts = text.splitn(3, '.');
-        Some(Offset(
-            Day(parts.next()?.parse().ok()?),
-            parts.next()?.parse().ok()?,
-            parts.next()?.parse().ok()?,
-        ))
-    }
-}
-
-impl fmt::Display for Offset {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}.{}", self.0.0, self.1.simple(), self.2.simple())
-    }
-}
 
 /// Returns one page of usage, with the names that the book has.
 pub fn usage(book: &Book, query: &UsageQuery) -> io::Result<UsageReport> {
@@ -85,11 +32,10 @@ pub fn usage(book: &Book, query: &UsageQuery) -> io::Result<UsageReport> {
         kept_since: kept_since(book)?,
         ..UsageReport::default()
     };
-    let Offset(day, consumer, service) =
-        query
-            .offset
-            .unwrap_or(Offset(query.days.start, Uuid::nil(), Uuid::nil()));
-    let (mut day, mut first, mut read) = (day.max(query.days.start), Subject { consumer, service }, 0);
+    let (day, first) = query
+        .offset
+        .map_or((query.days.start, Ids::default()), Offset::parts);
+    let (mut day, mut first, mut read) = (day.max(query.days.start), query.by.row_of(first), 0);
     while let Some(day_s) =
         book.first_number(Kind::ServiceUsage.range(day.start_s()..query.days.end.start_s()))?
     {
@@ -98,86 +44,82 @@ pub fn usage(book: &Book, query: &UsageQuery) -> io::Result<UsageReport> {
             true => (day.month_text(), day.month().end.min(query.days.end)),
             false => (day.to_string(), day.next()),
         };
-        let (mut sums, mut group) = (Vec::<(Subject, Columns)>::new(), None);
-        read_days(book, query, day..end, first, |mut subject, row| {
-            let is_selected = query
-                .services
-                .as_ref()
-                .is_none_or(|ids| ids.contains(&subject.service));
-            if query.by == By::Consumer {
-                subject.service = Uuid::nil();
-            }
-            let is_full = is_selected && report.data.len() + sums.len() >= query.size;
-            let is_new = sums.last().is_none_or(|(last, _)| *last != subject);
-            if (group.replace(subject) != Some(subject) && read >= READ_ROWS_MAX) || (is_new && is_full) {
-                report.offset = Some(Offset(day, subject.consumer, subject.service).to_string());
+        let room = query.size - report.data.len();
+        let mut sums = BTreeMap::<Ids, Columns>::new();
+        let (mut current, mut unread) = (None, None);
+        read_days(book, query, day..end, query.by.prefix_of(first), |ids, row| {
+            // The sums are complete only where the prefix changes.
+            let prefix = query.by.prefix_of(ids);
+            let is_new = current.replace(prefix).is_some_and(|before| before != prefix);
+            if is_new && (sums.len() > room || read >= READ_ROWS_MAX) {
+                unread = Some(prefix);
                 return false;
             }
             read += 1;
-            sums.extend((is_selected && is_new).then(|| (subject, Columns::default())));
-            if let Some((_, sum)) = sums.last_mut().filter(|_| is_selected) {
-                row.add_total_to(sum);
+            let is_selected = query.services.as_ref().is_none_or(|set| set.contains(&ids[1]));
+            if is_selected && query.by.row_of(ids) >= first {
+                row.add_total_to(sums.entry(query.by.row_of(ids)).or_default());
             }
             true
         })?;
-        for (subject, sum) in sums {
+        for (&[consumer, service, route, model], sum) in sums.iter().take(room) {
             report.data.push(UsageRow {
                 period: period.clone(),
-                consumer: entity(book, subject.consumer)?.filter(|_| query.by != By::Service),
-                service: entity(book, subject.service)?,
-                ..figures(&sum)
+                consumer: entity(book, consumer)?,
+                custom_id: label(book, Label::CustomId, consumer)?,
+                service: entity(book, service)?,
+                route: entity(book, route)?,
+                model: entity(book, model)?.map(|model| model.name.unwrap_or_else(|| model.id.to_string())),
+                ..figures(sum)
             });
         }
-        if report.offset.is_some() {
+        if let Some(next) = sums.into_keys().nth(room).or(unread) {
+            report.offset = Some(Offset::new(day, next).to_string());
             break;
         }
-        (day, first) = (end, Subject::default());
+        (day, first) = (end, Ids::default());
     }
     Ok(report)
 }
 
-/// Calls `visit` with the rows of some days in the order of their subjects, from `first` on, until it returns false.
+/// Calls `visit` with the rows of some days in the order of their ids, from `first` on, until it returns false.
 fn read_days(
     book: &Book,
     query: &UsageQuery,
     days: Range<Day>,
-    first: Subject,
-    mut visit: impl FnMut(Subject, Row) -> bool,
+    mut first: Ids,
+    mut visit: impl FnMut(Ids, Row) -> bool,
 ) -> io::Result<()> {
-    let kind = if query.by == By::Service && query.consumer.is_none() {
-        Kind::ServiceUsage
-    } else {
-        Kind::Usage
+    let kind = match query.by.splits()[0] || query.consumer.is_some() {
+        true => Kind::Usage,
+        false => Kind::ServiceUsage,
     };
-    let bound = |id: Uuid| Subject {
-        consumer: query.consumer.unwrap_or(id),
-        service: id,
+    first[0] = query.consumer.unwrap_or(first[0]);
+    let mut last = [Uuid::max(); 4];
+    last[0] = query.consumer.unwrap_or(last[0]);
+    // A stored key may lack the last ids, and such a key is below the same key with nil ids.
+    let length = first.iter().rposition(|id| !id.is_nil()).map_or(0, |at| at + 1);
+    let (first, last) = (first.map(Uuid::into_bytes), last.map(Uuid::into_bytes));
+    let scan = |day_s| {
+        let end = key::after(&kind.key(day_s, last.as_flattened()));
+        book.rows(kind.key(day_s, first[..length].as_flattened())..end)
     };
-    let (first, last) = (first.max(bound(Uuid::nil())), bound(Uuid::max()));
-    let scan = |day| book.rows(first.key(kind, Day(day))..key::after(&last.key(kind, Day(day))));
     let mut scans: Vec<_> = (days.start.0..days.end.0)
-        .map(|day| (scan(day), Row::default()))
+        .map(|day| (scan(Day(day).start_s()), Row::default()))
         .collect();
     let (mut next, mut due) = (BinaryHeap::new(), 0..scans.len());
     loop {
         for at in due {
             if let Some((key, row)) = scans[at].0.next().transpose()? {
-                next.push(Reverse((
-                    key::id(&key, 0).as_u128(),
-                    key::id(&key, 1).as_u128(),
-                    at,
-                )));
+                let ids: [u128; 4] = std::array::from_fn(|index| key::id(&key, index).as_u128());
+                next.push(Reverse((ids, at)));
                 scans[at].1 = row;
             }
         }
-        let Some(Reverse((consumer, service, at))) = next.pop() else {
+        let Some(Reverse((ids, at))) = next.pop() else {
             return Ok(());
         };
-        let subject = Subject {
-            consumer: Uuid::from_u128(consumer),
-            service: Uuid::from_u128(service),
-        };
-        if !visit(subject, std::mem::take(&mut scans[at].1)) {
+        if !visit(ids.map(Uuid::from_u128), std::mem::take(&mut scans[at].1)) {
             return Ok(());
         }
         due = at..at + 1;
@@ -197,6 +139,7 @@ fn figures(sum: &Columns) -> UsageRow {
         bytes_sent: count(Column::BytesSent),
         prompt_tokens: count(Column::PromptTokens),
         completion_tokens: count(Column::CompletionTokens),
+        model_calls: count(Column::ModelCalls),
         cost: count(Column::Cost) as f64 / COST_SCALE,
         ..UsageRow::default()
     }
@@ -282,10 +225,14 @@ fn kept_since(book: &Book) -> io::Result<Option<String>> {
 }
 
 fn entity(book: &Book, id: Uuid) -> io::Result<Option<TrafficEntity>> {
+    let name = label(book, Label::Name, id)?;
+    Ok((!id.is_nil()).then_some(TrafficEntity { id, name }))
+}
+
+fn label(book: &Book, label: Label, id: Uuid) -> io::Result<Option<String>> {
     if id.is_nil() {
         return Ok(None);
     }
-    let row = book.row(&Kind::Name.key(0, id.as_bytes()))?;
-    let name = row.map(|row| String::from_utf8_lossy(&row.note.bytes).into_owned());
-    Ok(Some(TrafficEntity { id, name }))
+    let row = book.row(&label.key(id))?;
+    Ok(row.map(|row| String::from_utf8_lossy(&row.note.bytes).into_owned()))
 }

@@ -2,16 +2,18 @@
 
 use crate::pages::{self, By, Offset, UsageQuery};
 use rand::{Rng, SeedableRng, rngs::StdRng};
+use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use troop_api_types::traffic::{LONG_RESOLUTIONS_S, TrafficEntity, TrafficQuery};
+use troop_api_types::traffic::{LONG_RESOLUTIONS_S, TrafficQuery};
 use troop_ledger::{
     book::Book,
     calendar::Day,
     key::Kind,
+    row::Row,
     storage::MemoryStorage,
     upkeep::Upkeep,
-    usage::{Column, Counted, Intake, Subject, TRAFFIC_RESOLUTIONS_S},
+    usage::{Column, Counted, Intake, MODELS_MAX, OTHER_MODELS, Subject, TRAFFIC_RESOLUTIONS_S},
 };
 use troop_test_kit::seeds::seeds;
 use troop_traffic::{Routing, Tally, latency};
@@ -33,28 +35,34 @@ fn write(book: &Book, day: Day, mut counted: Counted) {
 #[test]
 fn the_pages_of_any_report_have_each_selected_request_once() {
     let (book, mut random) = (open(), StdRng::seed_from_u64(1));
-    let mut request = |_| {
-        (
-            Day(FIRST_DAY.0 + random.random_range(0..25) * 2),
-            Subject {
-                consumer: Uuid::from_u128(random.random_range(0..5)),
-                service: Uuid::from_u128(random.random_range(0..3)),
-            },
-        )
-    };
-    let requests = Vec::from_iter((0..300).map(&mut request));
-    for &(day, subject) in &requests {
-        let mut counted = Counted::default();
-        counted.usage.entry(subject).or_default().add(Column::Requests, 1);
-        write(&book, day, counted);
+    let mut requests = Vec::new();
+    for _ in 0..400 {
+        let day = Day(FIRST_DAY.0 + random.random_range(0..25) * 2);
+        let [consumer, service, route] =
+            [5, 3, 3].map(|count| Uuid::from_u128(random.random_range(0..count)));
+        let model = ["", "small", "large"][random.random_range(0..3)];
+        let subject = Subject {
+            consumer,
+            service,
+            route,
+        };
+        if route.is_nil() {
+            write_as_0_5_0(&book, day, subject);
+            requests.push((day, subject, ""));
+        } else {
+            write(&book, day, call(subject, model));
+            requests.push((day, subject, model));
+        }
     }
     for seed in seeds(150) {
         let mut random = StdRng::seed_from_u64(seed);
         let first = FIRST_DAY.0 - 5 + random.random_range(0..40);
+        let words = ["consumer", "service", "route", "model"];
+        let by = Vec::from_iter((0..random.random_range(1..4)).map(|_| words[random.random_range(0..4)]));
         let mut query = UsageQuery {
             days: Day(first)..Day(first + random.random_range(1..50)),
             is_by_month: random.random(),
-            by: [By::Consumer, By::Service, By::Both][random.random_range(0..3)],
+            by: By::parse(&by.join(",")).unwrap(),
             consumer: random
                 .random_ratio(1, 3)
                 .then(|| Uuid::from_u128(random.random_range(1..6))),
@@ -65,36 +73,101 @@ fn the_pages_of_any_report_have_each_selected_request_once() {
             size: random.random_range(1..9),
         };
         let mut expected = BTreeMap::new();
-        for (day, Subject { consumer, service }) in &requests {
-            let has_service = query.services.as_ref().is_none_or(|ids| ids.contains(service));
-            if query.days.contains(day) && has_service && query.consumer.is_none_or(|id| id == *consumer) {
+        for (day, subject, model) in &requests {
+            let has_service = query
+                .services
+                .as_ref()
+                .is_none_or(|ids| ids.contains(&subject.service));
+            let has_consumer = query.consumer.is_none_or(|id| id == subject.consumer);
+            if query.days.contains(day) && has_service && has_consumer {
                 let period = day.to_string()[..if query.is_by_month { 7 } else { 10 }].to_owned();
-                let unless = |by: By, id: &Uuid| if query.by == by { Uuid::nil() } else { *id };
-                *expected
-                    .entry((
-                        period,
-                        unless(By::Service, consumer),
-                        unless(By::Consumer, service),
-                    ))
-                    .or_insert(0) += 1;
+                let has = |word| by.contains(&word);
+                let ids = [
+                    (has("consumer"), subject.consumer),
+                    (has("service") || has("route"), subject.service),
+                    (has("route"), subject.route),
+                ];
+                let ids = ids.map(|(is_split, id)| if is_split { id } else { Uuid::nil() });
+                let model = if has("model") { model } else { "" };
+                *expected.entry((period, ids, model.to_owned())).or_insert(0) += 1;
             }
         }
-        let (mut found, id) = (Vec::new(), |entity: Option<TrafficEntity>| {
-            entity.unwrap_or_default().id
-        });
+        let mut found = Vec::new();
         loop {
             let page = pages::usage(&book, &query).unwrap();
             assert!(page.data.len() <= query.size, "seed {seed}");
-            found.extend(
-                page.data
-                    .into_iter()
-                    .map(|row| ((row.period, id(row.consumer), id(row.service)), row.requests)),
-            );
+            for row in page.data {
+                let ids = [row.consumer, row.service, row.route].map(|entity| entity.unwrap_or_default().id);
+                found.push((
+                    (row.period, ids, row.model.unwrap_or_default()),
+                    row.prompt_tokens,
+                ));
+            }
             let Some(offset) = page.offset else { break };
             query.offset = Some(Offset::parse(&offset).unwrap());
         }
+        assert!(found.is_sorted_by_key(|((period, ids, _), _)| (period, ids)));
+        found.sort();
         assert_eq!(found, Vec::from_iter(expected), "seed {seed}: {query:?}");
     }
+}
+
+fn call(subject: Subject, model: &str) -> Counted {
+    let mut counted = Counted::default();
+    let usage = counted.models.entry((subject, model.to_owned())).or_default();
+    usage.add(Column::PromptTokens, 1);
+    counted
+}
+
+/// The keys of that release end after the service.
+fn write_as_0_5_0(book: &Book, day: Day, subject: Subject) {
+    for (kind, consumer) in [(Kind::Usage, subject.consumer), (Kind::ServiceUsage, Uuid::nil())] {
+        let ids = [consumer.into_bytes(), subject.service.into_bytes()];
+        let counts = [(Column::PromptTokens as u8, 1)].into_iter().collect();
+        let add = |row: &mut Row| {
+            row.add(day, 1, &counts);
+            true
+        };
+        let key = kind.key(day.start_s(), ids.as_flattened());
+        book.edit(|edit| edit.update(&key, add)).unwrap();
+    }
+}
+
+#[test]
+fn a_consumer_that_invents_models_gets_few_rows_and_takes_none_from_others() {
+    let book = open();
+    let subject = |consumer| Subject {
+        consumer: Uuid::from_u128(consumer),
+        ..Subject::default()
+    };
+    for number in (0..200).chain([0]) {
+        write(&book, FIRST_DAY, call(subject(1), &format!("model-{number}")));
+    }
+    write(&book, FIRST_DAY, call(subject(2), "late"));
+    let query = UsageQuery {
+        by: By::parse("consumer,model").unwrap(),
+        ..UsageQuery::of_days(FIRST_DAY..FIRST_DAY.next())
+    };
+    let rows = pages::usage(&book, &query).unwrap().data;
+    let tokens = BTreeMap::from_iter(
+        rows.iter()
+            .map(|row| (row.model.as_deref().unwrap(), row.prompt_tokens)),
+    );
+    assert_eq!(rows.len(), MODELS_MAX + 2);
+    assert_eq!(
+        [tokens["model-0"], tokens["late"], tokens[OTHER_MODELS]],
+        [2, 1, 136]
+    );
+    assert_eq!(book.rows(Kind::Name.all()).count(), MODELS_MAX + 2);
+}
+
+#[test]
+fn a_query_that_0_5_0_can_answer_has_the_form_of_that_release() {
+    let offset = Offset::parse(&format!("7.{0}.{0}", Uuid::max().simple())).unwrap();
+    assert_eq!(json!(offset), json!([7, Uuid::max(), Uuid::max()]));
+    let read: Offset = serde_json::from_value(json!(offset)).unwrap();
+    assert_eq!(read.to_string(), offset.to_string());
+    assert_eq!(json!(By::parse("service,consumer")), "Both");
 }
 
 #[test]

@@ -24,7 +24,7 @@ pub enum Kind {
     Quota = 17,
     /// Whether a process has saved all its usage.
     Run = 32,
-    /// The last known name of a consumer or a service.
+    /// The last known name of a consumer, a service, a route or a model.
     Name = 33,
     /// When a credential was last used.
     LastUse = 34,
@@ -32,9 +32,9 @@ pub enum Kind {
     FineTraffic = 35,
     /// The traffic of a service in an hour.
     CoarseTraffic = 36,
-    /// The usage of a service on a day, by all consumers together.
+    /// The usage of a route or of one of its models on a day, by all consumers together.
     ServiceUsage = 37,
-    /// The usage of a service on a day, by one consumer.
+    /// The usage of a route or of one of its models on a day, by one consumer.
     Usage = 38,
 }
 

@@ -67,6 +67,7 @@ fn subject(consumer: u128, service: u128) -> Subject {
     Subject {
         consumer: Uuid::from_u128(consumer),
         service: Uuid::from_u128(service),
+        route: Uuid::from_u128(service),
     }
 }
 

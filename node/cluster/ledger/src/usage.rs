@@ -2,15 +2,15 @@
 //! node's [`Intake`], from which the ledger writes it every second.
 
 use crate::{
-    book::Book,
+    book::{Book, Edit},
     calendar::{DAY_S, Day},
-    key::{Key, Kind},
+    key::{self, Key, Kind},
     row::{Columns, Row},
     storage::locked,
 };
 use foldhash::{HashMap, HashSet};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt, io,
     sync::{
         Mutex,
@@ -33,12 +33,20 @@ pub enum Column {
     CompletionTokens,
     /// The cost of calls to models, multiplied by [`COST_SCALE`].
     Cost,
+    ModelCalls,
 }
 
 const MODEL_COLUMNS: [Column; 3] = [Column::PromptTokens, Column::CompletionTokens, Column::Cost];
 
 /// A cheap token costs some hundred-millionths of a dollar, so costs are counted in billionths.
 pub const COST_SCALE: f64 = 1e9;
+
+/// The most models that get rows of their own for one consumer, route and day. Clients may choose the names of models, and
+/// some servers accept any name.
+pub const MODELS_MAX: usize = 64;
+
+/// The name under which the models beyond [`MODELS_MAX`] are counted together.
+pub const OTHER_MODELS: &str = "(other models)";
 
 /// How long traffic is kept, and in which steps, in seconds.
 pub const TRAFFIC_RESOLUTIONS_S: [(u64, u64); 2] = [(DAY_S, 600), (30 * DAY_S, 3_600)];
@@ -51,27 +59,50 @@ pub const TRAFFIC_KINDS: [Kind; 2] = [Kind::FineTraffic, Kind::CoarseTraffic];
 pub struct Subject {
     pub consumer: Uuid,
     pub service: Uuid,
+    pub route: Uuid,
 }
 
-/// Each request hashes its subject, and one number is quicker to hash than two arrays of bytes.
+/// Each request hashes its subject, and one number is quicker to hash than arrays of bytes. The route implies the service.
 impl std::hash::Hash for Subject {
     #[inline]
     fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
-        state.write_u128(self.consumer.to_u128_le() ^ self.service.to_u128_le().rotate_left(64));
+        state.write_u128(self.consumer.to_u128_le() ^ self.route.to_u128_le().rotate_left(64));
     }
 }
 
 impl Subject {
+    /// Returns the key of the subject's row, which the id of a model may extend. Release 0.5.0 writes and reads only the
+    /// first two ids, and adds up the rows that agree in them.
     pub fn key(self, kind: Kind, day: Day) -> Key {
-        kind.key(
-            day.start_s(),
-            [self.consumer.into_bytes(), self.service.into_bytes()].as_flattened(),
-        )
+        let ids = [self.consumer, self.service, self.route].map(Uuid::into_bytes);
+        kind.key(day.start_s(), ids.as_flattened())
+    }
+
+    /// Returns the keys of the two rows in which the subject counts: its own, and that of all consumers together.
+    fn keys(self, day: Day) -> [Key; 2] {
+        let everybody = Subject {
+            consumer: Uuid::nil(),
+            ..self
+        };
+        [self.key(Kind::Usage, day), everybody.key(Kind::ServiceUsage, day)]
+    }
+}
+
+/// Which text of an entity a row of [`Kind::Name`] holds. The numbers are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Label {
+    Name,
+    CustomId,
+}
+
+impl Label {
+    pub fn key(self, id: Uuid) -> Key {
+        Kind::Name.key(self as u64, id.as_bytes())
     }
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Usage([u64; Column::Cost as usize + 1]);
+pub struct Usage([u64; Column::ModelCalls as usize + 1]);
 
 impl Usage {
     #[inline]
@@ -83,14 +114,22 @@ impl Usage {
     pub fn add(&mut self, column: Column, count: u64) {
         self.0[column as usize] = self.0[column as usize].saturating_add(count);
     }
+
+    fn add_all(&mut self, other: Usage) {
+        for (sum, count) in self.0.iter_mut().zip(other.0) {
+            *sum = sum.saturating_add(count);
+        }
+    }
 }
 
 /// What one worker has counted since it last handed its counts over.
 #[derive(Default)]
 pub struct Counted {
     pub usage: HashMap<Subject, Usage>,
-    /// The names of the consumers and services in `usage`.
-    pub names: Vec<(Uuid, Vec<u8>)>,
+    /// The calls to models, by the name of the model.
+    pub models: HashMap<(Subject, String), Usage>,
+    /// The names of the entities in `usage`.
+    pub names: Vec<(Label, Uuid, Vec<u8>)>,
     /// The ids of the credentials that were used.
     pub credentials: HashSet<u128>,
     /// The `troop_traffic::columns` of each service.
@@ -99,7 +138,7 @@ pub struct Counted {
 
 impl Counted {
     pub fn is_empty(&self) -> bool {
-        self.usage.is_empty() && self.traffic.is_empty()
+        self.usage.is_empty() && self.models.is_empty() && self.traffic.is_empty()
     }
 }
 
@@ -116,9 +155,10 @@ pub struct Intake {
 struct Pending {
     /// Each count has the time, in seconds, at which its interval begins.
     usage: HashMap<(u64, Subject), Usage>,
+    models: HashMap<(u64, Subject, String), Usage>,
     traffic: HashMap<(u64, Uuid), Columns>,
     /// Each name and each use of a credential has its time in milliseconds.
-    names: HashMap<Uuid, (u64, Vec<u8>)>,
+    names: HashMap<(Label, Uuid), (u64, Vec<u8>)>,
     credentials: HashMap<u128, u64>,
 }
 
@@ -126,6 +166,8 @@ struct Pending {
 #[derive(Default)]
 pub struct Unwritten {
     counts: BTreeMap<Key, Columns>,
+    /// The calls to models, by the key of their subject and the name of the model.
+    models: BTreeMap<Key, BTreeMap<String, Columns>>,
     notes: BTreeMap<Key, Row>,
 }
 
@@ -161,18 +203,16 @@ impl Intake {
     fn take_over(&self, pending: &mut Pending, counted: &mut Counted, now_ms: u64) {
         let start_s = |length_s: u64| now_ms / 1_000 / length_s * length_s;
         for (subject, usage) in counted.usage.drain() {
-            for (total, column) in self
-                .model_totals
-                .iter()
-                .zip(MODEL_COLUMNS)
-                .filter(|(_, column)| usage.get(*column) > 0)
-            {
+            if let Some(sum) = self.room(&mut pending.usage, (start_s(DAY_S), subject)) {
+                sum.add_all(usage);
+            }
+        }
+        for ((subject, model), usage) in counted.models.drain() {
+            for (total, column) in self.model_totals.iter().zip(MODEL_COLUMNS) {
                 total.fetch_add(usage.get(column), SeqCst);
             }
-            if let Some(Usage(sums)) = self.room(&mut pending.usage, (start_s(DAY_S), subject)) {
-                sums.iter_mut()
-                    .zip(usage.0)
-                    .for_each(|(sum, count)| *sum = sum.saturating_add(count));
+            if let Some(sum) = self.room(&mut pending.models, (start_s(DAY_S), subject, model)) {
+                sum.add_all(usage);
             }
         }
         for (service, columns) in counted.traffic.drain() {
@@ -183,8 +223,8 @@ impl Intake {
                 sum.add_all(&columns);
             }
         }
-        for (id, name) in counted.names.drain(..) {
-            if let Some(known) = self.room(&mut pending.names, id) {
+        for (label, id, name) in counted.names.drain(..) {
+            if let Some(known) = self.room(&mut pending.names, (label, id)) {
                 *known = (now_ms, name);
             }
         }
@@ -210,7 +250,7 @@ impl Intake {
 
     pub(crate) fn is_empty(&self) -> bool {
         let pending = locked(&self.pending);
-        pending.usage.is_empty() && pending.traffic.is_empty()
+        pending.usage.is_empty() && pending.models.is_empty() && pending.traffic.is_empty()
     }
 
     pub(crate) fn report(&self, out: &mut Exposition) {
@@ -231,46 +271,36 @@ impl Intake {
     /// and gets the day of that time, because it might be deleted as expired otherwise.
     pub fn take(&self, trusted_s: u64) -> Unwritten {
         let pending = std::mem::take(&mut *locked(&self.pending));
-        let mut counts = BTreeMap::<Key, Columns>::new();
+        let mut unwritten = Unwritten::default();
+        let day = |day_s: u64| match day_s + 2 * DAY_S <= trusted_s {
+            true => Day::of(trusted_s),
+            false => Day::of(day_s),
+        };
         for ((day_s, subject), Usage(usage)) in pending.usage {
-            let (day, everybody) = (
-                Day::of(if day_s + 2 * DAY_S <= trusted_s {
-                    trusted_s
-                } else {
-                    day_s
-                }),
-                Subject {
-                    consumer: Uuid::nil(),
-                    ..subject
-                },
-            );
-            for key in [
-                subject.key(Kind::Usage, day),
-                everybody.key(Kind::ServiceUsage, day),
-            ] {
-                counts.entry(key).or_default().extend((0..).zip(usage));
+            for key in subject.keys(day(day_s)) {
+                unwritten.counts.entry(key).or_default().extend((0..).zip(usage));
+            }
+        }
+        for ((day_s, subject, model), Usage(usage)) in pending.models {
+            for key in subject.keys(day(day_s)) {
+                let calls = unwritten.models.entry(key).or_default();
+                calls.entry(model.clone()).or_default().extend((0..).zip(usage));
             }
         }
         for ((at_s, service), columns) in pending.traffic {
             for (kind, (_, step_s)) in TRAFFIC_KINDS.into_iter().zip(TRAFFIC_RESOLUTIONS_S) {
                 let key = kind.key(at_s / step_s * step_s, service.as_bytes());
-                counts.entry(key).or_default().add_all(&columns);
+                unwritten.counts.entry(key).or_default().add_all(&columns);
             }
         }
-        let names = pending.names.into_iter();
-        let names =
-            names.map(|(id, (at_ms, name))| (Kind::Name.key(0, id.as_bytes()), Row::of_note(at_ms, name)));
-        let uses = pending.credentials.into_iter();
-        let uses = uses.map(|(id, at_ms)| {
-            (
-                Kind::LastUse.key(0, &id.to_be_bytes()),
-                Row::of_note(at_ms, Vec::new()),
-            )
-        });
-        Unwritten {
-            counts,
-            notes: names.chain(uses).collect(),
+        for ((label, id), (at_ms, name)) in pending.names {
+            unwritten.add_note((label.key(id), Row::of_note(at_ms, name)));
         }
+        for (id, at_ms) in pending.credentials {
+            let key = Kind::LastUse.key(0, &id.to_be_bytes());
+            unwritten.add_note((key, Row::of_note(at_ms, Vec::new())));
+        }
+        unwritten
     }
 }
 
@@ -279,7 +309,7 @@ pub(crate) const NAME_RENEWAL_S: u64 = 30 * DAY_S;
 
 impl Unwritten {
     pub(crate) fn is_empty(&self) -> bool {
-        self.counts.is_empty() && self.notes.is_empty()
+        self.counts.is_empty() && self.models.is_empty() && self.notes.is_empty()
     }
 
     pub(crate) fn add_note(&mut self, (key, row): (Key, Row)) {
@@ -289,28 +319,60 @@ impl Unwritten {
     /// Adds everything to this process's shares in one edit, and then forgets it.
     pub fn write(&mut self, book: &Book, today: Day) -> io::Result<()> {
         book.edit(|edit| {
-            for (key, columns) in &self.counts {
+            let add = |edit: &mut Edit<'_>, key: &[u8], columns: &Columns| {
                 edit.update(key, |row| {
                     row.add(today, book.process, columns);
                     true
-                })?;
+                })
+            };
+            for (key, columns) in &self.counts {
+                add(edit, key, columns)?;
             }
-            for (key, noted) in &self.notes {
-                edit.update(key, |row| {
-                    let is_recent = noted.note.at_ms < row.note.at_ms + NAME_RENEWAL_S * 1_000;
-                    let is_known_name =
-                        Kind::Name.has(key) && is_recent && row.note.bytes == noted.note.bytes;
-                    // A new name must also replace one that was noted while the clock was ahead.
-                    let mut noted = noted.clone();
-                    if Kind::Name.has(key) {
-                        noted.note.at_ms = noted.note.at_ms.max(row.note.at_ms + 1);
+            for (key, calls) in &self.models {
+                let key_of = |id: Uuid| [key, &id.into_bytes()[..]].concat();
+                let stored = book
+                    .storage
+                    .scan(key::after(key)..key::after(&key_of(Uuid::max())));
+                let stored = stored.map(|pair| pair.map(|(key, _)| key));
+                let mut known = stored.collect::<io::Result<BTreeSet<Key>>>()?;
+                for (model, columns) in calls {
+                    if model.is_empty() {
+                        add(edit, key, columns)?;
+                        continue;
                     }
-                    !is_known_name && row.merge(noted)
-                })?;
+                    let has_room = known.len() < MODELS_MAX || known.contains(&key_of(model_id(model)));
+                    let model = if has_room { model } else { OTHER_MODELS };
+                    let id = model_id(model);
+                    add(edit, &key_of(id), columns)?;
+                    known.insert(key_of(id));
+                    let name = Row::of_note(today.start_s() * 1_000, model.into());
+                    write_note(edit, &Label::Name.key(id), name)?;
+                }
             }
-            Ok(())
+            self.notes
+                .iter()
+                .try_for_each(|(key, noted)| write_note(edit, key, noted.clone()))
         })?;
         *self = Unwritten::default();
         Ok(())
     }
+}
+
+/// Keys are never encrypted, so they hold a hash of a model's name.
+fn model_id(name: &str) -> Uuid {
+    Uuid::new_v5(&Uuid::nil(), name.as_bytes())
+}
+
+fn write_note(edit: &mut Edit<'_>, key: &[u8], mut noted: Row) -> io::Result<()> {
+    edit.update(key, |row| {
+        if Kind::Name.has(key) {
+            let is_recent = noted.note.at_ms < row.note.at_ms + NAME_RENEWAL_S * 1_000;
+            if is_recent && row.note.bytes == noted.note.bytes {
+                return false;
+            }
+            // A new name must also replace one that was noted while the clock was ahead.
+            noted.note.at_ms = noted.note.at_ms.max(row.note.at_ms + 1);
+        }
+        row.merge(noted)
+    })
 }

@@ -12,7 +12,7 @@ use crate::{
     error::{ApiError, ApiResult},
     response,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{collections::BTreeSet, ops::Range};
 use troop_api_types::usage::UsageReport;
 use troop_ledger::calendar::Day;
@@ -36,10 +36,9 @@ const PARAMETERS: &[Parameter] = &[
         "What one row covers; the default is a month",
         &["day", "month"],
     ),
-    Parameter::one_of(
+    Parameter::non_empty_text(
         "by",
-        "What gets a row of its own; the default is each consumer",
-        &["consumer", "service", "both"],
+        "What gets a row of its own: any of consumer, service, route and model, separated by commas; `both` stands for the first two, and the default is consumer",
     ),
     Parameter::non_empty_text("consumer", "Only the consumer with this name or id"),
     Parameter::non_empty_text("service", "Only the service with this name or id"),
@@ -49,7 +48,7 @@ const PARAMETERS: &[Parameter] = &[
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     EndpointDef::get(PATH, Needs::AnyRole, handler!(usage))
-        .summary("Requests, bytes, tokens and cost by consumer or service, for days or months")
+        .summary("Requests, bytes, tokens and cost by consumer, service, route or model, for days or months")
         .errors(&[404])
         .parameters(PARAMETERS),
     EndpointDef::get("/troop/usage/credentials", Needs::AnyRole, handler!(last_uses))
@@ -94,17 +93,11 @@ async fn usage(api: &ApiContext, request: &ApiRequest) -> ApiResult {
 }
 
 async fn query(api: &ApiContext, request: &ApiRequest) -> Result<UsageQuery, ApiError> {
-    let by = |text: &str| match text {
-        "consumer" => Some(By::Consumer),
-        "service" => Some(By::Service),
-        "both" => Some(By::Both),
-        _ => None,
-    };
     let is_by_month = |text: &str| ["day", "month"].contains(&text).then_some(text == "month");
     Ok(UsageQuery {
         days: days(request)?,
         is_by_month: option(request, "period", "day or month", is_by_month)?.unwrap_or(true),
-        by: option(request, "by", "consumer, service or both", by)?.unwrap_or(By::Consumer),
+        by: option(request, "by", "consumer, service, route or model", By::parse)?.unwrap_or(By::Consumer),
         offset: option(request, "offset", "the offset of a page", Offset::parse)?,
         size: request.query.size(SIZE_DEFAULT, SIZE_MAX)?,
         consumer: selected(api, request, "consumer", "consumers").await?,
@@ -172,12 +165,20 @@ async fn selected(
 /// Gives existing entities their current names. A limited role gets no name of an entity that it cannot read.
 fn update_names(api: &ApiContext, view: &dyn ReadView, report: &mut UsageReport) -> Result<(), ApiError> {
     for row in &mut report.data {
-        for (entity, named) in [("consumers", &mut row.consumer), ("services", &mut row.service)] {
+        row.custom_id.take_if(|_| is_limited(api));
+        for (entity, named) in [
+            ("consumers", &mut row.consumer),
+            ("services", &mut row.service),
+            ("routes", &mut row.route),
+        ] {
             let Some(named) = named else { continue };
             let remembered = named.name.take().filter(|_| !is_limited(api));
-            named.name = find(api, view, entity, named.id)?
-                .as_ref()
-                .map_or(remembered, name_of);
+            let found = find(api, view, entity, named.id)?;
+            named.name = found.as_ref().map_or(remembered, name_of);
+            if let Some(found) = found.filter(|_| entity == "consumers") {
+                let custom_id = found.record.get("custom_id").and_then(Value::as_str);
+                row.custom_id = custom_id.map(str::to_owned);
+            }
         }
     }
     Ok(())

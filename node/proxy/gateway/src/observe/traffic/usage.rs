@@ -1,14 +1,24 @@
-//! One worker's counts for the ledger. A request is counted when its response begins, and its bytes when it ends. Unlike
+//! One worker's counts for the ledger. A request is counted when its response begins, and its bytes as they pass. Unlike
 //! the tallies of traffic, these counts are kept until the ledger has taken them.
 
-use std::{cell::RefCell, sync::Arc};
-use troop_ledger::usage::{COST_SCALE, Column, Counted, Intake, Subject, Usage};
-use troop_plugin_api::{Identity, Shared, keys};
+use std::{
+    cell::{Cell, RefCell},
+    sync::Arc,
+};
+use troop_ledger::{
+    calendar::Day,
+    usage::{COST_SCALE, Column, Counted, Intake, Label, Subject, Usage},
+};
+use troop_plugin_api::{Identity, ModelUsage, Shared, keys};
 use troop_stdx::clock::now_ms;
 use troop_traffic::{Tally, columns};
 
 pub(crate) struct UsageTable {
     counted: RefCell<Counted>,
+    /// The time under which `counted` is reported, which is that of its first count.
+    counted_at_ms: Cell<u64>,
+    /// The outcomes that became known after their requests were counted, with one entry for each day of these requests.
+    late_outcomes: RefCell<Vec<(u64, Counted)>>,
     intake: Arc<Intake>,
 }
 
@@ -16,35 +26,39 @@ impl UsageTable {
     pub fn new(intake: Arc<Intake>) -> Self {
         UsageTable {
             counted: RefCell::default(),
+            counted_at_ms: Cell::new(0),
+            late_outcomes: RefCell::default(),
             intake,
         }
     }
 
-    /// Counts a request with the size of its body. `service_name` is called for the first request of a subject.
+    /// Counts a request with the size of its body. `names` is called for the first request of a subject, and returns
+    /// the names of its service and its route. The result is the time under which the request is reported.
     #[inline]
     pub fn count_request(
         &self,
         subject: Subject,
         identity: Option<&Identity>,
         received_bytes: u64,
-        service_name: impl FnOnce() -> Option<Arc<str>>,
-    ) {
+        names: impl FnOnce() -> [Option<Vec<u8>>; 2],
+    ) -> u64 {
         let counted = &mut *self.counted.borrow_mut();
         // Nearly every request finds its subject, and `get_mut` needs half of the instructions of `entry`.
         let usage = match counted.usage.get_mut(&subject) {
             Some(usage) => usage,
-            None => insert(counted, subject),
+            None => self.insert(counted, subject),
         };
         usage.add(Column::Requests, 1);
         usage.add(Column::BytesReceived, received_bytes);
         if usage.get(Column::Requests) == 1 {
-            add_names(counted, subject, identity, service_name());
+            add_names(counted, subject, identity, names());
         }
         // A credential without a consumer stands for an external user, and is no entity.
         let credential = identity.and_then(|identity| identity.credential.as_ref());
         if let Some(credential) = credential.filter(|credential| !credential.consumer.is_nil()) {
             counted.credentials.insert(credential.id.as_u128());
         }
+        self.counted_at_ms.get()
     }
 
     #[inline]
@@ -53,8 +67,22 @@ impl UsageTable {
             let counted = &mut *self.counted.borrow_mut();
             match counted.usage.get_mut(&subject) {
                 Some(usage) => usage.add(column, count),
-                None => insert(counted, subject).add(column, count),
+                None => self.insert(counted, subject).add(column, count),
             }
+        }
+    }
+
+    /// Counts the outcome of a request that was first taken for a success. The outcome belongs to the day of its request, so
+    /// that the figures of each day add up.
+    #[cold]
+    pub fn correct_outcome(&self, subject: Subject, requested_at_ms: u64, outcome: Column) {
+        let day = Day::of(requested_at_ms / 1_000);
+        let mut late = self.late_outcomes.borrow_mut();
+        if !late.iter().any(|(at_ms, _)| Day::of(at_ms / 1_000) == day) {
+            late.push((requested_at_ms, Counted::default()));
+        }
+        for (_, counted) in late.iter_mut().filter(|(at_ms, _)| Day::of(at_ms / 1_000) == day) {
+            counted.usage.entry(subject).or_default().add(outcome, 1);
         }
     }
 
@@ -62,19 +90,27 @@ impl UsageTable {
     #[inline]
     pub fn count_model_calls(&self, subject: Subject, shared: &Shared) {
         if let Some(usage) = shared.value(keys::MODEL_USAGE) {
-            self.add_model_usage(subject, usage.take());
+            self.add_model_usage(subject, usage);
         }
     }
 
     #[cold]
-    fn add_model_usage(&self, subject: Subject, (prompt_tokens, completion_tokens, cost): (u64, u64, f64)) {
-        self.add(subject, Column::PromptTokens, prompt_tokens);
-        self.add(subject, Column::CompletionTokens, completion_tokens);
-        self.add(subject, Column::Cost, (cost * COST_SCALE).round() as u64);
+    fn add_model_usage(&self, subject: Subject, usage: &ModelUsage) {
+        let counted = &mut *self.counted.borrow_mut();
+        self.begin(counted);
+        for charge in usage.charges().take() {
+            let usage = counted.models.entry((subject, charge.model)).or_default();
+            usage.add(Column::ModelCalls, 1);
+            usage.add(Column::PromptTokens, charge.prompt_tokens);
+            usage.add(Column::CompletionTokens, charge.completion_tokens);
+            usage.add(Column::Cost, (charge.cost * COST_SCALE).round() as u64);
+        }
     }
 
     pub(super) fn count_traffic(&self, tallies: &[Tally]) {
-        let traffic = &mut self.counted.borrow_mut().traffic;
+        let counted = &mut *self.counted.borrow_mut();
+        self.begin(counted);
+        let traffic = &mut counted.traffic;
         for tally in tallies.iter().filter(|tally| !tally.routing.route.is_nil()) {
             let mut counts = columns::of(tally).peekable();
             if counts.peek().is_some() {
@@ -87,18 +123,33 @@ impl UsageTable {
     pub(super) fn offer(&self) {
         let counted = &mut *self.counted.borrow_mut();
         if !counted.is_empty() {
-            self.intake.offer(counted, now_ms());
+            self.intake.offer(counted, self.counted_at_ms.get());
         }
+        self.late_outcomes.borrow_mut().retain_mut(|(at_ms, counted)| {
+            self.intake.offer(counted, *at_ms);
+            !counted.is_empty()
+        });
     }
 
     pub(super) fn finish(&self) {
-        self.intake.add(&mut self.counted.borrow_mut(), now_ms());
+        self.intake
+            .add(&mut self.counted.borrow_mut(), self.counted_at_ms.get());
+        for (at_ms, mut counted) in self.late_outcomes.take() {
+            self.intake.add(&mut counted, at_ms);
+        }
     }
-}
 
-#[cold]
-fn insert(counted: &mut Counted, subject: Subject) -> &mut Usage {
-    counted.usage.entry(subject).or_default()
+    #[cold]
+    fn insert<'a>(&self, counted: &'a mut Counted, subject: Subject) -> &'a mut Usage {
+        self.begin(counted);
+        counted.usage.entry(subject).or_default()
+    }
+
+    fn begin(&self, counted: &Counted) {
+        if counted.is_empty() {
+            self.counted_at_ms.set(now_ms());
+        }
+    }
 }
 
 #[cold]
@@ -106,15 +157,23 @@ fn add_names(
     counted: &mut Counted,
     subject: Subject,
     identity: Option<&Identity>,
-    service: Option<Arc<str>>,
+    [service, route]: [Option<Vec<u8>>; 2],
 ) {
     let consumer = identity.map(|identity| &identity.consumer);
     let consumer = consumer.filter(|consumer| consumer.id == subject.consumer && !consumer.id.is_nil());
-    let name = consumer.and_then(|consumer| consumer.username.as_ref().or(consumer.custom_id.as_ref()));
-    counted
-        .names
-        .extend(name.map(|name| (subject.consumer, name.as_bytes().to_vec())));
-    counted
-        .names
-        .extend(service.map(|name| (subject.service, name.as_bytes().to_vec())));
+    let custom_id = consumer.and_then(|consumer| consumer.custom_id.as_ref());
+    let name = consumer
+        .and_then(|consumer| consumer.username.as_ref())
+        .or(custom_id);
+    let [name, custom_id] = [name, custom_id].map(|text| text.map(|text| text.as_bytes().to_vec()));
+    let names = [
+        (Label::Name, subject.consumer, name),
+        (Label::CustomId, subject.consumer, custom_id),
+        (Label::Name, subject.service, service),
+        (Label::Name, subject.route, route),
+    ];
+    let known = names
+        .into_iter()
+        .filter_map(|(label, id, text)| Some((label, id, text?)));
+    counted.names.extend(known);
 }

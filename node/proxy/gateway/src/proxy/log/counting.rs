@@ -97,11 +97,17 @@ impl RequestState<'_> {
         let subject = Subject {
             consumer: consumer.unwrap_or_default(),
             service: self.routing.service,
+            route: self.routing.route,
         };
         exchange.subject.set(Some(subject));
+        let names = || {
+            let config = worker.config();
+            let service = config.service(subject.service);
+            let service = service.and_then(|service| service.name.as_deref());
+            [service, config.route_name(subject.route)].map(|name| name.map(Vec::from))
+        };
+        usage.count_request(subject, self.identity.as_ref(), self.received, names);
         exchange.is_success.set(error.is_none());
-        let service_name = || worker.config().service(subject.service)?.name.clone();
-        usage.count_request(subject, self.identity.as_ref(), self.received, service_name);
         usage.count_model_calls(subject, &self.shared);
         if let Some(column) = error {
             usage.add(subject, column, 1);
