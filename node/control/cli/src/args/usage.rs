@@ -8,9 +8,10 @@ use crate::target_args::{Output, Target};
 #[derive(Debug, Args)]
 #[command(mut_arg("output", |output| output.value_parser(with_csv())))]
 pub(crate) struct UsageArgs {
-    /// What gets a row of its own.
-    #[arg(long, default_value = "consumer", value_parser = ["consumer", "service", "both"])]
-    pub(crate) by: String,
+    /// What gets a row of its own. Separate several with commas, as in consumer,route; `both` stands for consumer,service.
+    #[arg(long, default_value = "consumer", value_delimiter = ',')]
+    #[arg(value_parser = ["consumer", "service", "route", "model", "both"])]
+    pub(crate) by: Vec<String>,
     /// What one row covers.
     #[arg(long, default_value = "month", value_parser = ["day", "month"])]
     pub(crate) period: String,

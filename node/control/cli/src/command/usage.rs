@@ -1,5 +1,7 @@
-//! `troop usage`: requests, bytes, tokens and cost by consumer or service. JSON and CSV are written page by page, so a report
-//! on a million consumers needs little memory.
+//! `troop usage`: requests, bytes, tokens and cost by consumer, service, route or model. JSON and CSV are written page by
+//! page, so a report on a million consumers needs little memory.
+
+mod csv;
 
 use std::io::Write;
 
@@ -10,8 +12,11 @@ use crate::args::{Output, UsageArgs};
 use crate::columns::{Column, print, render};
 use crate::error::CommandError;
 use crate::records::with_query;
+use csv::{Csv, number};
 
 const PAGE_ROWS: &str = "5000";
+
+const MODEL: Column = ("MODEL", "model");
 
 const FIGURES: [Column; 10] = [
     ("REQUESTS", "requests"),
@@ -35,12 +40,12 @@ pub(super) fn run(
     errors: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let (target, from) = (&args.target, args.month.as_deref().or(args.from.as_deref()));
-    let subjects = [("CONSUMER", "consumer"), ("SERVICE", "service")].into_iter();
-    let subjects: Vec<Column> = subjects
-        .filter(|(_, key)| args.by == *key || args.by == "both")
-        .collect();
+    let subjects = subjects(&args.by);
+    let mut figures = FIGURES.to_vec();
+    figures.extend(subjects.contains(&MODEL).then_some(("CALLS", "model_calls")));
+    let by = args.by.join(",");
     let query = [
-        ("by", Some(args.by.as_str())),
+        ("by", Some(by.as_str())),
         ("period", Some(args.period.as_str())),
         ("from", from),
         ("to", args.month.as_deref().or(args.to.as_deref())),
@@ -50,10 +55,11 @@ pub(super) fn run(
     ];
     let mut page = target.get(&with_query("/troop/usage", &query))?;
     let (mut kept, mut missing, mut comma) = (Vec::new(), Vec::<MissingNode>::new(), "");
+    let keys = |columns: &[Column]| Vec::from_iter(columns.iter().map(|(_, key)| *key));
+    let mut csv = Csv::new(&keys(&subjects), &keys(&figures));
     let mut text = match target.output {
-        Output::Csv => csv_head(&subjects),
         Output::Json => r#"{"data":["#.to_owned(),
-        Output::Text | Output::Yaml => String::new(),
+        Output::Csv | Output::Text | Output::Yaml => String::new(),
     };
     loop {
         let mut named: Vec<MissingNode> = target.parse(&page["missing"])?;
@@ -65,12 +71,15 @@ pub(super) fn run(
             .unwrap_or_default()
         {
             match target.output {
-                Output::Csv => text += &csv_line(&subjects, &row),
+                Output::Csv => csv.add(&row),
                 Output::Json => text += &format!("{}{row}", std::mem::replace(&mut comma, ",")),
                 Output::Text | Output::Yaml => kept.push(row),
             }
         }
         output.write_all(std::mem::take(&mut text).as_bytes())?;
+        if target.output == Output::Csv {
+            csv.write(page["next"].is_null(), output)?;
+        }
         let Some(next) = page["next"].as_str() else { break };
         page = target.get(next)?;
     }
@@ -82,7 +91,7 @@ pub(super) fn run(
             r#"],"kept_since":{kept_since},"missing":{}}}"#,
             json!(missing)
         )?,
-        Output::Text => output.write_all(table(&subjects, kept).as_bytes())?,
+        Output::Text => output.write_all(table(&subjects, &figures, kept).as_bytes())?,
         Output::Yaml => {
             let document = json!({"data": kept, "kept_since": kept_since, "missing": missing});
             print(Output::Yaml, &document, |_| String::new(), output)?;
@@ -103,7 +112,20 @@ pub(super) fn run(
     Ok(output.flush()?)
 }
 
-fn table(subjects: &[Column], mut rows: Vec<Value>) -> String {
+/// Returns the columns that say whose usage a row is.
+fn subjects(by: &[String]) -> Vec<Column> {
+    let columns = [
+        (("CONSUMER", "consumer"), &["consumer", "both"][..]),
+        (("SERVICE", "service"), &["service", "both", "route"]),
+        (("ROUTE", "route"), &["route"]),
+        (MODEL, &["model"]),
+    ];
+    let is_wanted = |words: &[&str]| by.iter().any(|word| words.contains(&word.as_str()));
+    let wanted = columns.into_iter().filter(|(_, words)| is_wanted(words));
+    wanted.map(|(column, _)| column).collect()
+}
+
+fn table(subjects: &[Column], figures: &[Column], mut rows: Vec<Value>) -> String {
     if rows.is_empty() {
         return "no requests in this period\n".to_owned();
     }
@@ -116,85 +138,19 @@ fn table(subjects: &[Column], mut rows: Vec<Value>) -> String {
                 row[key]["name"]
                     .as_str()
                     .or(row[key]["id"].as_str())
+                    .or(row[key].as_str())
                     .unwrap_or("(none)")
             );
         }
         row["cost"] = json!(number(&row["cost"]));
     }
     rows.sort_by_cached_key(|row| {
-        ["period", "consumer", "service"].map(|key| row[key].as_str().map(str::to_owned))
+        ["period", "consumer", "service", "route", "model"].map(|key| row[key].as_str().map(str::to_owned))
     });
     let figures = if has_tokens {
-        &FIGURES[..]
+        figures
     } else {
-        &FIGURES[..MODEL_FIGURES_AT]
+        &figures[..MODEL_FIGURES_AT]
     };
     render(&[&[("PERIOD", "period")], subjects, figures].concat(), &rows)
-}
-
-fn csv_head(subjects: &[Column]) -> String {
-    let subjects: String = subjects
-        .iter()
-        .map(|(_, key)| format!("{key}_id,{key},"))
-        .collect();
-    format!("period,{subjects}{}\n", FIGURES.map(|(_, key)| key).join(","))
-}
-
-fn csv_line(subjects: &[Column], row: &Value) -> String {
-    let texts = subjects
-        .iter()
-        .flat_map(|(_, key)| [&row[key]["id"], &row[key]["name"]]);
-    let texts = [&row["period"]]
-        .into_iter()
-        .chain(texts)
-        .map(|text| csv_text(text.as_str().unwrap_or_default()));
-    Vec::from_iter(texts.chain(FIGURES.map(|(_, key)| number(&row[key])))).join(",") + "\n"
-}
-
-/// Formats a number without an exponent, which JSON would use for a small cost.
-fn number(value: &Value) -> String {
-    value.as_u64().map_or_else(
-        || value.as_f64().unwrap_or_default().to_string(),
-        |count| count.to_string(),
-    )
-}
-
-/// Quotes a field as in RFC 4180. An apostrophe keeps a spreadsheet from running a name as a formula. It is also needed after
-/// a semicolon, at which spreadsheets split lines in many languages.
-fn csv_text(text: &str) -> String {
-    let parts = text.split(';').map(|part| {
-        let start = part.trim_start_matches(|letter: char| letter.is_whitespace() || letter == '"');
-        let is_formula = start.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
-        format!(
-            "{}{}",
-            if is_formula { "'" } else { "" },
-            troop_stdx::escaped(part)
-        )
-    });
-    let text = Vec::from_iter(parts).join(";");
-    if text.contains([',', '"', ';']) {
-        format!("\"{}\"", text.replace('"', "\"\""))
-    } else {
-        text
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_stay_text_in_csv() {
-        for (name, field) in [
-            ("anna-1", "anna-1"),
-            ("=1+1", "'=1+1"),
-            (" @SUM(A1)", "' @SUM(A1)"),
-            ("a,\"b\"", "\"a,\"\"b\"\"\""),
-            ("a;-2", "\"a;'-2\""),
-        ] {
-            assert_eq!(csv_text(name), field);
-        }
-        assert!(!csv_text("a\r\n=1\t=2").contains(['\r', '\n']));
-        assert_eq!(number(&json!(1.5e-7)), "0.00000015");
-    }
 }
