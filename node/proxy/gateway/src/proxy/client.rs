@@ -27,7 +27,10 @@ use crate::{
         log::exchange_log::ExchangeLog,
         worker::Worker,
     },
-    upstream::{http1::request_head::ConnectionLines, io::UpstreamIo, pool::ClientPool},
+    upstream::{
+        http1::request_head::ConnectionLines, http2::request_body::UploadCounter, io::UpstreamIo,
+        pool::ClientPool,
+    },
 };
 use bytes::Bytes;
 use std::{
@@ -45,6 +48,7 @@ use troop_http::{
     BodyFiles, ClientConnection, ConnectionState, ConnectionTimer, HostCache, InterimResponses, Limits,
     SlowBody,
 };
+use troop_ledger::usage::Column;
 use troop_plugin_api::Scheme;
 use troop_router::Tls;
 use troop_stdx::ClientAddr;
@@ -394,6 +398,7 @@ impl Client {
     }
 
     pub fn tunnel_started(&self) {
+        self.exchange.is_tunnel.set(true);
         self.set_counted_state(CountedState::Writing);
     }
 
@@ -421,8 +426,9 @@ impl Client {
     pub fn count_grpc_status(&self, status: Option<&[u8]>) {
         if let Some(status) = status.filter(|status| *status != b"0") {
             self.signal(Signal::GrpcError);
-            if let Some(kind) = outcome::of_grpc_status(status) {
-                self.exchange.fail(kind, None);
+            match outcome::of_grpc_status(status) {
+                Some(kind) => self.exchange.fail(kind, None),
+                None => self.exchange.is_client_error.set(true),
             }
         }
     }
@@ -475,6 +481,16 @@ impl Client {
                 metrics.writing.increment();
                 self.slot.request_started();
             }
+        }
+    }
+}
+
+impl UploadCounter for Client {
+    fn count_upload(&self, bytes: u64) {
+        let exchange = &self.exchange;
+        match exchange.subject.get() {
+            Some(_) => exchange.add_usage(&self.worker, Column::BytesReceived, bytes),
+            None => exchange.uncounted_upload.update(|before| before + bytes),
         }
     }
 }

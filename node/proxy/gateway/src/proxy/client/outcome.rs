@@ -38,8 +38,14 @@ pub(crate) struct OpenExchange {
     pub has_deadline: Cell<bool>,
     /// Whose usage the exchange is, if it is counted.
     pub subject: Cell<Option<Subject>>,
-    /// Whether the usage has counted the exchange as a success so far.
-    pub is_success: Cell<bool>,
+    /// The time under which the usage has counted the exchange as a success so far, or 0 if it has not.
+    pub succeeded_at_ms: Cell<u64>,
+    /// The bytes that were uploaded after the service had begun to respond, but before `subject` was known.
+    pub uncounted_upload: Cell<u64>,
+    /// Whether this is a gRPC call whose status blames the client.
+    pub is_client_error: Cell<bool>,
+    /// Whether this is a tunnel, which has no end of its own.
+    pub is_tunnel: Cell<bool>,
     pub pauses: Pauses,
     error: Cell<Option<Box<LateError>>>,
 }
@@ -98,14 +104,41 @@ impl OpenExchange {
     #[inline]
     pub fn end(&self, worker: &Worker, timer: &ConnectionTimer, otherwise: Outcome) -> Outcome {
         let outcome = self.error.take().map_or(otherwise, Outcome::Failed);
-        if let Outcome::Failed(error) = &outcome
-            && let Some(Begun { id, backend }) = self.begun.take()
-        {
-            error.count(worker, &timer.request.routing(), backend, Some(id));
-            let has_failed = error.kind.is_server_error() && self.is_success.take();
-            self.add_usage(worker, Column::Failed, has_failed.into());
+        if let Outcome::Failed(error) = &outcome {
+            self.count_failure(worker, timer, error);
+        }
+        if self.is_client_error.take() {
+            self.correct_usage(worker, Column::ClientErrors);
         }
         outcome
+    }
+
+    #[cold]
+    fn count_failure(&self, worker: &Worker, timer: &ConnectionTimer, error: &LateError) {
+        let Some(Begun { id, backend }) = self.begun.take() else {
+            return;
+        };
+        error.count(worker, &timer.request.routing(), backend, Some(id));
+        // A WebSocket or an event stream lasts until somebody ends it, so it has worked if troop does that.
+        let is_endless = self.is_tunnel.get() || timer.ends_with_tunnels();
+        let is_ended_here = matches!(
+            error.kind.cause,
+            Cause::Cut | Cause::IdleTimeout | Cause::BodyTimeout
+        );
+        if error.kind.is_server_error() && !(is_endless && is_ended_here) {
+            self.correct_usage(worker, Column::Failed);
+        }
+    }
+
+    /// Gives the exchange another outcome, if the usage has it as a success.
+    #[cold]
+    fn correct_usage(&self, worker: &Worker, outcome: Column) {
+        let at_ms = self.succeeded_at_ms.take();
+        if let Some((usage, subject)) = worker.usage.as_ref().zip(self.subject.get())
+            && at_ms > 0
+        {
+            usage.correct_outcome(subject, at_ms, outcome);
+        }
     }
 }
 

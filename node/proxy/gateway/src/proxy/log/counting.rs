@@ -106,8 +106,11 @@ impl RequestState<'_> {
             let service = service.and_then(|service| service.name.as_deref());
             [service, config.route_name(subject.route)].map(|name| name.map(Vec::from))
         };
-        usage.count_request(subject, self.identity.as_ref(), self.received, names);
-        exchange.is_success.set(error.is_none());
+        let received = self.received + exchange.uncounted_upload.take();
+        let at_ms = usage.count_request(subject, self.identity.as_ref(), received, names);
+        exchange
+            .succeeded_at_ms
+            .set(if error.is_none() { at_ms } else { 0 });
         usage.count_model_calls(subject, &self.shared);
         if let Some(column) = error {
             usage.add(subject, column, 1);

@@ -15,13 +15,19 @@ use std::{
 };
 use troop_http::{ConnectionState, ConnectionTimer, RequestBody, RequestBodyError};
 
+/// Counts the part of an upload that arrives after the response has begun.
+pub(crate) trait UploadCounter {
+    fn count_upload(&self, bytes: u64);
+}
+
 /// A request body that the gateway and the HTTP/2 codec share. It can be sent again on another connection within one
 /// attempt.
 pub(crate) struct SharedRequestBody {
     /// The client's request body, or `None` once the exchange is over.
     body: RefCell<Option<Box<RequestBody>>>,
-    /// The number of bytes that had been received from the client when the body was closed.
+    /// The number of bytes that had been received from the client when the body was closed, or when `counter` was last told.
     received: Cell<u64>,
+    counter: RefCell<Option<Rc<dyn UploadCounter>>>,
     /// The waker of the codec's task, set while that task waits for data from the client.
     waiting: Cell<Option<Waker>>,
     timer: Rc<ConnectionTimer>,
@@ -44,6 +50,7 @@ impl SharedRequestBody {
             is_client_pinged: request_body.is_client_pinged(),
             body: RefCell::new(Some(request_body)),
             received: Cell::new(0),
+            counter: RefCell::new(None),
             waiting: Cell::default(),
             timer,
             idle_timeout,
@@ -78,10 +85,17 @@ impl SharedRequestBody {
         body.as_ref().map_or(self.received.get(), |body| body.received())
     }
 
+    /// Tells `counter` of all bytes that are received from now on, until the body is closed.
+    pub fn count_rest(&self, counter: Rc<dyn UploadCounter>) {
+        self.received.set(self.received());
+        self.counter.replace(Some(counter));
+    }
+
     /// Takes the body away from the codec, which gets an error if it tries to read more.
     pub fn close(&self) -> Option<Box<RequestBody>> {
         self.attempt.set(self.attempt.get() + 1);
         self.received.set(self.received());
+        self.counter.take();
         if let Some(waiting) = self.waiting.take() {
             waiting.wake();
         }
@@ -142,6 +156,10 @@ impl Body for Http2RequestBody {
             return Poll::Ready(Some(Err(RequestBodyError::Broken)));
         };
         let chunk = request_body.poll_chunk(cx, &mut this.position);
+        if let Some(counter) = &*shared_body.counter.borrow() {
+            let received = request_body.received();
+            counter.count_upload(received - shared_body.received.replace(received));
+        }
         shared_body.wait_for_client(chunk.is_pending());
         if chunk.is_pending() {
             shared_body.waiting.set(Some(cx.waker().clone()));
