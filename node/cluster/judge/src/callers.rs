@@ -41,6 +41,11 @@ impl<'r> Callers<'r> {
         })
     }
 
+    /// Whether all requests have the same caller.
+    pub fn are_one(&self) -> bool {
+        self.rows.len() == 1
+    }
+
     /// Returns the error rates without and with the change, excluding callers that fail regardless of the change. The
     /// errors counted are rejections by the gateway if `is_refusal` is set, and otherwise 4xx responses from the
     /// service. Returns `None` if no caller is excluded.

@@ -7,7 +7,7 @@ use crate::{
     comparison::Comparison,
     counts::{Counts, Phase},
     groups::{Group, Subject, usual_count},
-    lost_successes::accounts_for,
+    lost_successes::{accounts_for, are_all_there},
     measure::{Kind, Measure},
     statistics::Share,
 };
@@ -102,6 +102,17 @@ impl Comparison<'_> {
         if self.groups[0].is_remote() && self.verdict(context).is_none() {
             return self;
         }
+        // Behind a load balancer that is not trusted, a scanner has the address of all other clients.
+        let is_one_address = Callers::of(clients).is_some_and(|callers| callers.are_one());
+        if is_one_address && self.is_new_follow_up() && self.adds_to_usual_requests(context) {
+            let left_out = self.changed.failures;
+            let changed = Share::of(0, (self.changed.trials - left_out) as u64);
+            return Comparison {
+                changed,
+                left_out,
+                ..self
+            };
+        }
         let is_refusal = !self.measure.has_cause(Cause::UpstreamStatus);
         let of_served = |reports| {
             let [baseline, served] = Callers::of(reports)?.shares_of_served(is_refusal)?;
@@ -191,6 +202,15 @@ impl Comparison<'_> {
             _ => false,
         };
         may_follow && self.baseline.failures == 0.0
+    }
+
+    /// Returns whether the errors have clearly come on top of the usual successes. Those of a wrong link replace successes.
+    fn adds_to_usual_requests(&self, context: Context<'_>) -> bool {
+        let (counts, sides) = (context.counts, self.groups.iter().map(|group| &group.sides));
+        let past: u64 = sides.clone().map(|sides| sides.past.successes).sum();
+        let now: u64 = sides.map(|sides| sides.changed.successes).sum();
+        let usual = past as f64 / counts.past_s() * counts.age_s as f64;
+        !self.replaces_successes(context) && are_all_there(now as f64, usual, self.changed.failures)
     }
 
     /// Returns whether traffic varies this much by itself, however significant the difference is.

@@ -120,10 +120,15 @@ fn remote_groups(change: &Change, counts: &Counts) -> Vec<Group> {
             let may_follow = measure.is_client_error() || *measure == Measure::Signal(Signal::Redirect);
             may_follow == is_of_clients && !measure.has_cause(Cause::Blocked)
         };
-        if is_of_clients && counts.is_stage() {
-            sides.changed.add(&sides.latest);
-        }
         sides.changed.measures.retain(|measure, _| is_wanted(measure));
+        if is_of_clients && counts.is_stage() {
+            // What follows from a change reaches both sides. An error that only the other side has comes from that side's clients.
+            let mut other_side = sides.latest.clone();
+            other_side
+                .measures
+                .retain(|measure, _| sides.changed.measures.contains_key(measure));
+            sides.changed.add(&other_side);
+        }
         // The stages of a roll-out leave their follow-up errors in the last seconds before its commit, too.
         if is_of_clients && counts.phase != Phase::Guard {
             sides.latest = Outcomes::default();

@@ -68,6 +68,13 @@ fn most_missing(routes: &[Successes]) -> f64 {
     missing.fold(0.0, f64::max)
 }
 
+/// Returns whether the successes are so near their usual number that the errors cannot have replaced them. Many more than usual
+/// prove nothing, because the traffic may have begun only lately.
+pub(crate) fn are_all_there(successes: f64, usual: f64, errors: f64) -> bool {
+    (successes - usual).abs() < MISSING_MIN * errors
+        && (1.0 - MISSING_MIN) * errors > SHIFT_MIN * usual.sqrt()
+}
+
 /// Returns whether so many missing successes can have become so many additional errors.
 pub(crate) fn accounts_for(missing: f64, errors: f64) -> bool {
     missing > 0.0 && missing >= MISSING_MIN * errors
