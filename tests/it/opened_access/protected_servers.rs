@@ -262,3 +262,29 @@ fn any_of_several_plugins_that_set_the_path_may_decide_the_page() {
     let impact = &preview.expecting(200).json()["impact"];
     assert_eq!(impact["access"], "open", "{impact:#}");
 }
+
+#[test]
+fn requests_that_fall_to_another_application_may_reach_its_protected_pages() {
+    for (path, access) in [
+        (json!({"prefix": "/"}), "open"),
+        (json!({"regex": r"/v\d+/.*"}), "unknown"),
+    ] {
+        let node = node_with(&[
+            "route add private --path /private --url http://127.0.0.1:9001/v1",
+            "plugin enable key-auth --route private",
+            "service add billing host=127.0.0.1 port=9002",
+            "service add shop host=127.0.0.1 port=9001",
+        ]);
+        let admin = node.admin();
+        let billing = json!({"name": "billing", "paths": ["/v1"]});
+        admin.create("/services/billing/routes", &billing);
+        admin.create("/routes/billing/plugins", &json!({"name": "key-auth"}));
+        admin.create(
+            "/services/shop/routes",
+            &json!({"match": {"rules": [{"path": path}]}, "strip_path": false}),
+        );
+        let preview = admin.delete("/routes/billing?dry_run=1&impact=1");
+        let impact = &preview.expecting(200).json()["impact"];
+        assert_eq!(impact["access"], access, "{path}: {impact:#}");
+    }
+}

@@ -173,6 +173,8 @@ impl<'a> Destinations<'a> {
         let is_split = [self.before, self.after]
             .iter()
             .any(|side| side.model.shares(new.way.route).len() > 1);
+        // The pages of an inexact way cannot be divided by prefixes, so requests that it takes over may reach any of them anew.
+        let has_further_requests = !new.way.is_exact() && new.prefix != new.way.part.path().0;
         for old in own.iter().filter(|old| leads_to(old, server, &new.root)) {
             let Some(gate) = self.before.gate(old) else {
                 continue;
@@ -184,6 +186,7 @@ impl<'a> Destinations<'a> {
             if !lacking.is_empty() {
                 earlier.protected.push((Rc::clone(old), lacking));
             } else if old.is_as_easy_as(new.way)
+                && !has_further_requests
                 && (gate.ends_requests() || !self.admits_only_later(&gate, &new.gate))
             {
                 earlier.open.push(Rc::clone(old));

@@ -302,10 +302,12 @@ impl<'a> Routes<'a> {
     }
 }
 
-/// Adds the findings, except those about a plugin that already has a finding of the same kind.
+/// Adds the findings, except those about a plugin that already has a finding of the same kind which is as grave.
 fn add_new(found: &mut Vec<Widening>, more: impl Iterator<Item = Widening>) {
     for one in more {
-        let is_repeated = |other: &Widening| (other.kind(), &other.plugin) == (one.kind(), &one.plugin);
+        let is_repeated = |other: &Widening| {
+            (other.kind(), &other.plugin) == (one.kind(), &one.plugin) && other.access() >= one.access()
+        };
         if one.plugin.is_none() || !found.iter().any(is_repeated) {
             found.push(one);
         }
