@@ -28,7 +28,9 @@ use crate::{
         worker::Worker,
     },
     upstream::{
-        http1::request_head::ConnectionLines, http2::request_body::UploadCounter, io::UpstreamIo,
+        http1::request_head::ConnectionLines,
+        http2::request_body::{SharedRequestBody, UploadCounter},
+        io::UpstreamIo,
         pool::ClientPool,
     },
 };
@@ -395,6 +397,15 @@ impl Client {
         if self.timer.state() == ConnectionState::Idle {
             self.timer.shorten(self.drain_grace());
         }
+    }
+
+    /// Counts what an upload to an HTTP/2 service carries from now on, and returns the bytes that it has carried so far.
+    pub fn count_rest_of_upload(self: &Rc<Self>, body: &SharedRequestBody) -> u64 {
+        // Until this request is counted, the subject would be that of the connection's previous request.
+        self.exchange.subject.set(None);
+        self.exchange.uncounted_upload.set(0);
+        body.count_rest(Rc::clone(self) as _);
+        body.received()
     }
 
     pub fn tunnel_started(&self) {

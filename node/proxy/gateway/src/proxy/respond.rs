@@ -106,12 +106,7 @@ impl RequestState<'_> {
             parts.headers.remove_known(KnownHeader::ContentLength);
         }
         let length = parts.bytes.length().filter(|_| !may_change_length);
-        let framing = match length {
-            _ if !may_have_body(&request.method, parts.status) => Framing::Empty,
-            Some(bytes) => Framing::Exactly(bytes),
-            None if request.version == Version::HTTP_10 => Framing::UntilClose,
-            None => Framing::Chunked,
-        };
+        let framing = framing_of(request, parts.status, length);
         if framing == Framing::UntilClose {
             parts.after = AfterResponse::Close;
         }
@@ -729,5 +724,16 @@ fn announce_grpc_trailers(headers: &mut HeaderTable, request_headers: &HeaderTab
         headers.remove_known(KnownHeader::Trailer);
     } else if !headers.contains(KnownHeader::Trailer) {
         headers.push(b"Trailer", b"grpc-status, grpc-message");
+    }
+}
+
+/// Returns how the client learns where a response's body ends. `length` is the body's size, if it is known.
+#[inline(always)]
+fn framing_of(request: &ClientRequest, status: StatusCode, length: Option<u64>) -> Framing {
+    match length {
+        _ if !may_have_body(&request.method, status) => Framing::Empty,
+        Some(bytes) => Framing::Exactly(bytes),
+        None if request.version == Version::HTTP_10 => Framing::UntilClose,
+        None => Framing::Chunked,
     }
 }

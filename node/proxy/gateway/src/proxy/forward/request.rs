@@ -108,11 +108,7 @@ impl<'c> RequestState<'c> {
             let owner = BodyOwner::new(&shared_body);
             // The future is boxed, so that HTTP/1.1 requests do not reserve the memory that HTTP/2 needs.
             let result = Box::pin(attempt.send_http2(&shared_body)).await;
-            self.received = shared_body.received();
-            // Until this request is counted, the subject would be that of the connection's previous request.
-            client.exchange.subject.set(None);
-            client.exchange.uncounted_upload.set(0);
-            shared_body.count_rest(Rc::clone(client) as _);
+            self.received = client.count_rest_of_upload(&shared_body);
             return Ok(result
                 .inspect_err(|_| body.set(shared_body.close()))?
                 .with_request_body(owner));
