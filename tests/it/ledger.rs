@@ -1,6 +1,7 @@
 //! Quotas and usage outlive the nodes that counted them.
 
 mod disks;
+mod gaps;
 mod quotas;
 mod usage;
 

@@ -151,6 +151,9 @@ impl Program for Simulated<'_> {
     }
 
     async fn start_proxy(self, replica: &Replica, (): &()) -> Result<MadeUpProxy> {
+        if let Some(open) = replica.ledger() {
+            open.ledger.begin_run();
+        }
         Ok(MadeUpProxy::start(self.0, replica))
     }
 }

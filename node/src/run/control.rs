@@ -138,6 +138,9 @@ impl Control<'_> {
             ));
         }
         let (traffic, me) = (gateway.status().traffic, cluster.node_id());
+        if self.replica.is_restarted {
+            traffic.counts().mark_as_restarted();
+        }
         recent_load::connect(&mut handlers, Arc::clone(&traffic));
         self.exchange(cluster_traffic::connect(&mut handlers, traffic, me));
         self.exchange(cluster_tail::connect(&mut handlers, gateway.tail.clone(), me));

@@ -16,6 +16,7 @@ use troop_gateway::ErrorPages;
 use troop_raft_store::RaftStore;
 use troop_replica::{Process, Program, Replica, Schemas};
 use troop_runtime::service_manager;
+use troop_settings::listener_addresses;
 
 pub struct StartSteps<'a> {
     pub process: &'a Process<'a>,
@@ -59,7 +60,13 @@ impl Program for StartSteps<'_> {
     async fn start_proxy(self, replica: &Replica, plugins: &InstalledPlugins) -> Result<Proxy> {
         full_disk::reserve_space(self.process.settings, self.process.background());
         plugins.servers.started().await;
-        Proxy::start(
+        let settings = self.process.settings;
+        let may_serve = !settings.proxy_listen.is_empty() || !listener_addresses(settings).is_empty();
+        let ledger = replica.ledger().map(|open| &open.ledger).filter(|_| may_serve);
+        if let Some(ledger) = ledger {
+            ledger.begin_run();
+        }
+        let proxy = Proxy::start(
             self.process,
             replica,
             plugins,
@@ -67,6 +74,11 @@ impl Program for StartSteps<'_> {
             self.error_pages,
             self.api_tls,
         )
-        .await
+        .await;
+        // A port that is in use must not look like a crash in the usage reports.
+        if let Some(ledger) = ledger.filter(|_| proxy.is_err()) {
+            ledger.close().await;
+        }
+        proxy
     }
 }

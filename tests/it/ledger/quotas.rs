@@ -114,6 +114,9 @@ fn quotas_and_usage_outlive_the_replacement_of_every_member() {
         }
         for n in 4..=6 {
             wait_for_usage(cluster.node(n), "anna", 9);
+            let path = "/troop/traffic/services?window=900";
+            wait_for(cluster.node(n), path, "/missing/0/reason", "was removed");
+            wait_for(cluster.node(n), "/troop/usage", "/missing", json!([]));
         }
         assert_eq!(served(cluster.node(6), &by("anna"), 3), 1);
     });

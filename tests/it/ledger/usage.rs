@@ -259,6 +259,8 @@ fn usage_can_be_turned_off_and_quotas_last_all_the_same() {
     assert!(refused.stderr.contains("usage_retention is 0"), "{refused:?}");
     node.unset("usage_retention");
     restart(&mut node);
-    assert_eq!(node.admin().get("/troop/usage").json()["data"], json!([]));
+    let report = node.admin().get("/troop/usage").json();
+    assert_eq!(report["data"], json!([]));
+    assert_eq!(report["missing"][0]["reason"], "had usage_retention set to 0");
     assert_eq!(served(&node, &by("anna"), 2), 1);
 }

@@ -106,9 +106,9 @@ pub fn check_reports(node: &Node, file: &Path, is_restored: bool) {
     assert!(reports.contains_key(USAGE), "{}", file.display());
     for (path, recorded) in &reports {
         let mut found = report(node, path);
-        // The process that made the snapshot kept counting, so a restored node rightly adds a warning for the last day.
+        // The cluster that made the snapshot kept counting, so a restored node rightly adds warnings for the time since.
         if is_restored && let Some(Value::Array(missing)) = found.get_mut("missing") {
-            missing.retain(|gap| !gap["reason"].to_string().contains("2026-12-10"));
+            missing.retain(|gap| gap["from"].as_u64() < Some(LAST_DAY_S / DAY_S * DAY_S));
         }
         assert!(
             data::contains(&found, recorded),

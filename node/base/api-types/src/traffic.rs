@@ -326,6 +326,9 @@ pub struct CountedNode {
     /// Whether the node runs release 0.5.0 or an earlier one, which counts neither attempts nor the content of responses.
     #[serde(skip)]
     pub lacks_contents: bool,
+    /// Whether the node is a member that had other counts before `since`, and lost them in a restart.
+    #[serde(skip)]
+    pub is_restarted: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -335,6 +338,12 @@ pub struct MissingNode {
     pub name: String,
     /// Why the node's data is missing, as a phrase to print after its name, such as "does not respond".
     pub reason: String,
+    /// The first second for which data may be missing, if it is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from: Option<u64>,
+    /// The last second for which data may be missing. It is absent while the gap is still growing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub until: Option<u64>,
 }
 
 /// A service whose exchanges failed in the last seconds. A node reports it to its peers for the cluster's health verdict.

@@ -16,6 +16,8 @@ pub struct UsageReport {
     pub kept_since: Option<String>,
     /// The nodes of which some requests may be missing from the report.
     pub missing: Vec<MissingNode>,
+    /// The gaps that an operator has acknowledged, which are not in `missing`.
+    pub acknowledged: Vec<MissingNode>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -24,6 +24,7 @@ enum Question {
     Services(Range<Day>),
     LastUses(Vec<Uuid>),
     Traffic(TrafficQuery),
+    Acknowledge(Range<Day>),
 }
 
 pub struct Reports(pub Arc<Ledger>);
@@ -45,6 +46,29 @@ impl Reports {
     /// Returns the traffic by service, for a window of more than an hour.
     pub async fn traffic(&self, query: TrafficQuery) -> Result<TrafficReport, String> {
         self.ask(Question::Traffic(query)).await
+    }
+
+    /// Acknowledges the gaps of these days, and returns a report without rows.
+    pub async fn acknowledge(&self, days: Range<Day>) -> Result<UsageReport, String> {
+        self.ask(Question::Acknowledge(days)).await
+    }
+
+    /// Adds to a report of the last hour what members kept only in memory, and lost when they restarted or were removed.
+    pub fn add_lost_traffic(&self, report: &mut TrafficReport) {
+        let restarted = report
+            .nodes
+            .iter()
+            .filter(|node| node.is_restarted && node.since > report.from);
+        report.missing.extend(restarted.map(|node| MissingNode {
+            id: node.id,
+            name: node.name.clone(),
+            reason: "has restarted".to_owned(),
+            from: Some(report.from),
+            until: Some(node.since),
+        }));
+        report
+            .missing
+            .extend(missing(self.0.removed_members(report.from)));
     }
 
     /// Adds the handler for the questions of edges.
@@ -74,13 +98,18 @@ impl Reports {
         let (book, now_s) = (ledger.book(), now_s());
         match question {
             Question::Usage(query) => {
-                let gaps = ledger.gaps(query.days.start.start_s()..query.days.end.start_s());
-                json(gaps.map(missing).and_then(|missing| {
+                // The gaps are read first, because counts that arrive in between would close a gap that the rows still have.
+                json(gaps_of(ledger, &query.days).and_then(|gaps| {
                     Ok(UsageReport {
-                        missing,
+                        missing: gaps.missing,
+                        acknowledged: gaps.acknowledged,
                         ..pages::usage(book, &query)?
                     })
                 }))
+            }
+            Question::Acknowledge(days) => {
+                let acknowledged = ledger.acknowledge(&(days.start.start_s()..days.end.start_s()));
+                json(acknowledged.and_then(|()| gaps_of(ledger, &days)))
             }
             Question::Services(days) => json(pages::services(book, &days)),
             Question::LastUses(ids) => {
@@ -88,15 +117,37 @@ impl Reports {
                 json(pages::last_uses(book, &ids).map(|report| LastUseReport { missing, ..report }))
             }
             Question::Traffic(query) => {
-                let missing = missing(ledger.unheard(u64::MAX));
-                json(pages::traffic(book, &query, now_s).map(|report| TrafficReport { missing, ..report }))
+                let gaps = ledger.gaps(now_s.saturating_sub(query.window_s)..u64::MAX);
+                json(gaps.and_then(|mut gaps| {
+                    gaps.retain(|gap| !gap.is_acknowledged);
+                    Ok(TrafficReport {
+                        missing: missing(gaps),
+                        ..pages::traffic(book, &query, now_s)?
+                    })
+                }))
             }
         }
     }
 }
 
+/// Returns a report that has only the gaps of some days.
+fn gaps_of(ledger: &Ledger, days: &Range<Day>) -> io::Result<UsageReport> {
+    let gaps = ledger.gaps(days.start.start_s()..days.end.start_s())?;
+    let (acknowledged, open) = gaps.into_iter().partition(|gap| gap.is_acknowledged);
+    Ok(UsageReport {
+        missing: missing(open),
+        acknowledged: missing(acknowledged),
+        ..UsageReport::default()
+    })
+}
+
 fn missing(gaps: Vec<Gap>) -> Vec<MissingNode> {
-    gaps.into_iter()
-        .map(|Gap { id, name, reason }| MissingNode { id, name, reason })
-        .collect()
+    let node = |gap: Gap| MissingNode {
+        id: gap.id,
+        name: gap.name,
+        reason: gap.reason,
+        from: gap.from_s,
+        until: gap.until_s,
+    };
+    gaps.into_iter().map(node).collect()
 }

@@ -6,10 +6,14 @@ use rocksdb::{
 };
 use std::{
     fs::{self, File},
-    io, iter,
+    io::{self, Write as _},
+    iter,
     ops::Range,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{
+        Arc, Mutex, OnceLock, PoisonError,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
 };
 use troop_ledger::{
     key::Key,
@@ -19,6 +23,9 @@ use troop_stdx::memory::{self, Part};
 
 /// The name of the ledger's folder in the data directory.
 pub const FOLDER: &str = "ledger";
+
+/// The name of the file in the data directory that holds the marker.
+const MARKER_FILE: &str = "ledger-marker";
 
 /// Small files keep a compaction, and the space that it needs meanwhile, small.
 const FILE_BYTES: u64 = 8 << 20;
@@ -34,6 +41,7 @@ pub struct Database {
     db: OnceLock<DB>,
     creating: Mutex<()>,
     has_room: Box<dyn Fn() -> bool + Send + Sync>,
+    uses_reserve: AtomicBool,
     memory: Memory,
 }
 
@@ -60,6 +68,7 @@ impl Database {
             db,
             creating: Mutex::default(),
             has_room: Box::new(has_room),
+            uses_reserve: AtomicBool::new(false),
             memory,
         })
     }
@@ -129,7 +138,7 @@ impl Storage for Database {
     }
 
     fn write(&self, batch: &Batch) -> io::Result<()> {
-        if !(self.has_room)() {
+        if !(self.has_room)() && !self.uses_reserve.load(SeqCst) {
             let reason = "the disk is nearly full, and the rest of it is left to the configuration";
             return Err(io::Error::new(io::ErrorKind::StorageFull, reason));
         }
@@ -163,6 +172,33 @@ impl Storage for Database {
         self.db
             .get()
             .map_or(0, |db| db.get_approximate_sizes(&range).into_iter().sum())
+    }
+
+    fn marker(&self) -> io::Result<Option<Vec<u8>>> {
+        match fs::read(self.path.with_file_name(MARKER_FILE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            read => read.map(Some),
+        }
+    }
+
+    fn set_marker(&self, bytes: Option<&[u8]>) -> io::Result<()> {
+        let path = self.path.with_file_name(MARKER_FILE);
+        match bytes {
+            Some(bytes) => {
+                let new = path.with_extension("new");
+                let mut file = File::create(&new)?;
+                file.write_all(bytes)?;
+                file.sync_all()?;
+                fs::rename(new, &path)?;
+            }
+            None if path.try_exists()? => fs::remove_file(&path)?,
+            None => return Ok(()),
+        }
+        File::open(path.with_file_name("."))?.sync_all()
+    }
+
+    fn use_reserve(&self) {
+        self.uses_reserve.store(true, SeqCst);
     }
 }
 

@@ -179,4 +179,16 @@ impl Storage for Sealed {
     fn bytes(&self, range: Range<Key>) -> u64 {
         self.database.bytes(range)
     }
+
+    fn marker(&self) -> io::Result<Option<Vec<u8>>> {
+        self.database.marker()
+    }
+
+    fn set_marker(&self, bytes: Option<&[u8]>) -> io::Result<()> {
+        self.database.set_marker(bytes)
+    }
+
+    fn use_reserve(&self) {
+        self.database.use_reserve();
+    }
 }

@@ -3,12 +3,12 @@
 use crate::{
     accounts::Table,
     book::Book,
-    calendar::Day,
     key::Kind,
+    marker::Marker,
     peers::{Peers, Standing},
     quotas::Quotas,
-    runs::{Run, State},
-    storage::{Storage, locked},
+    runs::{State, Unfinished},
+    storage::Storage,
     usage::{Intake, Unwritten},
 };
 use futures_util::future::BoxFuture;
@@ -20,13 +20,8 @@ use std::{
     },
     time::Duration,
 };
-use tokio::sync::Notify;
-use troop_stdx::clock::now_ms;
-use troop_telemetry::{
-    Exposition,
-    incident::{self, IncidentKind},
-    metric,
-};
+use tokio::{sync::Notify, time::Instant};
+use troop_telemetry::{Exposition, metric};
 use troop_topics::Channel;
 
 /// An operator's question takes longer than this only if the disk hangs.
@@ -60,8 +55,10 @@ pub struct Ledger {
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) tables: Vec<Arc<dyn Table>>,
     pub(crate) intake: Arc<Intake>,
-    /// The usage that is being written, and the time of this process's last note about itself.
-    unwritten: Mutex<(Unwritten, Option<u64>)>,
+    pub(crate) writing: Mutex<Writing>,
+    pub(crate) marker: Mutex<Marker>,
+    /// The processes that have left the list of nodes without a word, and that the book does not know of yet.
+    pub(crate) unlisted: Mutex<Vec<Unfinished>>,
     /// Notified after this node has written counts of its own.
     pub(crate) written: Notify,
     /// Whether this ledger has ever got a message from another.
@@ -70,6 +67,15 @@ pub struct Ledger {
     pub(crate) is_closed: AtomicBool,
     /// The size on disk at the last upkeep.
     pub(crate) bytes: AtomicU64,
+}
+
+#[derive(Default)]
+pub(crate) struct Writing {
+    /// The usage that is being written.
+    pub unwritten: Unwritten,
+    /// The time and the state of this process's last note about itself.
+    pub noted: Option<(u64, State)>,
+    pub counted_at: Option<Instant>,
 }
 
 impl Ledger {
@@ -81,7 +87,11 @@ impl Ledger {
         quotas: Arc<Quotas>,
         mut tables: Vec<Arc<dyn Table>>,
     ) -> io::Result<Arc<Ledger>> {
+        let marker = Marker::read(&*storage)?;
         let book = Book::open(storage, options.waiting_rows_max)?;
+        if options.retention.is_some() {
+            marker.record(&book)?;
+        }
         tables.push(quotas.accounts.clone());
         tables
             .iter()
@@ -96,7 +106,9 @@ impl Ledger {
             peers: Peers::default(),
             quotas,
             tables,
-            unwritten: Mutex::default(),
+            writing: Mutex::default(),
+            marker: Mutex::new(marker),
+            unlisted: Mutex::default(),
             written: Notify::new(),
             has_heard_all: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
@@ -134,46 +146,6 @@ impl Ledger {
     /// Whether every node of the cluster has a ledger, and has recently sent all its changes.
     pub fn has_heard_all(&self) -> bool {
         self.has_heard_all.load(SeqCst)
-    }
-
-    /// Writes all that this node has counted to the disk, and syncs it. This blocks.
-    pub fn save(&self) -> io::Result<()> {
-        let saved = self.save_accounts().and(self.save_usage());
-        // The sync also retries the writes that the disk has refused, which makes room for those that have failed here.
-        self.book.sync().and(saved)
-    }
-
-    pub(crate) fn save_accounts(&self) -> io::Result<()> {
-        self.tables.iter().try_for_each(|table| table.save(&self.book))
-    }
-
-    fn save_usage(&self) -> io::Result<()> {
-        let (unwritten, noted_ms) = &mut *locked(&self.unwritten);
-        let (now_ms, is_closed) = (now_ms(), self.is_closed.load(SeqCst));
-        let today = Day::of(now_ms / 1_000);
-        unwritten.write(&self.book, today)?;
-        *unwritten = self.intake.take(self.host.trusted_time_ms() / 1_000);
-        if unwritten.is_empty() && !(is_closed && noted_ms.is_some()) {
-            return Ok(());
-        }
-        // A later note must win even if the clock was set back.
-        let at_ms = *noted_ms.insert(now_ms.max(noted_ms.unwrap_or_default()));
-        let run = |state| Run {
-            state,
-            process: self.book.process,
-            node: self.host.channel().network.me(),
-            name: self.options.node_name.clone(),
-        };
-        unwritten.add_note(run(if is_closed { State::Closed } else { State::Open }).row(at_ms));
-        if self.intake.take_dropped() {
-            unwritten.add_note(run(State::Dropped).row(at_ms));
-            incident::report(IncidentKind::LedgerFull, "intake", || {
-                "usage was dropped, because it came faster than the disk took it".to_owned()
-            });
-        }
-        unwritten.write(&self.book, today)?;
-        self.written.notify_waiters();
-        Ok(())
     }
 
     pub fn is_edge(&self) -> bool {

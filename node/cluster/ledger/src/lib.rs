@@ -12,13 +12,16 @@ pub mod calendar;
 mod caller_quotas;
 mod codec;
 mod gaps;
+mod handover;
 pub mod key;
 mod ledger;
+mod marker;
 mod peers;
 pub mod quotas;
 mod replication;
 pub mod row;
 mod runs;
+mod saving;
 pub mod storage;
 mod tasks;
 #[cfg(test)]
@@ -27,5 +30,6 @@ pub mod upkeep;
 pub mod usage;
 
 pub use ledger::{Host, Ledger, Options};
+pub use marker::mark_as_restored;
 pub use peers::Standing;
 pub use runs::Gap;

@@ -7,7 +7,9 @@ use crate::{
     codec::{decode, encode},
     key,
     ledger::Ledger,
-    peers::Standing,
+    peers::{Peer, Standing},
+    runs::{Cause, Run, State, Unfinished},
+    storage::locked,
 };
 use bytes::Bytes;
 use futures_util::{StreamExt, stream::FuturesUnordered};
@@ -18,29 +20,16 @@ use std::{
     sync::{Arc, atomic::Ordering::SeqCst},
     time::Duration,
 };
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 use troop_telemetry::background;
-use troop_topics::{Failure, Handlers, Json, Topic};
+use troop_topics::{Failure, Handlers, Topic};
 
 const ROWS: Topic<Bytes> = Topic::new("ledger").with_extra_time(Duration::from_secs(3));
 
-/// Asks a node that is to be removed to write its counts. The reply has the position of its book, and the position up to
-/// which the most advanced of the members in the call has that book.
-const HANDOVER: Topic<Json<Vec<u64>>, Json<(u64, u64)>> = Topic::new("ledger_handover");
-
-const ROUND: Duration = Duration::from_secs(1);
+pub(crate) const ROUND: Duration = Duration::from_secs(1);
 
 /// An edge without changes calls this seldom, because there may be a thousand edges.
 const EDGE_HEARTBEAT: Duration = Duration::from_secs(3);
-
-/// How long a node's stop or removal waits for its counts to reach the members.
-const HANDOVER_MAX: Duration = Duration::from_secs(3);
-
-/// A worker hands its usage to the ledger within this time.
-const WORKER_DELAY: Duration = Duration::from_millis(300);
-
-/// A member that lacks more changes than this is still copying the ledger, and not merely a second behind.
-const BEHIND_MAX: u64 = 100_000;
 
 const UNREADABLE: &str = "the ledger cannot be exchanged with the other nodes";
 
@@ -59,8 +48,7 @@ struct Message {
 }
 
 impl Ledger {
-    /// Adds the handlers for the calls of other nodes' ledgers.
-    pub fn connect(self: &Arc<Self>, handlers: &mut Handlers) {
+    pub(crate) fn connect_exchange(self: &Arc<Self>, handlers: &mut Handlers) {
         // The handlers belong to the cluster, which the ledger holds.
         let ledger = Arc::downgrade(self);
         handlers.on_slow(ROWS, move |call| {
@@ -72,17 +60,6 @@ impl Ledger {
                     .map(Bytes::from)
                     .unwrap_or_default(),
             )
-        });
-        let ledger = Arc::downgrade(self);
-        handlers.on_slow(HANDOVER, move |staying| {
-            let ledger = ledger.upgrade()?;
-            // Counts that the disk refuses are handed over all the same.
-            let _ = ledger.save();
-            let peers = staying.read()?.into_iter().map(|member| ledger.peers.get(member));
-            let delivered = peers
-                .filter(|peer| peer.standing != Standing::Refuses)
-                .map(|peer| peer.delivered());
-            Some(Json::of(&(ledger.book.position(), delivered.max()?)))
         });
     }
 
@@ -120,6 +97,7 @@ impl Ledger {
         self.peers.update(message.node, |peer| {
             (peer.standing, peer.process) = (Standing::HasLedger, message.process);
             peer.counts_usage = message.counts_usage;
+            (peer.is_edge, peer.is_leaving) = (message.is_edge, message.is_leaving);
             (peer.has, peer.has_more) = (Some(message.has), has_more);
         });
         let Some(page) = message.page else { return Ok(()) };
@@ -219,83 +197,37 @@ impl Ledger {
 
     fn check_nodes(&self) {
         let network = self.host.channel().network;
+        let names = network.names();
+        if let Some(names) = &names {
+            let unlisted = self.peers.keep_listed(names).into_iter();
+            let unfinished = unlisted.filter_map(|(node, peer)| unfinished(node, peer));
+            locked(&self.unlisted).extend(unfinished.filter(|_| !network.is_edge()));
+        }
         let nodes: BTreeSet<u64> = match network.is_edge() {
             true => network.members().into_iter().collect(),
-            false => network.names().unwrap_or_default().into_keys().collect(),
+            false => names.unwrap_or_default().into_keys().collect(),
         };
-        self.peers.retain(|node| nodes.contains(&node));
         let is_heard = |node: &u64| *node == network.me() || self.peers.get(*node).is_heard();
         self.has_heard_all
             .store(!nodes.is_empty() && nodes.iter().all(is_heard), SeqCst);
     }
+}
 
-    /// Writes the last counts of this process, and hands them to half of the other members. Call it after the last request.
-    pub async fn close(self: &Arc<Self>) {
-        self.is_closed.store(true, SeqCst);
-        match timeout(HANDOVER_MAX, self.blocking(Ledger::save)).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => {
-                tracing::error!(%error, "the last counts of this node were not written to its disk")
-            }
-            Err(_) => {
-                tracing::error!("the last counts of this node were not written, because its disk hangs")
-            }
-        }
-        let members = self.other_members();
-        if self.book.position() == 0 || members.is_empty() {
-            return;
-        }
-        let mut calls: FuturesUnordered<_> =
-            members.iter().map(|member| self.exchange_with(*member)).collect();
-        let (mut until, mut confirmed) = (Instant::now() + HANDOVER_MAX, 0);
-        while let Ok(Some(has_succeeded)) = tokio::time::timeout_at(until, calls.next()).await {
-            confirmed += usize::from(has_succeeded);
-            if confirmed >= members.len().div_ceil(2) {
-                // The other members get a moment too, so that their reports are exact at once.
-                until = until.min(Instant::now() + ROUND / 4);
-            }
-        }
-        if confirmed == 0 {
-            tracing::info!(
-                "no member has taken the last counts of this node; they stay in its data directory"
-            );
-        }
-    }
-
-    /// Waits until a member that stays has the counts of the nodes that are `leaving`, as far as these respond.
-    ///
-    /// # Errors
-    /// Says that the removal has to wait, because no such member has copied the ledger yet.
-    pub async fn wait_for_handover(&self, leaving: &[u64]) -> Result<(), String> {
-        let channel = self.host.channel();
-        let (leaving, staying): (Vec<u64>, Vec<u64>) = channel
-            .network
-            .members()
-            .into_iter()
-            .partition(|member| leaving.contains(member));
-        for node in leaving {
-            let ask = || async {
-                let reply = timeout(ROUND, channel.ask(node, HANDOVER, Json::of(&staying))).await;
-                reply.ok()?.ok()?.read()
-            };
-            if ask().await.is_none() {
-                continue;
-            }
-            sleep(WORKER_DELAY).await;
-            let (since, mut goal) = (Instant::now(), None);
-            while let Some((position, delivered)) = ask().await {
-                let lacking = goal.get_or_insert(position).saturating_sub(delivered);
-                let is_late = since.elapsed() >= HANDOVER_MAX;
-                if is_late && lacking > BEHIND_MAX {
-                    return Err(format!(
-                        "the other members are still copying the quotas and the usage of node {node}; try again in a few minutes"
-                    ));
-                } else if is_late || lacking == 0 {
-                    break;
-                }
-                sleep(ROUND / 10).await;
-            }
-        }
-        Ok(())
-    }
+/// Describes a node that has left the list, unless it has handed over all that it counted.
+fn unfinished(node: u64, peer: Peer) -> Option<Unfinished> {
+    let complete_s = peer
+        .complete_s()
+        .filter(|_| peer.counts_usage && !peer.is_leaving)?;
+    Some(Unfinished {
+        run: Run {
+            state: State::Open,
+            process: peer.process,
+            node,
+            name: peer.name?,
+        },
+        cause: Cause::Unlisted,
+        // A node writes its counts once a second, and only then passes them on.
+        complete_s: complete_s.saturating_sub(1),
+        ended_s: None,
+    })
 }

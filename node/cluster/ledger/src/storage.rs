@@ -28,11 +28,20 @@ pub trait Storage: Send + Sync {
 
     /// Returns about how much space a range takes.
     fn bytes(&self, range: Range<Key>) -> u64;
+
+    /// Returns the marker, which is one small value that is kept beside the map, and is in no snapshot.
+    fn marker(&self) -> io::Result<Option<Vec<u8>>>;
+
+    /// Replaces or removes the marker, also while the disk is nearly full. The change survives a power failure.
+    fn set_marker(&self, bytes: Option<&[u8]>) -> io::Result<()>;
+
+    /// Lets later writes take the space that is otherwise left to the configuration.
+    fn use_reserve(&self) {}
 }
 
 /// A storage in memory, for tests.
 #[derive(Default)]
-pub struct MemoryStorage(pub Mutex<BTreeMap<Key, Vec<u8>>>);
+pub struct MemoryStorage(pub Mutex<BTreeMap<Key, Vec<u8>>>, Mutex<Option<Vec<u8>>>);
 
 impl Storage for MemoryStorage {
     fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
@@ -68,6 +77,15 @@ impl Storage for MemoryStorage {
             .flatten()
             .map(|(key, value)| (key.len() + value.len()) as u64)
             .sum()
+    }
+
+    fn marker(&self) -> io::Result<Option<Vec<u8>>> {
+        Ok(locked(&self.1).clone())
+    }
+
+    fn set_marker(&self, bytes: Option<&[u8]>) -> io::Result<()> {
+        *locked(&self.1) = bytes.map(Vec::from);
+        Ok(())
     }
 }
 

@@ -5,6 +5,8 @@ use crate::{
     calendar::{DAY_S, Day},
     key::Kind,
     ledger::Ledger,
+    marker,
+    storage::locked,
     upkeep::Upkeep,
 };
 use futures_util::{FutureExt, future::BoxFuture};
@@ -60,7 +62,8 @@ impl Ledger {
     }
 
     async fn keep_saving(self: Arc<Self>) {
-        let (mut synced_at, mut has_failed) = (Instant::now(), false);
+        let (mut synced_at, mut marked_at) = (Instant::now(), Instant::now());
+        let mut has_failed = false;
         loop {
             let has_accounts = self.tables.iter().any(|table| table.is_needed());
             sleep(if has_accounts && !has_failed {
@@ -73,18 +76,20 @@ impl Ledger {
                 table.trust(self.host.trusted_time_ms());
                 table.sweep();
             }
-            let is_unsynced = has_failed || !self.intake.is_empty() || !self.book.is_synced();
-            let syncs = is_unsynced && synced_at.elapsed() >= SYNC_INTERVAL;
-            if syncs {
+            let has_news = !self.intake.is_empty() || !locked(&self.unlisted).is_empty();
+            let is_unsynced = has_failed || has_news || !self.book.is_synced();
+            let save = if marked_at.elapsed() >= marker::RENEWAL {
+                marked_at = Instant::now();
+                Ledger::save_and_mark
+            } else if is_unsynced && synced_at.elapsed() >= SYNC_INTERVAL {
                 synced_at = Instant::now();
+                Ledger::save
             } else if self.tables.iter().all(|table| table.is_saved()) {
                 continue;
-            }
-            let mut saving = pin!(self.blocking(if syncs {
-                Ledger::save
             } else {
                 Ledger::save_accounts
-            }));
+            };
+            let mut saving = pin!(self.blocking(save));
             let saved = loop {
                 match timeout(SYNC_INTERVAL, &mut saving).await {
                     Ok(saved) => break saved,

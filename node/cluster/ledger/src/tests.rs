@@ -57,6 +57,14 @@ impl Storage for Disk {
     fn bytes(&self, range: Range<Key>) -> u64 {
         self.pairs.bytes(range)
     }
+
+    fn marker(&self) -> io::Result<Option<Vec<u8>>> {
+        self.pairs.marker()
+    }
+
+    fn set_marker(&self, bytes: Option<&[u8]>) -> io::Result<()> {
+        self.pairs.set_marker(bytes)
+    }
 }
 
 fn open(disk: &Arc<Disk>) -> Book {

@@ -109,14 +109,12 @@ impl Upkeep<'_> {
         })?;
         self.sweep(Kind::LastUse.all(), day, &|row| is_before(row, kept_s))?;
         self.sweep(Kind::Run.all(), day, &|row| {
-            is_before(
-                row,
-                if runs::is_closed(row) {
+            runs::last_s(row)
+                < if runs::is_closed(row) {
                     day.start_s()
                 } else {
                     kept_s
-                },
-            )
+                }
         })?;
         self.book.edit(|edit| {
             edit.head.folded_before_s = since_s.max(until_s);

@@ -37,6 +37,7 @@ const RELAYED_ROUTES_MAX: usize = 64;
 #[derive(Debug)]
 pub struct NodeCounts {
     since: u64,
+    is_restarted: bool,
     history: History,
     own_routes: LocalRoutes,
     sources: RouteSources,
@@ -88,6 +89,8 @@ pub struct Delivery {
 #[serde(default)]
 pub struct NodeAnswer {
     pub since: u64,
+    /// Whether the node had other counts before `since`.
+    pub is_restarted: bool,
     /// The edges whose counts are up to date on this node, each with the time at which it started counting.
     pub edges: Vec<(NodeId, u64)>,
     pub answer: Answer,
@@ -122,6 +125,7 @@ impl NodeCounts {
     pub fn new(now_s: u64) -> Self {
         NodeCounts {
             since: now_s,
+            is_restarted: false,
             history: History::new(Part::TrafficHistory.full_bytes()),
             own_routes: LocalRoutes::default(),
             sources: RouteSources::default(),
@@ -204,6 +208,11 @@ impl NodeCounts {
         }
     }
 
+    /// Notes that an earlier process of this node had counts, which are lost.
+    pub fn mark_as_restarted(&mut self) {
+        self.is_restarted = true;
+    }
+
     pub fn record_loss(&mut self, now_s: u64) {
         self.lost_at = Some(now_s);
     }
@@ -256,6 +265,7 @@ impl NodeCounts {
             ),
             edges_without_causes: older.map(|(id, _)| *id).collect(),
             since: self.since,
+            is_restarted: self.is_restarted,
             edges: self.edges().collect(),
             answer,
         }

@@ -8,6 +8,7 @@ use std::io::{IsTerminal, Write};
 use std::sync::OnceLock;
 
 use serde_json::Value;
+use troop_api_types::traffic::MissingNode;
 use troop_declarative::to_yaml;
 use troop_stdx::escaped;
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
@@ -40,10 +41,27 @@ pub(crate) fn terminal_width() -> usize {
 
 /// Formats a time in UTC, as in `2027-01-31 10:00`.
 pub(crate) fn minute(time_s: u64) -> String {
+    let mut text = second(time_s);
+    text.truncate("2027-01-31 10:00".len());
+    text
+}
+
+/// Formats a time in UTC like `2027-01-31 10:00:00`.
+pub(crate) fn second(time_s: u64) -> String {
     let mut iso = Vec::new();
     troop_telemetry::write_iso(time_s.saturating_mul(1_000), &mut iso);
-    iso.truncate("2027-01-31 10:00".len());
+    iso.truncate("2027-01-31 10:00:00".len());
     String::from_utf8_lossy(&iso).replace('T', " ")
+}
+
+/// Returns the node of a gap with its cause and its interval.
+pub(crate) fn described(gap: &MissingNode) -> String {
+    let interval = match (gap.from.map(second), gap.until.map(second)) {
+        (Some(from), Some(until)) => format!(" (from {from} to {until} UTC)"),
+        (Some(from), None) => format!(" (since {from} UTC)"),
+        (None, _) => String::new(),
+    };
+    troop_stdx::escaped(&format!("{}, which {}{interval}", gap.name, gap.reason)).into_owned()
 }
 
 /// Prints the result of a command in the given format. For text output, the `text` callback receives the document with

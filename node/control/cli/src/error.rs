@@ -105,6 +105,10 @@ pub enum CommandError {
     HarmfulImpact,
     #[error("the impact of the change is unknown; nothing was changed (--allow-unknown-impact goes on)")]
     UnknownImpact,
+    #[error(
+        "the report may lack requests; `troop usage --acknowledge` accepts the gaps that cannot be filled"
+    )]
+    Gaps,
     /// Backups cannot be listed or read.
     #[error("{0}")]
     Backups(String),
@@ -161,6 +165,7 @@ impl CommandError {
             | CommandError::NotConfirmed { .. }
             | CommandError::StillRunning { .. }
             | CommandError::Unfinished(_) => exit::UNKNOWN,
+            CommandError::Gaps => exit::GAPS,
             CommandError::HarmfulImpact => exit::HARMFUL_IMPACT,
             CommandError::UnknownImpact => exit::UNKNOWN_IMPACT,
             CommandError::Settings(_) | CommandError::Usage(_) => exit::USAGE,

@@ -48,4 +48,6 @@ exit_codes! {
     /// stays in effect, and a roll-out waits for a confirmation. The output says whether the roll-out is committed
     /// already, and how to confirm or undo the change.
     INCONCLUSIVE = 12,
+    /// `troop usage --fail-on-gaps` printed a report that [may lack requests](../guides/usage.md#how-exact-the-figures-are).
+    GAPS = 13,
 }

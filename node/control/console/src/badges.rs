@@ -5,7 +5,7 @@ use httpdate::fmt_http_date;
 use maud::{Markup, html};
 use serde_json::Value;
 use std::time::{Duration, UNIX_EPOCH};
-use troop_api_types::{history::Operation, targets::HealthState};
+use troop_api_types::{history::Operation, targets::HealthState, traffic::MissingNode};
 
 /// Renders a badge that says whether an entity was created, changed or deleted.
 pub(crate) fn operation(operation: Operation) -> Markup {
@@ -69,6 +69,15 @@ pub(crate) fn time_at(seconds: u64) -> Markup {
     // The date has the form "Wed, 23 Dec 2026 22:41:46 GMT". The slice below drops the weekday and the zone.
     let date = fmt_http_date(UNIX_EPOCH + Duration::from_secs(seconds));
     html! { span data-time=(seconds) { (date.get(5..25).unwrap_or_default()) " UTC" } }
+}
+
+/// Returns the interval for which a node's requests are missing, in parentheses, if it is known.
+pub(crate) fn gap_interval(gap: &MissingNode) -> Markup {
+    match (gap.from, gap.until) {
+        (Some(from), Some(until)) => html! { " (from " (time_at(from)) " to " (time_at(until)) ")" },
+        (Some(from), None) => html! { " (since " (time_at(from)) ")" },
+        (None, _) => html! {},
+    }
 }
 
 #[cfg(test)]

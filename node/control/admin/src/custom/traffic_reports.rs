@@ -150,7 +150,11 @@ async fn traffic(api: &ApiContext, request: &ApiRequest, group: TrafficGroup) ->
 
 async fn count(api: &ApiContext, query: TrafficQuery) -> Result<TrafficReport, ApiError> {
     if query.window_s <= WINDOW_MAX_S {
-        return Ok(api.cluster.count_traffic(query).await);
+        let mut report = api.cluster.count_traffic(query).await;
+        if let Some(ledger) = api.cluster.ledger() {
+            Reports(ledger).add_lost_traffic(&mut report);
+        }
+        return Ok(report);
     }
     usage_ledger(api)?.traffic(query).await.map_err(unavailable)
 }

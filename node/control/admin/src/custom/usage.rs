@@ -25,12 +25,15 @@ use uuid::Uuid;
 
 const PATH: &str = "/troop/usage";
 
+const FROM: Parameter = Parameter::non_empty_text(
+    "from",
+    "The first day or month in UTC, such as 2027-01-31 or 2027-01; the default is the month of `to`",
+);
+const TO: Parameter = Parameter::non_empty_text("to", "The last day or month; the default is today");
+
 const PARAMETERS: &[Parameter] = &[
-    Parameter::non_empty_text(
-        "from",
-        "The first day or month in UTC, such as 2027-01-31 or 2027-01; the default is the month of `to`",
-    ),
-    Parameter::non_empty_text("to", "The last day or month; the default is today"),
+    FROM,
+    TO,
     Parameter::one_of(
         "period",
         "What one row covers; the default is a month",
@@ -51,6 +54,10 @@ pub(super) const ENDPOINTS: &[EndpointDef] = &[
         .summary("Requests, bytes, tokens and cost by consumer, service, route or model, for days or months")
         .errors(&[404])
         .parameters(PARAMETERS),
+    EndpointDef::post("/troop/usage/acknowledge", Needs::Admin, handler!(acknowledge))
+        .summary("Acknowledge the gaps in the usage of a period, so that reports no longer warn of them")
+        .errors(&[404])
+        .parameters(&[FROM, TO]),
     EndpointDef::get("/troop/usage/credentials", Needs::AnyRole, handler!(last_uses))
         .summary("When credentials were last used")
         .errors(&[404])
@@ -90,6 +97,16 @@ async fn usage(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         document["next"] = json!(report.offset.map(|offset| format!("{next}&offset={offset}")));
         Ok(response::ok(&document))
     })
+}
+
+async fn acknowledge(api: &ApiContext, request: &ApiRequest) -> ApiResult {
+    let days = days(request)?;
+    let (from, to) = (days.start, days.end.minus(1));
+    let gaps = usage_ledger(api)?.acknowledge(days).await.map_err(unavailable)?;
+    tracing::info!(%from, %to, "the gaps in the usage were acknowledged");
+    Ok(response::ok(
+        &json!({"missing": gaps.missing, "acknowledged": gaps.acknowledged}),
+    ))
 }
 
 async fn query(api: &ApiContext, request: &ApiRequest) -> Result<UsageQuery, ApiError> {

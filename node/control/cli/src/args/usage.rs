@@ -30,6 +30,12 @@ pub(crate) struct UsageArgs {
     /// Report only the service with this name or id. A deleted service needs its id.
     #[arg(long)]
     pub(crate) service: Option<String>,
+    /// Exit with 13 if the report may lack requests, unless the gaps were acknowledged.
+    #[arg(long)]
+    pub(crate) fail_on_gaps: bool,
+    /// Accept the gaps that the period has now, so that no report warns of them again. This needs the role `admin`.
+    #[arg(long)]
+    pub(crate) acknowledge: bool,
     #[command(flatten)]
     pub(crate) target: Target,
 }

@@ -3,13 +3,13 @@
 
 mod csv;
 
-use std::io::Write;
+use std::io::{self, Write};
 
 use serde_json::{Value, json};
 use troop_api_types::traffic::MissingNode;
 
 use crate::args::{Output, UsageArgs};
-use crate::columns::{Column, print, render};
+use crate::columns::{Column, described, print, render};
 use crate::error::CommandError;
 use crate::records::with_query;
 use csv::{Csv, number};
@@ -40,6 +40,11 @@ pub(super) fn run(
     errors: &mut dyn Write,
 ) -> Result<(), CommandError> {
     let (target, from) = (&args.target, args.month.as_deref().or(args.from.as_deref()));
+    let to = args.month.as_deref().or(args.to.as_deref());
+    if args.acknowledge {
+        let path = with_query("/troop/usage/acknowledge", &[("from", from), ("to", to)]);
+        target.post(&path, &json!({}))?;
+    }
     let subjects = subjects(&args.by);
     let mut figures = FIGURES.to_vec();
     figures.extend(subjects.contains(&MODEL).then_some(("CALLS", "model_calls")));
@@ -48,7 +53,7 @@ pub(super) fn run(
         ("by", Some(by.as_str())),
         ("period", Some(args.period.as_str())),
         ("from", from),
-        ("to", args.month.as_deref().or(args.to.as_deref())),
+        ("to", to),
         ("consumer", args.consumer.as_deref()),
         ("service", args.service.as_deref()),
         ("size", Some(PAGE_ROWS)),
@@ -62,9 +67,7 @@ pub(super) fn run(
         Output::Csv | Output::Text | Output::Yaml => String::new(),
     };
     loop {
-        let mut named: Vec<MissingNode> = target.parse(&page["missing"])?;
-        named.retain(|node| !missing.contains(node));
-        missing.extend(named);
+        add_new(&mut missing, target.parse(&page["missing"])?);
         for row in page["data"]
             .as_array_mut()
             .map(std::mem::take)
@@ -84,16 +87,21 @@ pub(super) fn run(
         page = target.get(next)?;
     }
     let kept_since = &page["kept_since"];
+    let acknowledged: Option<Vec<MissingNode>> = target.parse(&page["acknowledged"])?;
+    let acknowledged = acknowledged.unwrap_or_default();
     match target.output {
         Output::Csv => {}
         Output::Json => writeln!(
             output,
-            r#"],"kept_since":{kept_since},"missing":{}}}"#,
-            json!(missing)
+            r#"],"kept_since":{kept_since},"missing":{},"acknowledged":{}}}"#,
+            json!(missing),
+            json!(acknowledged)
         )?,
         Output::Text => output.write_all(table(&subjects, &figures, kept).as_bytes())?,
         Output::Yaml => {
-            let document = json!({"data": kept, "kept_since": kept_since, "missing": missing});
+            let document = json!({
+                "data": kept, "kept_since": kept_since, "missing": missing, "acknowledged": acknowledged,
+            });
             print(Output::Yaml, &document, |_| String::new(), output)?;
         }
     }
@@ -103,13 +111,41 @@ pub(super) fn run(
     {
         writeln!(errors, "troop: note: no usage before {since} is stored")?;
     }
-    for MissingNode { name, reason, .. } in missing {
+    let newly_acknowledged = if args.acknowledge { &acknowledged[..] } else { &[] };
+    write_gaps(newly_acknowledged, &missing, errors)?;
+    output.flush()?;
+    match args.fail_on_gaps && !missing.is_empty() {
+        true => Err(CommandError::Gaps),
+        false => Ok(()),
+    }
+}
+
+/// Adds the gaps of a page that no earlier page has named. A gap that is still growing has another end on each page.
+fn add_new(known: &mut Vec<MissingNode>, mut of_page: Vec<MissingNode>) {
+    let is_same = |one: &MissingNode, other: &MissingNode| {
+        (one.id, &one.reason) == (other.id, &other.reason)
+            && one.from.unwrap_or(0).abs_diff(other.from.unwrap_or(0)) <= 1
+    };
+    of_page.retain(|gap| !known.iter().any(|other| is_same(gap, other)));
+    known.extend(of_page);
+}
+
+fn write_gaps(
+    acknowledged: &[MissingNode],
+    missing: &[MissingNode],
+    errors: &mut dyn Write,
+) -> io::Result<()> {
+    for gap in acknowledged {
+        writeln!(errors, "troop: note: acknowledged the gap of {}", described(gap))?;
+    }
+    for gap in missing {
         writeln!(
             errors,
-            "troop: warning: this report may lack requests of {name}, which {reason}"
+            "troop: warning: this report may lack requests of {}",
+            described(gap)
         )?;
     }
-    Ok(output.flush()?)
+    Ok(())
 }
 
 /// Returns the columns that say whose usage a row is.

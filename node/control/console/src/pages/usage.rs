@@ -2,7 +2,7 @@
 
 use crate::{
     admin_api::{AdminApi, escape, typed},
-    badges::time_at,
+    badges::{gap_interval, time_at},
     headings::{heading, manual_link},
     json::{rows, text},
     page_request::{Page, PageRequest, PageResult, Reply},
@@ -149,7 +149,7 @@ fn table(report: &UsageReport, title: &str, name: impl Fn(&UsageRow) -> Markup) 
                 th scope="row" { (name(row)) } @for (label, value) in cells(row) { td.number data-label=(label) { (value) } }
             } } }
         } } }
-        @for node in &report.missing { p.warn { "These figures may lack requests of " (node.name) ", which " (node.reason) "." } }
+        @for node in &report.missing { p.warn { "These figures may lack requests of " (node.name) ", which " (node.reason) (gap_interval(node)) "." } }
     }
 }
 

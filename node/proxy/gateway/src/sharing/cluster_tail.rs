@@ -71,7 +71,12 @@ fn report(filter: &TailFilter, replies: &[NodeReply<Lines>], nodes: Vec<MemberSt
             _ => "does not respond",
         };
         let reason = reason.to_owned();
-        report.missing.push(MissingNode { id, name, reason });
+        report.missing.push(MissingNode {
+            id,
+            name,
+            reason,
+            ..MissingNode::default()
+        });
     }
     report
 }

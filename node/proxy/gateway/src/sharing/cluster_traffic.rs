@@ -67,8 +67,9 @@ fn add_up(
     }
     let (mut since, mut requests) = (BTreeMap::new(), BTreeMap::<u64, u64>::new());
     let (mut without_callers, mut without_causes) = (Vec::new(), Vec::new());
-    let mut without_contents = Vec::new();
+    let (mut without_contents, mut restarted) = (Vec::new(), Vec::new());
     for (id, answer) in &answers {
+        restarted.extend(answer.is_restarted.then_some(*id));
         without_contents.extend((!answer.has_contents).then_some(*id));
         without_contents.extend(&answer.edges_without_contents);
         without_callers.extend(answer.lacks_callers.then_some(*id));
@@ -92,6 +93,7 @@ fn add_up(
                 requests: requests.get(&id).copied().unwrap_or(0),
                 lacks_causes: without_causes.contains(&id),
                 lacks_contents: without_contents.contains(&id),
+                is_restarted: restarted.contains(&id),
             });
             continue;
         }
@@ -106,7 +108,12 @@ fn add_up(
             _ => "does not respond",
         };
         let reason = reason.to_owned();
-        report.missing.push(MissingNode { id, name, reason });
+        report.missing.push(MissingNode {
+            id,
+            name,
+            reason,
+            ..MissingNode::default()
+        });
     }
     report
 }

@@ -10,7 +10,7 @@ use troop_api_types::traffic::{TrafficEntity, TrafficReport, TrafficRow, Traffic
 use super::figures::{fitting, rounded};
 use super::timeline;
 use crate::args::{Target, TopRows};
-use crate::columns::{Column, render_within};
+use crate::columns::{Column, described, render_within, second};
 use crate::error::CommandError;
 
 const FIGURES: [Column; 7] = [
@@ -155,8 +155,18 @@ impl Entities {
     fn gaps(&self) -> String {
         let missing = match &self.report.missing[..] {
             [] => String::new(),
-            [node] => format!(", without {}, which {}", node.name, node.reason),
-            [first, others @ ..] => format!(", without {} and {} more nodes", first.name, others.len()),
+            [node] if node.until.is_none() => format!(", without {}, which {}", node.name, node.reason),
+            [gap] => format!(", without some requests of {}", described(gap)),
+            gaps @ [first, others @ ..] => match gaps.iter().map(|gap| gap.until).collect::<Option<Vec<_>>>()
+            {
+                Some(ends) => format!(
+                    ", without some requests of {} and {} more nodes until {} UTC",
+                    first.name,
+                    others.len(),
+                    second(ends.into_iter().max().unwrap_or_default())
+                ),
+                None => format!(", without {} and {} more nodes", first.name, others.len()),
+            },
         };
         let trimmed = match self.report.undercount_max {
             Some(requests @ 1..) => format!("; each may have up to {requests} more requests than shown"),

@@ -7,6 +7,7 @@ use super::{
 };
 use crate::{
     admin_api::{AdminApi, typed},
+    badges::gap_interval,
     graph::{Graph, Line, Mark, Times, number},
     titles,
 };
@@ -78,7 +79,7 @@ pub(crate) async fn shown(api: &AdminApi, report: &Report) -> Markup {
             (graph("Errors", "%", 4.0, errors))
             @if report.has_times() { (graph("Response time", "ms", 2.0, response_times)) }
         }
-        @for node in &report.counted.missing { p.warn { "These figures lack the requests of " (node.name) ", which " (node.reason) "." } }
+        @for node in &report.counted.missing { p.warn { "These figures lack the requests of " (node.name) ", which " (node.reason) (gap_interval(node)) "." } }
         @if report.counted.is_trimmed { p.hint { "Some nodes have dropped rows with few requests, so rows may count too little." } }
     }
 }
