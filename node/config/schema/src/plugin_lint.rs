@@ -36,18 +36,23 @@ impl InstanceLint {
         }
     }
 
-    /// Returns the lint facts for a rate limiting plugin that has `config.path`.
-    pub fn of_limit(instance: &Value, counts_by_path: bool) -> Self {
+    /// Returns the lint facts for a rate limiting plugin. `has_local_quota` says whether it counts a day or longer in memory.
+    pub fn of_limit(instance: &Value, counts_by_path: bool, has_local_quota: bool) -> Self {
         let path = instance["config"]["path"].as_str();
-        let message = "does not narrow the limit to this path, because requests are not counted by `path`";
+        let useless_path = (path.is_some() && !counts_by_path).then_some((
+            Code::NoEffect,
+            "config.path",
+            "does not narrow the limit to this path, because requests are not counted by `path`",
+        ));
+        let local_quota = has_local_quota.then_some((
+            Code::LocalQuota,
+            "config",
+            "has a limit for a day or longer that each node counts by itself, and forgets when it restarts",
+        ));
         InstanceLint {
             counted_path: path.filter(|_| counts_by_path).map(str::to_owned),
-            ..InstanceLint::warning_if(
-                path.is_some() && !counts_by_path,
-                Code::NoEffect,
-                "config.path",
-                message,
-            )
+            warning: useless_path.or(local_quota),
+            ..InstanceLint::default()
         }
     }
 

@@ -92,6 +92,9 @@ codes! {
     /// A rate limit counts by `path`, and runs on a route that has other paths. Requests for those paths are not
     /// exempt, but get the same limit for each client address.
     OtherPaths "other-paths" "to limit only this path, put the plugin on a route that has no other path",
+    /// A rate limit for a day or longer is counted locally, which is the default. Each node then admits the whole limit,
+    /// and a restart gives it back. A [quota](../guides/usage.md) needs the cluster or Redis.
+    LocalQuota "local-quota" "set `policy`, or `strategy` in the advanced plugins, to `cluster`",
     /// A path such as `/api/*`, `/u/:id` or `/u/{id}` looks like a pattern, but is matched literally.
     LiteralPath "literal-path" "a prefix such as /api needs no wildcard; for a parameter write ~/u/[^/]+ in `paths`, or `regex` in a rule",
     /// A route's path contains a query string.

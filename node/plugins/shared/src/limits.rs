@@ -367,6 +367,15 @@ pub fn fields() -> Vec<(&'static str, Field)> {
         .collect()
 }
 
+/// Whether a plugin with this configuration counts one of `periods` locally that is a day or longer.
+pub fn is_local_quota(config: &Value, periods: &Value) -> bool {
+    let is_local = config["policy"].as_str().is_none_or(|policy| policy == "local");
+    is_local
+        && ["day", "month", "year"]
+            .iter()
+            .any(|period| periods[period].is_number())
+}
+
 /// Validates the order of the limits. Kong: a longer period cannot have a lower limit than a shorter period. `the` is
 /// the first word of the error message.
 pub fn check_ascending(config: &Value, the: &str) -> Result<(), String> {

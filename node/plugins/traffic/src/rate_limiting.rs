@@ -29,7 +29,14 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Limits
     .summary("Limits requests per second, minute or hour.")
     .properties(&[Property::KeepsStateByCaller])
     .essential("second minute hour day limit_by policy")
-    .lint(|instance| InstanceLint::of_limit(instance, instance["config"]["limit_by"] == "path"));
+    .lint(|instance| {
+        let config = &instance["config"];
+        InstanceLint::of_limit(
+            instance,
+            config["limit_by"] == "path",
+            limits::is_local_quota(config, config),
+        )
+    });
 
 /// The `rate-limiting` plugin. It holds the counters of all its instances, so that they survive configuration changes.
 #[derive(Default)]

@@ -12,7 +12,8 @@ use troop_plugins_shared::{
     redis_fields,
 };
 use troop_schema::{
-    Category, Check, Descriptor, Effect, Field, FieldError, PluginSchema, Property, Shape, typedef,
+    Category, Check, Descriptor, Effect, Field, FieldError, InstanceLint, PluginSchema, Property, Shape,
+    typedef,
 };
 use troop_telemetry::Exposition;
 
@@ -24,7 +25,19 @@ const ABOUT_HIDE_CLIENT_HEADERS: &str = "\
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Limits)
     .summary("Limits by a cost that the service reports in a header.")
-    .properties(&[Property::KeepsStateByCaller]);
+    .properties(&[Property::KeepsStateByCaller])
+    .lint(|instance| {
+        let config = &instance["config"];
+        let mut named = config["limits"]
+            .as_object()
+            .into_iter()
+            .flat_map(|named| named.values());
+        InstanceLint::of_limit(
+            instance,
+            false,
+            named.any(|periods| limits::is_local_quota(config, periods)),
+        )
+    });
 
 /// The `response-ratelimiting` plugin. It holds the counters of all its instances, so that they survive configuration
 /// changes.

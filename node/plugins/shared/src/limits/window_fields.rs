@@ -112,13 +112,32 @@ pub fn schema(name: &'static str, shape: Shape, about_headers: &'static str) -> 
         .check(with("path", "config.path"))
 }
 
-/// Lints the fields that select the counter key.
+/// Lints the fields that select the counter key and the place of the counters.
 pub fn lint(instance: &Value) -> InstanceLint {
     let mut identifiers = values_at(instance, "config.compound_identifier");
     if identifiers.is_empty() {
         identifiers = values_at(instance, "config.identifier");
     }
-    InstanceLint::of_limit(instance, identifiers.iter().any(|name| *name == "path"))
+    let config = &instance["config"];
+    let is_local = config["strategy"]
+        .as_str()
+        .is_none_or(|strategy| strategy == "local")
+        || config["sync_rate"] == -1.0;
+    let places = [
+        "window_size",
+        "llm_providers.window_size",
+        "policies.limits.window_size",
+    ];
+    let mut sizes_s = places
+        .into_iter()
+        .flat_map(|path| values_at(config, path))
+        .filter_map(Value::as_f64);
+    let has_local_quota = is_local && sizes_s.any(|size_s| size_s >= 86_400.0);
+    InstanceLint::of_limit(
+        instance,
+        identifiers.iter().any(|name| *name == "path"),
+        has_local_quota,
+    )
 }
 
 fn counting() -> [(&'static str, Field); 8] {
