@@ -746,7 +746,8 @@ settings! {
         /// How long changes stay in the configuration history. 0 disables the limit.
         history_max_age: Duration = "0";
         /// How long the [usage](../guides/usage.md) of each day is kept. With 0, this node counts neither usage, nor the last
-        /// use of credentials, nor traffic beyond an hour. Set the same value on every node.
+        /// use of credentials, nor traffic beyond an hour, and deletes earlier usage when it is 400 days old. Set the same
+        /// value on every node.
         usage_retention: Duration = "400d";
         /// How much disk space quotas, budgets and usage may take. Beyond it, the oldest days of usage are deleted. 0 disables
         /// the limit.

@@ -37,6 +37,9 @@ const FIRST_CONTACT_MAX: Duration = Duration::from_secs(1);
 /// An edge keeps usage that all members have for this long, because it still adds to today's shares.
 const EDGE_RETENTION: Duration = Duration::from_secs(2 * DAY_S);
 
+/// A node that counts no usage keeps what it has for the default of `usage_retention`. Turning usage off destroys no invoice.
+const UNCOUNTED_RETENTION: Duration = Duration::from_secs(400 * DAY_S);
+
 const UNWRITABLE: &str = "quotas, budgets and usage cannot be written to the disk";
 const NO_UPKEEP: &str = "old quotas and usage cannot be deleted";
 
@@ -166,7 +169,7 @@ impl Ledger {
         let delivers = |member: &u64| self.peers.get(*member).delivered() >= self.book.position();
         let retention = match self.is_edge() && has_heard_all && self.other_members().iter().all(delivers) {
             true => Some(EDGE_RETENTION),
-            false => self.options.retention,
+            false => self.options.retention.or(Some(UNCOUNTED_RETENTION)),
         };
         self.blocking(move |ledger| {
             let (book, today) = (&ledger.book, Day::of(now_s));
