@@ -33,6 +33,9 @@ pub struct RecordsHead {
     /// The ids of pending roll-outs. Their changes are not included in the returned entities.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rollouts: Vec<u64>,
+    /// A hash of the `custom_id` of each deleted consumer whose id was derived from its name, by that id.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub former_consumers: BTreeMap<uuid::Uuid, uuid::Uuid>,
 }
 
 /// The body of `POST /troop/records`. It describes a declarative file, so that the node can send only the entities that

@@ -12,6 +12,7 @@ mod current;
 mod delete;
 mod error;
 mod expiry;
+pub mod former_consumers;
 pub mod indexed_ids;
 mod key_rotation;
 mod key_text;

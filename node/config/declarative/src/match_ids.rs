@@ -12,9 +12,9 @@ use crate::{
     ttl,
 };
 use serde_json::{Value, json};
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use troop_schema::{
-    Auto, Entity, Record, Registry, Sent, WriteContext,
+    Auto, Entity, Record, Registry, Sent, WriteContext, customer_id,
     ttl::{EXPIRES_AT, TTL},
 };
 use uuid::Uuid;
@@ -23,6 +23,13 @@ use uuid::Uuid;
 type Renamed = HashMap<(&'static str, Uuid), Uuid>;
 
 impl Document {
+    /// Tells the document of the cluster's deleted consumers, so that a newcomer with the name of one gets another id.
+    #[must_use]
+    pub fn after_consumers(mut self, former_consumers: BTreeMap<Uuid, Uuid>) -> Document {
+        self.former_consumers = former_consumers;
+        self
+    }
+
     /// Returns the document with the ids and generated fields of the matching entities in `current`.
     ///
     /// Without this step, [`crate::diff`] would replace entities that were created through the Admin API, where ids are
@@ -40,7 +47,7 @@ impl Document {
         let mut records = Records::new();
         for entity in parents_first(registry) {
             let wanted = self.take_records(entity, &renamed, current);
-            for (old, new) in matched(entity, &wanted, current) {
+            for (old, new) in matched(entity, &wanted, current, &self.former_consumers) {
                 renamed.insert((entity.name(), old), new);
             }
             if !entity.natural_key().is_empty() {
@@ -180,12 +187,18 @@ fn convert(registry: &Registry, entity: &Entity, record: &mut Record, stored: Op
 }
 
 /// Returns the old and the new id of every entity whose id changes by matching it with `current`.
-fn matched(entity: &Entity, wanted: &[DesiredRecord], current: &Records) -> Vec<(Uuid, Uuid)> {
+fn matched(
+    entity: &Entity,
+    wanted: &[DesiredRecord],
+    current: &Records,
+    former_consumers: &BTreeMap<Uuid, Uuid>,
+) -> Vec<(Uuid, Uuid)> {
     let (given, without_id): (Vec<_>, Vec<_>) = wanted
         .iter()
         .partition(|one| one.gives_its_id() || one.is_unchanged);
-    // The ids within a document are distinct, so an id can only change because of an existing entity.
-    if without_id.is_empty() || !current.has_any(entity.name()) {
+    // The ids within a document are distinct, so an id can only change because of an existing or a former entity.
+    let had_any = entity.name() == "consumers" && !former_consumers.is_empty();
+    if without_id.is_empty() || !(current.has_any(entity.name()) || had_any) {
         return Vec::new();
     }
     let fields = key_fields(entity);
@@ -213,12 +226,22 @@ fn matched(entity: &Entity, wanted: &[DesiredRecord], current: &Records) -> Vec<
         }
     }
     for one in without_match {
-        let id = free.first_unused(one.id);
+        let id = free.first_unused(newcomer_id(one, former_consumers).unwrap_or(one.id));
         free.take(id);
         renamed.push((one.id, id));
     }
     renamed.retain(|(old, new)| old != new);
     renamed
+}
+
+/// Returns the id for a consumer that has the name of a deleted one, but another `custom_id`.
+fn newcomer_id(one: &DesiredRecord, former_consumers: &BTreeMap<Uuid, Uuid>) -> Option<Uuid> {
+    let former = former_consumers.get(&one.id)?;
+    let id = customer_id(
+        one.id,
+        one.record.only(&["custom_id"]).get("custom_id")?.as_str()?,
+    );
+    (id != *former).then_some(id)
 }
 
 /// The existing entities of one type that have not been matched yet.

@@ -401,6 +401,7 @@ fn matched(
             records(catalog, &visible, now_ms)?
         }
     };
+    let document = document.after_consumers(troop_catalog::former_consumers::all(view)?);
     let mut document = document.matching_ids(registry, &current, context);
     document.forget_origins(registry);
     Ok((document, current))

@@ -131,6 +131,10 @@ fn head(api: &ApiContext, view: &dyn ReadView, wanted: Wanted) -> Result<Records
         is_selection: false,
         counted: None,
         omits_consumers: !wanted.consumers,
+        former_consumers: match wanted.consumers {
+            true => troop_catalog::former_consumers::all(view)?,
+            false => Default::default(),
+        },
         limited_by_role: api.role.limits().is_some_and(|rights| !rights.all),
         rollouts: StoredGuard::rollouts(view)?
             .iter()

@@ -37,6 +37,7 @@ pub(super) fn compare(
             warnings,
             dropped,
         } = texts.load(registry, outside, inventory.is_partial)?;
+        let document = document.after_consumers(inventory.former_consumers.clone());
         let selection = Selection {
             select_tags: document.select_tags().to_vec(),
             ignore_tags: document.ignore_tags().to_vec(),

@@ -1,12 +1,14 @@
 //! Downloads the entities of a cluster at one revision. The node sends one JSON line per entity, and the lines are
 //! parsed as they arrive.
 
+use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, Read};
 use std::sync::Arc;
 
 use troop_api_types::changes::{RecordsHead, RecordsQuery};
 use troop_declarative::{Change, ChangeSet, PackedRecord, Records};
 use troop_schema::{Flavor, Registry};
+use uuid::Uuid;
 
 use crate::args::{KnownPlugins, Tables, Target};
 use crate::error::CommandError;
@@ -40,6 +42,7 @@ pub(crate) struct Inventory {
     pub(crate) is_partial: bool,
     /// The ids of the staged roll-outs that are not committed yet.
     pub(crate) rollouts: Vec<u64>,
+    pub(crate) former_consumers: BTreeMap<Uuid, Uuid>,
 }
 
 impl Inventory {
@@ -200,6 +203,7 @@ fn read(body: impl Read, tables: Tables<'_>, line_max_bytes: u64) -> Result<Inve
         omits_consumers: head.omits_consumers,
         is_partial: head.omits_kubernetes || head.limited_by_role,
         rollouts: head.rollouts,
+        former_consumers: head.former_consumers,
     })
 }
 
