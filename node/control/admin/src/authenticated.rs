@@ -7,6 +7,7 @@ use crate::{
     admin::Admin,
     audit_log::AuditLog,
     error::ApiError,
+    logged_path::logged_query,
     node::logins::Logins,
     options::Options,
     parsing::query::Query,
@@ -187,7 +188,7 @@ impl Authenticated {
             token: caller.and_then(|caller| caller.token.clone()),
             from: client.map_or_else(|| "unknown".to_owned(), ToString::to_string),
             method: shortened(head.method.as_str()),
-            path: self.control.admin.logged_path(head.uri.path()),
+            path: self.control.admin.logged_path(head.uri.path()) + &logged_query(&head.uri),
             ..AuditEntry::default()
         }
     }

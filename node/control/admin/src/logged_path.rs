@@ -3,6 +3,8 @@
 //! rest could contain anything.
 
 use crate::endpoint::{Endpoint, Param};
+use http::Uri;
+use percent_encoding::percent_decode_str;
 use troop_schema::{Entity, Field, MASK, Registry};
 use uuid::Uuid;
 
@@ -36,6 +38,24 @@ pub(crate) fn logged_path(registry: &Registry, found: Option<(&Endpoint, Vec<Par
         }
     }
     logged
+}
+
+/// Returns the arguments that say whose counts a request changes, with their `?`. Any other argument may hold a secret.
+pub(crate) fn logged_query(uri: &Uri) -> String {
+    let names: &[&str] = match uri.path().trim_end_matches('/') {
+        path if path.ends_with("/troop/quotas") => &["consumer", "plugin"],
+        path if path.ends_with("/troop/usage/acknowledge") => &["from", "to"],
+        _ => &[],
+    };
+    let argument = |name: &&str| {
+        let mut all = uri.query()?.split('&').filter_map(|pair| pair.split_once('='));
+        let (_, value) = all.find(|(found, _)| percent_decode_str(found).eq(name.bytes()))?;
+        Some(format!("{name}={}", shortened(value)))
+    };
+    match Vec::from_iter(names.iter().filter_map(argument)).join("&") {
+        arguments if arguments.is_empty() => arguments,
+        arguments => format!("?{arguments}"),
+    }
 }
 
 fn shown(entity: Option<&Entity>, text: &str, raw: &str) -> String {
