@@ -1,6 +1,7 @@
 //! Nodes count requests in their ledgers while they stop, crash, are cut off and are replaced, and while days pass. Whenever
 //! the faults are healed, all members must report the same usage and the same quota. These must equal what was served, less
-//! at most the last seconds before each crash. Cases with an even seed have no crashes, so they must be exact.
+//! at most the last seconds before each crash, whichever plans the consumers had. The reports must name a gap for each crash
+//! and for nothing else. Cases with an even seed have no crashes, so they must be exact.
 
 use super::random_faults::{break_links, pick, present};
 use crate::{
@@ -14,7 +15,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use troop_cluster::token::Role;
 use troop_ledger::{
     Ledger,
-    accounts::Account,
+    accounts::{Account, Family},
     calendar::{DAY_S, Day},
     quotas::{Callers, QuotaKey},
     usage::{Column, Counted, Subject},
@@ -26,6 +27,7 @@ use uuid::Uuid;
 const ROUNDS: u64 = 3;
 const EVENTS_PER_ROUND: usize = 6;
 const CONSUMERS: u64 = 3;
+const PLANS: u64 = 3;
 
 /// So many days pass after a round, which is enough for its shares to be folded.
 const DAYS_PER_ROUND: u64 = 5;
@@ -50,6 +52,8 @@ struct Request {
 struct Story<'a> {
     operator: &'a mut Operator,
     served: Vec<Request>,
+    /// The node and the time in seconds of each crash of a process that was serving.
+    crashes: Vec<(u64, u64)>,
 }
 
 pub fn run(operator: &mut Operator, seed: u64) -> Result<String> {
@@ -64,6 +68,7 @@ pub fn run(operator: &mut Operator, seed: u64) -> Result<String> {
         Story {
             operator,
             served: Vec::new(),
+            crashes: Vec::new(),
         },
         0,
     );
@@ -152,6 +157,10 @@ impl Story<'_> {
     }
 
     fn crash(&mut self, machine: Machine) -> Result<()> {
+        let crash = self.with_ledger(machine, async |ledger| {
+            (ledger.channel().network.me(), now_ms() / 1_000)
+        })?;
+        self.crashes.extend(crash);
         for request in self
             .served
             .iter_mut()
@@ -215,6 +224,35 @@ impl Story<'_> {
         totals
     }
 
+    /// Describes the gaps of the first node whose report does not have exactly one for each crash.
+    fn wrong_gaps(&mut self) -> Result<Option<String>> {
+        for machine in present(self.operator) {
+            let report = self.with_ledger(machine, async |ledger| {
+                Reports(ledger).usage(all_days()).await.ok()
+            })?;
+            let Some(gaps) = report.flatten().map(|report| report.missing) else {
+                return Ok(Some(format!("{machine} has no report")));
+            };
+            let has_crash = |at: usize, (id, time_s): &(u64, u64)| {
+                let (from, until) = (gaps[at].from.unwrap_or(0), gaps[at].until.unwrap_or(0));
+                gaps[at].id == *id && (from..=until).contains(time_s)
+            };
+            let is_right = gaps.len() == self.crashes.len()
+                && (0..gaps.len()).all(|at| self.crashes.iter().any(|crash| has_crash(at, crash)))
+                && self
+                    .crashes
+                    .iter()
+                    .all(|crash| (0..gaps.len()).any(|at| has_crash(at, crash)));
+            if !is_right {
+                return Ok(Some(format!(
+                    "{machine} names {gaps:?} for the crashes {:?}",
+                    self.crashes
+                )));
+            }
+        }
+        Ok(None)
+    }
+
     /// Waits until all nodes report the same, and returns the number of requests in their usage.
     fn check(&mut self) -> Result<u64> {
         let (least, most, end) = (self.totals(false), self.totals(true), clock::elapsed() + PATIENCE);
@@ -224,7 +262,7 @@ impl Story<'_> {
                 .all(|(key, count)| count <= upper.get(key).unwrap_or(&0))
         };
         loop {
-            let mut reports = Vec::new();
+            let (mut reports, wrong_gaps) = (Vec::new(), self.wrong_gaps()?);
             for machine in present(self.operator) {
                 let report = self
                     .with_ledger(machine, async |ledger| reported(&ledger).await)?
@@ -239,6 +277,7 @@ impl Story<'_> {
             if reports
                 .iter()
                 .all(|report| *report == reports[0] && is_within(&least, report))
+                && wrong_gaps.is_none()
             {
                 return Ok(reports[0]
                     .iter()
@@ -248,29 +287,37 @@ impl Story<'_> {
             }
             ensure!(
                 clock::elapsed() < end,
-                "the nodes differ or have lost requests: {reports:?}, certain: {least:?}"
+                "the nodes differ, have lost requests or name wrong gaps: {reports:?}, certain: {least:?}, {wrong_gaps:?}"
             );
             self.operator.wait(Duration::from_millis(500))?;
         }
     }
 }
 
+/// Returns a consumer's account under a random plan.
 async fn quota(ledger: &Ledger, consumer: u64) -> Option<Arc<Account<QuotaKey>>> {
-    let account = ledger.quotas().account(
-        QuotaKey {
-            name: consumer,
-            ends_s: u32::MAX.into(),
-        },
-        Callers::Known,
-    )?;
-    ledger.quotas().accounts.load(&account).await;
+    let home = consumer * PLANS;
+    let key = QuotaKey {
+        name: home + random_range(0..PLANS),
+        ends_s: u32::MAX.into(),
+    };
+    let account = ledger.quotas().account(key, Callers::Known)?;
+    let family = || Family {
+        home,
+        unit: 0,
+        earlier: Vec::new(),
+    };
+    ledger.quotas().prepare(&account, family).await;
     Some(account)
 }
 
+fn all_days() -> UsageQuery {
+    UsageQuery::of_days(Day(0)..Day(100_000))
+}
+
 async fn reported(ledger: &Arc<Ledger>) -> Option<Totals> {
-    let query = UsageQuery::of_days(Day(0)..Day(100_000));
     let mut totals = Totals::new();
-    for row in Reports(Arc::clone(ledger)).usage(query).await.ok()?.data {
+    for row in Reports(Arc::clone(ledger)).usage(all_days()).await.ok()?.data {
         totals.insert((row.period, row.consumer?.id.as_u64_pair().1), row.requests);
     }
     for consumer in 1..=CONSUMERS {

@@ -77,12 +77,18 @@ pub struct LastUse {
 #[serde(default)]
 pub struct QuotaList {
     pub data: Vec<QuotaCount>,
+    /// Whether a list of all consumers has left some of them out, because reading them took too long.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_partial: bool,
 }
 
 /// What one caller has used of one limit in its current window.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct QuotaCount {
+    /// Whose count this is, in a list of all consumers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consumer: Option<TrafficEntity>,
     /// The name of the plugin.
     pub plugin: String,
     /// The id of the plugin instance.

@@ -2,6 +2,7 @@
 
 mod account;
 mod exchange;
+pub(crate) mod family;
 mod in_memory;
 mod shares;
 mod sync;
@@ -9,6 +10,7 @@ mod table;
 
 pub use account::{Account, AccountKey, Amounts, Column, KeyedShare};
 pub use exchange::{AccountExchange, connect};
+pub use family::Family;
 pub use in_memory::Accounts;
 pub use shares::{Changes, SHARES_MAX};
 pub use sync::AccountSync;

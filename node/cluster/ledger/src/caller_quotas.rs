@@ -1,56 +1,47 @@
 //! Shows and resets the quotas of one caller. Accounts have hashes for names, so each configured limit is asked for the
-//! caller's account.
+//! caller's account. Every method blocks.
 
 use crate::{
-    accounts::row_key,
+    accounts::{family, row_key},
     ledger::Ledger,
-    quotas::{Identifier, QuotaCount},
+    quotas::{Identifier, QuotaCount, QuotaKey, Rule},
 };
-use std::{collections::BTreeSet, io, sync::Arc};
+use std::{io, sync::Arc};
 use troop_stdx::clock::now_ms;
-use uuid::Uuid;
 
 impl Ledger {
-    /// Returns the windows in which a caller has been counted. If `reset` has the id of a window's plugin
-    /// instance, the window is then set to zero.
-    pub async fn caller_quotas(
-        self: &Arc<Self>,
-        identifier: Identifier,
-        reset: Vec<Uuid>,
-    ) -> Result<Vec<QuotaCount>, String> {
-        let found = self
-            .read(move |ledger| ledger.visit_quotas(&identifier, &reset))
-            .await?;
-        found.map_err(|error| format!("the ledger cannot be used: {error}"))
-    }
-
-    fn visit_quotas(&self, identifier: &Identifier, reset: &[Uuid]) -> io::Result<Vec<QuotaCount>> {
-        let (accounts, rules, now_ms) = (&self.quotas.accounts, self.quotas.rules(), now_ms());
-        // An instance that was changed has a second rule, until the requests of the earlier configuration have ended.
-        let (mut counts, mut seen) = (Vec::new(), BTreeSet::new());
-        for window in rules.iter().map(|rule| rule(identifier, now_ms)) {
-            let (plugin_id, mut used) = (window.count.plugin_id, None);
-            for (key, factor) in window.accounts {
-                let exists = accounts.get(&key).is_some() || self.book.row(&row_key(&key))?.is_some();
-                if !exists || !seen.insert((plugin_id, key)) {
-                    continue;
-                }
-                let account = accounts.open(&Arc::new(key));
-                accounts.load_from(&self.book, vec![Arc::clone(&account)])?;
-                *used.get_or_insert(0.0) += account.total().used as f64 * factor;
-                if reset.contains(&plugin_id) {
-                    accounts.correct(&account.key, 0);
+    /// Returns what a caller has used of a limit as of the last [`Ledger::save_accounts`], or `None` if it was never counted.
+    pub fn quota(&self, rule: &Rule, identifier: &Identifier) -> io::Result<Option<QuotaCount>> {
+        let (window, mut used) = ((rule.window)(&self.quotas, identifier, now_ms()), None);
+        for (key, family, share) in window.accounts {
+            let rows = family.rows(key.name, |name| {
+                self.book.row(&row_key(&QuotaKey { name, ..key }))
+            })?;
+            // Nobody knows which plan applies to a caller that is no consumer, so its limits are those that have counted it.
+            if matches!(identifier, Identifier::Text(_)) && rows[&key.name].1.is_none() {
+                continue;
+            }
+            for (unit, row) in rows.into_values() {
+                if let Some(row) = row {
+                    *used.get_or_insert(0.0) += family::used(&row, unit) as f64 * share;
                 }
             }
-            counts.extend(used.map(|used: f64| QuotaCount {
-                used: used.ceil() as u64,
-                ..window.count
-            }));
         }
-        if !reset.is_empty() {
-            self.save()?;
+        Ok(used.map(|used: f64| QuotaCount {
+            used: used.ceil() as u64,
+            resets_at: window.resets_at,
+            ..rule.about.clone()
+        }))
+    }
+
+    /// Sets what a caller has used of a limit to zero, under all plans.
+    pub fn reset_quota(&self, rule: &Rule, identifier: &Identifier) -> io::Result<()> {
+        let accounts = &self.quotas.accounts;
+        for (key, family, _) in (rule.window)(&self.quotas, identifier, now_ms()).accounts {
+            let account = accounts.open(&Arc::new(key));
+            accounts.join(&self.book, &account, &family, self.quotas.generation())?;
+            accounts.reset(key);
         }
-        counts.sort_by_key(|count| (count.plugin_id, count.resets_at));
-        Ok(counts)
+        Ok(())
     }
 }

@@ -1,19 +1,26 @@
 //! Quotas are the counts of rate limits for an hour or longer. They are on disk, and in memory while they are in use.
 
 use crate::{
-    accounts::{Account, AccountKey, Accounts, Column, KeyedShare, Table as _},
+    accounts::{Account, AccountKey, Accounts, Column, Family, KeyedShare, Table as _},
     calendar::Day,
     codec::{decode, encode},
     key::Kind,
     row::{Share, Writer},
     storage::locked,
 };
+use arc_swap::ArcSwap;
 use serde::{Deserialize, Serialize};
-use std::sync::{
-    Arc, Mutex, Weak,
-    atomic::{AtomicBool, Ordering::Relaxed},
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{
+        Arc, Mutex, Weak,
+        atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
+    },
 };
 use uuid::Uuid;
+
+/// The most consumer groups whose plans are searched for counts of release 0.5.0. Each costs a lookup at a caller's first request.
+const GROUPS_MAX: usize = 256;
 
 /// What one caller has used of one limit in its current window.
 #[derive(Clone, Debug, Default)]
@@ -57,6 +64,14 @@ impl AccountKey for QuotaKey {
         self.ends_s
     }
 
+    fn name(&self) -> Option<u64> {
+        Some(self.name)
+    }
+
+    fn relative(&self, name: u64) -> Option<Self> {
+        Some(QuotaKey { name, ..*self })
+    }
+
     fn to_stored(&self) -> (Vec<u8>, Vec<u8>) {
         (self.name.to_be_bytes().to_vec(), Vec::new())
     }
@@ -96,10 +111,9 @@ pub enum Callers {
 
 /// One caller's window of a configured limit.
 pub struct CallerWindow {
-    /// The description of the window, with `used` still zero.
-    pub count: QuotaCount,
-    /// The accounts that make up the window's count, each with the factor by which it counts.
-    pub accounts: Vec<(QuotaKey, f64)>,
+    pub resets_at: u64,
+    /// The accounts that make up the window's count, each with its family and the share of it that still counts.
+    pub accounts: Vec<(QuotaKey, Family, f64)>,
 }
 
 /// A caller as an operator names it.
@@ -136,13 +150,26 @@ impl Identifier {
     }
 }
 
-/// A configured limit. It returns the window of the caller with a given identifier, at a time in milliseconds.
-pub type Rule = dyn Fn(&Identifier, u64) -> CallerWindow + Send + Sync;
+/// Returns the window of the caller with a given identifier, at a time in milliseconds.
+pub type WindowOf = dyn Fn(&Quotas, &Identifier, u64) -> CallerWindow + Send + Sync;
+
+/// A configured limit.
+pub struct Rule {
+    /// The description of the limit, without `used` and `resets_at`.
+    pub about: QuotaCount,
+    /// The consumer group whose plan the limit is.
+    pub group: Option<Uuid>,
+    pub window: Box<WindowOf>,
+}
 
 #[derive(Default)]
 pub struct Quotas {
     pub accounts: Arc<Accounts<QuotaKey>>,
     rules: Mutex<Vec<Weak<Rule>>>,
+    groups: ArcSwap<BTreeSet<Uuid>>,
+    /// The secrets of the clusters whose counts were imported.
+    pub(crate) former_secrets: ArcSwap<Vec<u128>>,
+    pub(crate) generation: AtomicU32,
     /// Whether quotas have filled their part of the disk.
     pub(crate) is_flooded: AtomicBool,
     pub(crate) is_suspended: AtomicBool,
@@ -158,6 +185,14 @@ impl Quotas {
             rules.reserve(living);
         }
         rules.push(Arc::downgrade(rule));
+        let groups = self.groups();
+        if let Some(group) = rule
+            .group
+            .filter(|group| groups.len() < GROUPS_MAX && !groups.contains(group))
+        {
+            self.groups
+                .store(Arc::new(groups.iter().copied().chain([group]).collect()));
+        }
         self.accounts.mark_needed();
     }
 
@@ -166,13 +201,50 @@ impl Quotas {
         self.accounts.is_needed()
     }
 
-    /// Returns the configured limits, the newest first.
-    pub(crate) fn rules(&self) -> Vec<Arc<Rule>> {
-        locked(&self.rules)
-            .iter()
-            .rev()
-            .filter_map(Weak::upgrade)
-            .collect()
+    /// Returns the configured limits by the ids of their plugin instances.
+    pub fn rules(&self) -> BTreeMap<Uuid, Vec<Arc<Rule>>> {
+        let newest_first = Vec::from_iter(locked(&self.rules).iter().rev().filter_map(Weak::upgrade));
+        let mut rules = BTreeMap::<Uuid, Vec<Arc<Rule>>>::new();
+        for rule in newest_first {
+            // An instance that was changed also has its former rules, until the requests of that configuration have ended.
+            let (new, known) = (&rule.about, rules.entry(rule.about.plugin_id).or_default());
+            if !known
+                .iter()
+                .any(|other| other.about.counts == new.counts && other.about.window == new.window)
+            {
+                known.push(rule);
+            }
+        }
+        rules
+    }
+
+    /// Returns the consumer groups that have had a plan since this node started.
+    pub fn groups(&self) -> Arc<BTreeSet<Uuid>> {
+        self.groups.load_full()
+    }
+
+    /// Returns the secrets under which former clusters have named their accounts.
+    pub fn former_secrets(&self) -> Arc<Vec<u128>> {
+        self.former_secrets.load_full()
+    }
+
+    /// Returns a number that changes when accounts get further relatives, so that their families have to be read again.
+    pub(crate) fn generation(&self) -> u32 {
+        self.generation.load(Relaxed) + 1
+    }
+
+    /// Whether an account is in memory with its whole family.
+    #[inline]
+    pub fn is_ready(&self, key: &QuotaKey) -> bool {
+        self.accounts
+            .get(key)
+            .is_some_and(|account| account.has_joined(self.generation()))
+    }
+
+    /// Waits until an account is in memory with its whole family, unless the disk fails or hangs.
+    pub async fn prepare(&self, account: &Arc<Account<QuotaKey>>, family: impl FnOnce() -> Family) {
+        self.accounts.want_family(account, self.generation(), family);
+        self.accounts.load(account).await;
     }
 
     /// Whether this node is an edge whose members have no ledger yet, so that it cannot share accounts.

@@ -22,7 +22,8 @@ impl Ledger {
         self.book.sync().and(saved)
     }
 
-    pub(crate) fn save_accounts(&self) -> io::Result<()> {
+    /// Writes the quotas and the budgets to the book. This blocks.
+    pub fn save_accounts(&self) -> io::Result<()> {
         self.tables.iter().try_for_each(|table| table.save(&self.book))
     }
 

@@ -9,6 +9,7 @@ mod dirty_rows;
 mod eviction;
 pub mod first_sync;
 pub mod identifiers;
+pub mod naming;
 pub mod pending_counts;
 pub mod period;
 pub mod redis_counts;
@@ -21,12 +22,13 @@ use crate::config::{flag, named_header};
 use counters::{Counters, Key};
 use eviction::Tag;
 use http::{HeaderName, HeaderValue};
+use naming::{Lasting, Naming, Plan};
 use period::Period;
 use serde::Deserialize;
 use serde_json::Value;
 use siphasher::sip::SipHasher13;
-use std::{borrow::Borrow, fmt, hash::Hasher, io::Write as _, ops::Deref, sync::Arc};
-use troop_ledger::quotas::{QuotaCount, Rule};
+use std::{borrow::Borrow, fmt, hash::Hasher, io::Write as _, ops::Deref};
+use troop_ledger::quotas::QuotaCount;
 use troop_plugin_api::{Edits, Exchange, Misconfigured, Scope, Setup};
 use troop_schema::{Bound, Field, Hazard, TrafficEffect, typedef};
 use troop_stdx::Network;
@@ -92,6 +94,11 @@ impl LimitBy {
             Some("path") => LimitBy::Path(path.unwrap_or_default().to_owned()),
             _ => LimitBy::Consumer,
         })
+    }
+
+    /// Whether the key names a customer.
+    pub fn is_by_customer(&self) -> bool {
+        matches!(self, LimitBy::Consumer | LimitBy::Credential)
     }
 
     /// Returns whether a client could have chosen the key under which this request is counted.
@@ -190,7 +197,7 @@ pub struct PeriodLimits {
 pub struct Quota {
     allowances: Vec<Allowance>,
     /// The ledger's view of the last entries of `allowances`, which are those that it keeps.
-    rules: Vec<Arc<Rule>>,
+    rules: Vec<Lasting>,
 }
 
 /// The limit for one period.
@@ -209,6 +216,11 @@ pub struct Allowance {
 impl Quota {
     pub fn new(per: &PeriodLimits, counters: &Counters, owner: &Owner<'_>) -> Self {
         let limits = [per.second, per.minute, per.hour, per.day, per.month, per.year];
+        // Only this process knows the names in a table of its own, so a customer can have one name for all plans.
+        let plan = match owner.is_by_customer && !counters.is_shared() {
+            true => Plan::default(),
+            false => owner.plan(),
+        };
         let allowance = |(period, limit): (Period, Option<f64>)| {
             let limit = limit?;
             let unit = counters::unit(limit);
@@ -216,7 +228,7 @@ impl Quota {
                 period,
                 limit,
                 limit_value: to_header_value(limit),
-                name: counters.begin_name(|name| owner.write(period, name)),
+                name: counters.begin_name(|name| owner.prefix(period)(name, plan, unit)),
                 unit,
                 tag: Tag::new(owner.plugin, owner.instance).with_limit(limit, unit),
             })
@@ -241,8 +253,13 @@ impl Quota {
                 limit: allowance.limit,
                 ..QuotaCount::default()
             };
-            counters.publish(about, move |identifier, now_ms| {
-                let key = Count::of(&allowance, identifier.text(None), now_ms / 1_000).key;
+            let naming = Naming {
+                plan,
+                is_by_customer: owner.is_by_customer,
+                prefix: Box::new(owner.prefix(allowance.period)),
+            };
+            counters.publish(about, (naming, None), move |identifier, now_ms| {
+                let key = Count::of(&allowance, identifier, now_ms / 1_000).key;
                 (key.ends_s, vec![(key, 1.0)])
             })
         });
@@ -265,9 +282,9 @@ impl Quota {
     }
 
     /// Returns the identifier's counters that the ledger keeps.
-    pub fn lasting_keys(&self, identifier: &[u8], now_s: u64) -> impl Iterator<Item = Key> {
-        let lasting = self.allowances.iter().rev().take(self.rules.len());
-        lasting.map(move |allowance| Count::of(allowance, identifier, now_s).key)
+    pub fn lasting_keys(&self, identifier: &[u8], now_s: u64) -> impl Iterator<Item = (Key, &Lasting)> {
+        let lasting = self.allowances.iter().rev().zip(self.rules.iter().rev());
+        lasting.map(move |(allowance, rule)| (Count::of(allowance, identifier, now_s).key, rule))
     }
 
     /// Returns the limits, ordered from the shortest period to the longest.
@@ -285,20 +302,33 @@ pub struct Owner<'a> {
     /// Kong: the route, service and consumer are those that the plugin instance is configured on, not those of the
     /// request.
     pub scope: Scope,
+    pub group: Option<Uuid>,
+    pub is_by_customer: bool,
     /// The name of the limit, for plugins that have several named limits.
     pub limit: &'a str,
 }
 
 impl Owner<'_> {
-    /// Hashes the owner and the period into a counter's name. Each part is written explicitly, because nodes of all
-    /// versions must compute the same name. Strings end with 0xff, which never occurs in UTF-8.
-    fn write(&self, period: Period, name: &mut SipHasher13) {
-        for id in [self.scope.route, self.scope.service, self.scope.consumer] {
-            name.write(id.unwrap_or(Uuid::nil()).as_bytes());
+    fn plan(&self) -> Plan {
+        Plan {
+            consumer: self.scope.consumer,
+            group: self.group,
         }
-        for text in [self.plugin, self.limit, period.name()] {
-            name.write(text.as_bytes());
-            name.write(&[0xff]);
+    }
+
+    /// Returns the function that hashes the owner and the period into a counter's name. Each part is written explicitly,
+    /// because nodes of all versions must compute the same name. Strings end with 0xff, which never occurs in UTF-8.
+    fn prefix(&self, period: Period) -> impl Fn(&mut SipHasher13, Plan, u8) + Send + Sync + use<> {
+        let (Scope { route, service, .. }, plugin, limit) = (self.scope, self.plugin, self.limit.to_owned());
+        move |name, plan, _| {
+            // The group can take the consumer's place, because an instance is scoped to a consumer or to a group, never both.
+            for id in [route, service, plan.consumer.or(plan.group)] {
+                name.write(id.unwrap_or(Uuid::nil()).as_bytes());
+            }
+            for text in [plugin, &limit, period.name()] {
+                name.write(text.as_bytes());
+                name.write(&[0xff]);
+            }
         }
     }
 }

@@ -3,7 +3,7 @@
 use crate::{calendar::Day, key::Kind, row::Share};
 use std::sync::{
     Arc,
-    atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
+    atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::SeqCst},
 };
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -29,6 +29,16 @@ pub trait AccountKey: Ord + Send + Sync + Sized + 'static {
         None
     }
 
+    /// Returns the account's name within a family, if accounts of this sort have families.
+    fn name(&self) -> Option<u64> {
+        None
+    }
+
+    /// Returns the key of the account with this name in the same family.
+    fn relative(&self, _name: u64) -> Option<Self> {
+        None
+    }
+
     /// Returns the subject of the row's key, which is never encrypted, and the row's note.
     fn to_stored(&self) -> (Vec<u8>, Vec<u8>);
 
@@ -50,6 +60,8 @@ pub enum Column {
     Credit,
     /// The limit that applied to the share's latest change. Unlike the other columns, it is not summed up.
     Limit,
+    /// The share is a link to another account of the family, and this is that account's unit plus one.
+    Link,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -109,12 +121,18 @@ pub struct Account<K> {
     /// The sum of the shares, without `collected`.
     pub(super) others: AtomicAmounts,
     pub(super) credit: AtomicU64,
+    /// What the other accounts of the family have counted.
+    pub(super) inherited: AtomicU64,
+    /// The generation of the names with which the account's family was read, or 0 if `inherited` is not kept up to date.
+    pub(super) joined: AtomicU32,
     pub(super) limit: AtomicU64,
     /// Whether the account is in the queue `changed`.
     pub(super) is_changed: AtomicBool,
     changed: UnboundedSender<Arc<Account<K>>>,
     /// Whether the account is in the queue of those that are to be read from the disk.
     pub(super) is_wanted: AtomicBool,
+    /// Whether the account is in that queue together with its family.
+    pub(super) is_joining: AtomicBool,
     /// Whether the account has all shares that the disk has.
     pub(super) is_loaded: AtomicBool,
 }
@@ -127,20 +145,22 @@ impl<K: AccountKey> Account<K> {
             collected: AtomicAmounts::default(),
             others: AtomicAmounts::default(),
             credit: AtomicU64::new(0),
+            inherited: AtomicU64::new(0),
+            joined: AtomicU32::new(0),
             limit: AtomicU64::new(0),
             is_changed: AtomicBool::new(false),
             changed,
             is_wanted: AtomicBool::new(false),
+            is_joining: AtomicBool::new(false),
             is_loaded: AtomicBool::new(K::IS_RESIDENT),
         }
     }
 
-    /// Returns what all processes have counted, less what administrators have deducted.
+    /// Returns what all processes have counted in the account's family, less what administrators have deducted.
     pub fn total(&self) -> Amounts {
-        self.counted().minus(Amounts {
-            used: self.credit(),
-            reserved: 0,
-        })
+        let only = |used| Amounts { used, reserved: 0 };
+        let own = self.counted().minus(only(self.credit()));
+        own.plus(only(self.inherited.load(SeqCst)))
     }
 
     pub(super) fn counted(&self) -> Amounts {
@@ -160,6 +180,15 @@ impl<K: AccountKey> Account<K> {
         self.is_loaded.load(SeqCst)
     }
 
+    pub(super) fn is_awaited(&self) -> bool {
+        self.is_wanted.load(SeqCst) || self.is_joining.load(SeqCst)
+    }
+
+    /// Whether the account follows its family, as it was named in this generation.
+    pub(crate) fn has_joined(&self, generation: u32) -> bool {
+        self.joined.load(SeqCst) == generation
+    }
+
     /// Adds to what is used, and returns the new total.
     pub fn add(self: &Arc<Self>, amount: u64) -> u64 {
         let local = self.local.used.fetch_add(amount, SeqCst).saturating_add(amount);
@@ -167,6 +196,7 @@ impl<K: AccountKey> Account<K> {
         local
             .saturating_add(self.others.used.load(SeqCst))
             .saturating_sub(self.credit())
+            .saturating_add(self.inherited.load(SeqCst))
     }
 
     /// Undoes an earlier `add`.

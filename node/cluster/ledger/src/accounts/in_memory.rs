@@ -3,9 +3,11 @@
 
 use super::{
     account::{Account, AccountKey, Column, KeyedShare},
-    shares::{Changes, Entry, Shares},
+    family::Family,
+    shares::{Changes, Entry, Shares, credit_writer},
 };
 use crate::{
+    calendar::Day,
     row::{Share, Writer},
     storage::locked,
 };
@@ -24,6 +26,12 @@ use troop_stdx::clock::now_ms;
 
 /// The default limit for the number of accounts.
 const ACCOUNTS_MAX: usize = 250_000;
+
+/// The writer of the share that holds the level of a quota's last reset.
+const RESETS: Writer = Writer {
+    day: Day::NEVER,
+    process: 1,
+};
 
 pub struct Accounts<K> {
     /// A random id that identifies this process.
@@ -152,7 +160,10 @@ impl<K: AccountKey> Accounts<K> {
             ),
             None => (0, vec![(Column::Credit as u8, counted - wanted)]),
         };
-        let writer = row.writer(K::day(now_ms), rand::random());
+        let writer = match version {
+            0 => credit_writer(account.credit()),
+            _ => row.writer(K::day(now_ms), rand::random()),
+        };
         shares.put(
             key,
             Share {
@@ -162,6 +173,33 @@ impl<K: AccountKey> Accounts<K> {
             },
             now_ms,
         );
+    }
+
+    /// Sets the counts of an account's family to zero. A reset is a level of which the highest wins, so that several nodes
+    /// may do it at once.
+    pub(crate) fn reset(&self, key: K) {
+        let (mut shares, now_ms) = (self.shares(), now_ms());
+        let members = shares.family_of(&key).into_iter().map(|(member, _)| member);
+        for member in members.chain([key]) {
+            let Some(Entry { row, .. }) = shares.entries.get(&member) else {
+                continue;
+            };
+            let left = row
+                .total(Column::Used as u8)
+                .saturating_sub(row.total(Column::Credit as u8));
+            let level = row
+                .share(RESETS)
+                .map_or(0, |share| share.version)
+                .saturating_add(left);
+            let share = Share {
+                writer: RESETS,
+                version: level,
+                columns: [(Column::Credit as u8, level)].into_iter().collect(),
+            };
+            if left > 0 {
+                shares.put(&member, share, now_ms);
+            }
+        }
     }
 
     /// Takes those of the shares that are newer than the known ones.
@@ -219,11 +257,14 @@ impl<K: AccountKey> Accounts<K> {
     }
 }
 
+/// An account that is to be read from the book, possibly with its family and the generation of that family's names.
+pub(crate) type Wanted<K> = (Arc<Account<K>>, Option<(Family, u32)>);
+
 /// The accounts that wait to be read from the book.
 pub(super) struct Loads<K> {
-    /// Each account is in this queue at most once.
-    pub wanted: UnboundedSender<Arc<Account<K>>>,
-    pub queue: tokio::sync::Mutex<UnboundedReceiver<Arc<Account<K>>>>,
+    /// Each account is in this queue at most once alone, and once with its family.
+    pub wanted: UnboundedSender<Wanted<K>>,
+    pub queue: tokio::sync::Mutex<UnboundedReceiver<Wanted<K>>>,
     pub done: Notify,
     /// Whether requests wait for the disk.
     pub is_working: AtomicBool,

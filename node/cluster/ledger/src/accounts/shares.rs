@@ -1,8 +1,14 @@
 //! The shares of the accounts in memory. They are numbered in the order in which this node learnt of their latest change,
 //! so a reader needs to remember only its position in that sequence.
 
-use super::account::{Account, AccountKey, Amounts, Column, KeyedShare};
-use crate::row::{Row, Share, Writer};
+use super::{
+    account::{Account, AccountKey, Amounts, Column, KeyedShare},
+    family,
+};
+use crate::{
+    calendar::Day,
+    row::{Row, Share, Writer},
+};
 use std::{
     collections::BTreeMap,
     sync::{Arc, atomic::Ordering::SeqCst},
@@ -34,6 +40,8 @@ pub(super) struct Entry<K> {
     /// The number under which this process counts in the row, once it has counted.
     process: Option<u64>,
     pub used_at_ms: u64,
+    /// The name of the home of the account's family, once a request has needed that family.
+    pub home: Option<u64>,
 }
 
 /// A batch of changed shares, oldest change first.
@@ -80,6 +88,7 @@ impl<K: AccountKey> Shares<K> {
         }
         entry.used_at_ms = now_ms;
         entry.sum(now_ms);
+        self.sum_family(key, now_ms);
     }
 
     /// Takes a row of the book for an existing entry.
@@ -96,10 +105,58 @@ impl<K: AccountKey> Shares<K> {
                 .extract_if(.., |(writer, _)| entry.row.share(*writer).is_none());
             folded.for_each(|(_, position)| _ = self.by_position.remove(&position));
             entry.sum(now_ms);
+            self.sum_family(key, now_ms);
+        }
+    }
+
+    /// Tells each account of a family what the others have counted, and returns whether all of them are in memory. If one is
+    /// not, the next request reads the family again.
+    pub fn sum_family(&mut self, key: &K, now_ms: u64) -> bool {
+        let (members, mut total) = (self.family_of(key), 0_u64);
+        for (member, unit) in &members {
+            match self.entries.get(member).filter(|entry| entry.account.is_loaded()) {
+                Some(entry) => total = total.saturating_add(family::used(&entry.row, *unit)),
+                None => {
+                    self.leave_family(key);
+                    return false;
+                }
+            }
+        }
+        for (member, unit) in &members {
+            if let Some(entry) = self.entries.get_mut(member) {
+                let others = total.saturating_sub(family::used(&entry.row, *unit));
+                entry.account.inherited.store(others >> unit, SeqCst);
+                entry.used_at_ms = now_ms;
+            }
+        }
+        true
+    }
+
+    /// Returns the keys and the units of all accounts in a key's family, or nothing if the account is alone.
+    pub fn family_of(&self, key: &K) -> Vec<(K, u8)> {
+        let Some(home) = self.entries.get(key).and_then(|entry| entry.home) else {
+            return Vec::new();
+        };
+        let entry = key.relative(home).and_then(|home| self.entries.get(&home));
+        let mut members = entry.map(|entry| family::links(&entry.row)).unwrap_or_default();
+        if members.is_empty() && key.name() == Some(home) {
+            return Vec::new();
+        }
+        members.entry(home).or_insert(0);
+        let keyed = |(name, unit)| Some((key.relative(name)?, unit));
+        members.into_iter().filter_map(keyed).collect()
+    }
+
+    fn leave_family(&self, key: &K) {
+        let members = self.family_of(key);
+        let entries = members.iter().map(|(member, _)| member).chain([key]);
+        for entry in entries.filter_map(|member| self.entries.get(member)) {
+            entry.account.joined.store(0, SeqCst);
         }
     }
 
     pub fn remove(&mut self, key: &K) {
+        self.leave_family(key);
         for (_, position) in self
             .entries
             .remove(key)
@@ -136,6 +193,7 @@ impl<K: AccountKey> Entry<K> {
             positions: Vec::new(),
             process: None,
             used_at_ms: now_ms(),
+            home: None,
         }
     }
 
@@ -192,10 +250,37 @@ impl<K: AccountKey> Entry<K> {
             reserved: running.fold(Amounts::default(), Amounts::plus).reserved,
         };
         self.account.others.set(all.minus(self.account.collected.get()));
-        self.account
-            .credit
-            .store(self.row.total(Column::Credit as u8), SeqCst);
+        self.account.credit.store(credit(&self.row), SeqCst);
     }
+}
+
+/// Returns the writer of a budget's credit that follows the credits `before`. Nodes that deduct at the same time agree in the
+/// upper half of the number.
+pub(super) fn credit_writer(before: u64) -> Writer {
+    /// 2^64 divided by the golden ratio, as in Fibonacci hashing.
+    const MIX: u64 = 0x9e37_79b9_7f4a_7c15;
+    Writer {
+        day: Day::NEVER,
+        process: (before.wrapping_add(1).wrapping_mul(MIX) & !u64::from(u32::MAX))
+            | u64::from(rand::random::<u32>()),
+    }
+}
+
+/// Returns the sum of a row's credits. Of those that were given at the same time, only the highest counts.
+fn credit(row: &Row) -> u64 {
+    let all = row.total(Column::Credit as u8);
+    if all == 0 {
+        return 0;
+    }
+    let of = |share: &Share| share.columns.get(Column::Credit as u8);
+    let same_time = row
+        .shares()
+        .chunk_by(|a, b| (a.writer.day, a.writer.process >> 32) == (b.writer.day, b.writer.process >> 32));
+    let repeated = same_time.map(|shares| {
+        let credits = shares.iter().map(of);
+        credits.clone().fold(0, u64::saturating_add) - credits.max().unwrap_or_default()
+    });
+    repeated.fold(all, u64::saturating_sub)
 }
 
 fn amounts(share: &Share) -> Amounts {

@@ -2,7 +2,8 @@
 
 use super::{
     account::{Account, AccountKey},
-    in_memory::Accounts,
+    family::{self, Family},
+    in_memory::{Accounts, Wanted},
 };
 use crate::{
     book::Book,
@@ -61,7 +62,23 @@ impl<K: AccountKey> Accounts<K> {
     pub fn want(&self, account: &Arc<Account<K>>) {
         if !account.is_loaded() && !account.is_wanted.swap(true, SeqCst) {
             // The receiver is in `self`, so this cannot fail.
-            let _ = self.loads.wanted.send(Arc::clone(account));
+            let _ = self.loads.wanted.send((Arc::clone(account), None));
+        }
+    }
+
+    /// Like [`Accounts::want`], but for the account's whole family.
+    pub(crate) fn want_family(
+        &self,
+        account: &Arc<Account<K>>,
+        generation: u32,
+        family: impl FnOnce() -> Family,
+    ) {
+        if !account.has_joined(generation) && !account.is_joining.swap(true, SeqCst) {
+            // The receiver is in `self`, so this cannot fail.
+            let _ = self
+                .loads
+                .wanted
+                .send((Arc::clone(account), Some((family(), generation))));
         }
     }
 
@@ -71,7 +88,7 @@ impl<K: AccountKey> Accounts<K> {
         let loading = async {
             loop {
                 let done = self.loads.done.notified();
-                if !account.is_wanted.load(SeqCst) || !self.loads.is_working.load(SeqCst) {
+                if !account.is_awaited() || !self.loads.is_working.load(SeqCst) {
                     return;
                 }
                 done.await;
@@ -83,7 +100,7 @@ impl<K: AccountKey> Accounts<K> {
         }
     }
 
-    pub(crate) async fn wanted(&self) -> Vec<Arc<Account<K>>> {
+    pub(crate) async fn wanted(&self) -> Vec<Wanted<K>> {
         let mut wanted = Vec::new();
         self.loads
             .queue
@@ -94,22 +111,72 @@ impl<K: AccountKey> Accounts<K> {
         wanted
     }
 
-    pub(crate) fn load_from(&self, book: &Book, wanted: Vec<Arc<Account<K>>>) -> io::Result<()> {
+    pub(crate) fn load_from(&self, book: &Book, wanted: Vec<Wanted<K>>) -> io::Result<()> {
         let mut result = Ok(());
-        for account in wanted {
-            let key = row_key(&*account.key);
-            match book.row(&key) {
-                Ok(row) => {
-                    self.take_rows(row.map(|row| (key, row)).as_slice());
-                    account.is_loaded.store(true, SeqCst);
-                }
-                Err(error) => result = Err(error),
-            }
-            account.is_wanted.store(false, SeqCst);
+        for (account, family) in wanted {
+            let (loaded, flag) = match family {
+                Some((family, generation)) => (
+                    self.join(book, &account, &family, generation),
+                    &account.is_joining,
+                ),
+                None => (self.load_one(book, &account), &account.is_wanted),
+            };
+            flag.store(false, SeqCst);
+            result = result.and(loaded);
         }
         self.loads.is_working.store(true, SeqCst);
         self.loads.done.notify_waiters();
         result
+    }
+
+    fn load_one(&self, book: &Book, account: &Account<K>) -> io::Result<()> {
+        if !account.is_loaded() {
+            let key = row_key(&*account.key);
+            self.take_rows(book.row(&key)?.map(|row| (key, row)).as_slice());
+            account.is_loaded.store(true, SeqCst);
+        }
+        Ok(())
+    }
+
+    /// Reads the family of an account into memory, and links those of its members that its home does not know yet.
+    pub(crate) fn join(
+        &self,
+        book: &Book,
+        account: &Account<K>,
+        family: &Family,
+        generation: u32,
+    ) -> io::Result<()> {
+        let key = &account.key;
+        let keyed = |name| {
+            Arc::new(
+                key.relative(name)
+                    .expect("invariant: only accounts with names have families"),
+            )
+        };
+        let members = family.rows(key.name().unwrap_or_default(), |name| {
+            // The memory may have shares that are not in the book yet, and the other way round.
+            let mut row = book.row(&row_key(&*keyed(name)))?;
+            if let Some(entry) = self.shares().entries.get(&keyed(name)) {
+                row.get_or_insert_default().merge(entry.row.clone());
+            }
+            io::Result::Ok(row)
+        })?;
+        for name in members.keys() {
+            self.load_one(book, &self.open(&keyed(*name)))?;
+        }
+        let (mut shares, now_ms, home) = (self.shares(), now_ms(), keyed(family.home));
+        let linked = family::links(&self.entry(&mut shares, &home).row);
+        for (&name, &(unit, _)) in &members {
+            self.entry(&mut shares, &keyed(name)).home = Some(family.home);
+            if linked.get(&name).copied().or((name == family.home).then_some(0)) != Some(unit) {
+                let link = family::link(&self.entry(&mut shares, &home).row, name, unit, now_ms);
+                shares.put(&home, link, now_ms);
+            }
+        }
+        if shares.sum_family(key, now_ms) {
+            account.joined.store(generation, SeqCst);
+        }
+        Ok(())
     }
 }
 
@@ -197,7 +264,7 @@ impl<K: AccountKey> Table for Accounts<K> {
                 && now_ms.abs_diff(entry.used_at_ms) >= idle_ms
                 && entry.last_position() <= self.saved.load(SeqCst)
                 && !account.is_changed.load(SeqCst);
-            if (is_idle || self.has_expired(key.expires_s(), now_ms)) && !account.is_wanted.load(SeqCst) {
+            if (is_idle || self.has_expired(key.expires_s(), now_ms)) && !account.is_awaited() {
                 // Accounts are removed one at a time. A rebuilt map would keep losing the race against new accounts.
                 self.open.rcu(|open| open.without(key));
                 self.change_size(key, -1);

@@ -18,7 +18,7 @@ fn loaded(quotas: &Quotas, book: &Book, name: u64, callers: Callers) -> Option<A
     let account = quotas.account(key(name), callers)?;
     quotas
         .accounts
-        .load_from(book, vec![Arc::clone(&account)])
+        .load_from(book, vec![(Arc::clone(&account), None)])
         .unwrap();
     Some(account)
 }

@@ -180,6 +180,10 @@ pub(super) fn unavailable(reason: String) -> ApiError {
     ApiError::other(StatusCode::SERVICE_UNAVAILABLE, reason)
 }
 
+pub(super) fn unusable(error: std::io::Error) -> ApiError {
+    unavailable(format!("the ledger cannot be used: {error}"))
+}
+
 async fn query(
     api: &ApiContext,
     request: &ApiRequest,

@@ -47,16 +47,17 @@ fn with_csv() -> impl TypedValueParser<Value = Output> {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum QuotaCommand {
-    /// Show what a caller has used of each limit.
+    /// Show what a caller has used of each limit. Without a caller, list the consumers that are nearest to a limit.
     Show(QuotaArgs),
     /// Set the counts of a caller to zero on all nodes.
+    #[command(mut_arg("consumer", |consumer| consumer.required_unless_present("identifier")))]
     Reset(QuotaArgs),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct QuotaArgs {
     /// Name or id of the consumer.
-    #[arg(required_unless_present = "identifier", conflicts_with = "identifier")]
+    #[arg(conflicts_with = "identifier")]
     pub(crate) consumer: Option<String>,
     /// What else the limit counts by: an address, the value of a header, or the id of a credential, service or group. Repeat
     /// it for each part of a `compound_identifier`.

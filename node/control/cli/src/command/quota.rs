@@ -1,4 +1,4 @@
-//! `troop quota show | reset`: what one caller has used of the cluster's limits for an hour or longer.
+//! `troop quota show | reset`: what callers have used of the cluster's limits for an hour or longer.
 
 use std::io::Write;
 
@@ -10,7 +10,8 @@ use crate::columns::{Column, minute, print, render};
 use crate::error::CommandError;
 use crate::records::with_query;
 
-const COLUMNS: [Column; 7] = [
+const COLUMNS: [Column; 8] = [
+    ("CONSUMER", "consumer"),
     ("PLUGIN", "plugin"),
     ("COUNTS", "counts"),
     ("WINDOW", "window"),
@@ -21,6 +22,11 @@ const COLUMNS: [Column; 7] = [
 ];
 
 const NO_COUNTS: &str = "this caller has no count in a limit of an hour or longer with the policy cluster";
+
+const NO_CONSUMERS: &str = "no consumer has a count in a limit of an hour or longer with the policy cluster";
+
+const PARTIAL: &str =
+    "there are too many consumers to read them all, so some are left out; --plugin reads fewer limits\n";
 
 pub(super) fn run(command: &QuotaCommand, output: &mut dyn Write) -> Result<(), CommandError> {
     let (QuotaCommand::Show(args) | QuotaCommand::Reset(args)) = command;
@@ -49,17 +55,28 @@ pub(super) fn run(command: &QuotaCommand, output: &mut dyn Write) -> Result<(), 
     } else {
         target.get(&path)?
     };
-    let QuotaList { data } = target.parse(&document)?;
+    let QuotaList { data, is_partial } = target.parse(&document)?;
     let rows = Vec::from_iter(data.iter().map(|count| {
         let mut row = json!(count);
         (row["limit"], row["resets_at"]) = (json!(count.limit.to_string()), json!(minute(count.resets_at)));
+        let consumer = count.consumer.as_ref();
+        row["consumer"] =
+            json!(consumer.map(|consumer| consumer.name.clone().unwrap_or_else(|| consumer.id.to_string())));
         row
     }));
+    let is_list = args.consumer.is_none() && identifier.is_none();
+    let columns = &COLUMNS[usize::from(!is_list)..];
     let text = match (resets, rows.is_empty()) {
         (true, true) => return Err(CommandError::Inapplicable(NO_COUNTS.to_owned())),
+        (false, true) if is_list => format!("{NO_CONSUMERS}\n"),
         (false, true) => format!("{NO_COUNTS}\n"),
-        (true, false) => format!("these counts were reset:\n{}", render(&COLUMNS, &rows)),
-        (false, false) => render(&COLUMNS, &rows),
+        (true, false) => format!("these counts were reset:\n{}", render(columns, &rows)),
+        (false, false) => render(columns, &rows),
     };
-    print(target.output, &document, |_| text, output)
+    print(
+        target.output,
+        &document,
+        |_| text + if is_partial { PARTIAL } else { "" },
+        output,
+    )
 }

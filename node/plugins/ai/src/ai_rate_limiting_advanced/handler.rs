@@ -65,9 +65,10 @@ impl TokenLimiter {
         group: Option<Uuid>,
     ) -> Result<Self, Misconfigured> {
         let counters = WindowCounters::configure(setup, counter_sets, PLUGIN, group)?;
-        let rules = rules::rules(options, &counters)?;
+        let identifiers = Identifiers::configure(setup.config, group)?;
+        let rules = rules::rules(options, &counters, identifiers.is_by_customer())?;
         Ok(TokenLimiter {
-            identifiers: Identifiers::configure(setup.config, group)?,
+            identifiers,
             needs_groups: rules.iter().any(|rule| rule.conditions.need_groups()),
             limits: Arc::new(Limits {
                 counters,

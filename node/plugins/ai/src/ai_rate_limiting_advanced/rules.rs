@@ -55,16 +55,25 @@ pub(super) struct Rule {
     pub windows: Vec<(Measure, Window)>,
 }
 
-pub(super) fn rules(options: &Options, counters: &WindowCounters) -> Result<Vec<Rule>, Misconfigured> {
+pub(super) fn rules(
+    options: &Options,
+    counters: &WindowCounters,
+    is_by_customer: bool,
+) -> Result<Vec<Rule>, Misconfigured> {
     let slides = |window_type: &Option<String>| window_type.as_deref() != Some("fixed");
-    let windows = |name: &str, measure: Measure, rates: Vec<Rate>| -> Vec<(Measure, Window)> {
-        let window = |rate: Rate| {
-            let limit = (rate.limit * measure.scale()).round();
-            let subject = format!("{name}:{}", measure.name());
-            (measure, counters.window(&subject, Rate { limit, ..rate }))
+    let windows =
+        |name: &str, measure: Measure, rates: Vec<Rate>, is_by_identifier: bool| -> Vec<(Measure, Window)> {
+            let window = |rate: Rate| {
+                let limit = (rate.limit * measure.scale()).round();
+                let subject = format!("{name}:{}", measure.name());
+                let rate = Rate { limit, ..rate };
+                (
+                    measure,
+                    counters.window(&subject, rate, is_by_identifier && is_by_customer),
+                )
+            };
+            window::distinct(rates).into_iter().map(window).collect()
         };
-        window::distinct(rates).into_iter().map(window).collect()
-    };
     let (mut rules, providers) = (
         Vec::<Rule>::new(),
         options.llm_providers.as_deref().unwrap_or_default(),
@@ -79,12 +88,13 @@ pub(super) fn rules(options: &Options, counters: &WindowCounters) -> Result<Vec<
                 name: name.clone(),
                 conditions: Conditions::of_provider(name),
                 is_by_identifier: true,
-                windows: windows(name, options.tokens_count_strategy, rates.collect()),
+                windows: windows(name, options.tokens_count_strategy, rates.collect(), true),
             });
         }
     }
     for (policy, number) in options.policies.iter().flatten().zip(1..) {
         let (name, slides) = (format!("policy-{number}"), slides(&policy.window_type));
+        let conditions = Conditions::new(policy.conditions.as_deref())?;
         let of_measure = |measure: Measure| {
             let limits = policy
                 .limits
@@ -92,9 +102,8 @@ pub(super) fn rules(options: &Options, counters: &WindowCounters) -> Result<Vec<
                 .filter(|entry| entry.tokens_count_strategy == measure);
             let rates =
                 limits.flat_map(|entry| window_fields::rates(&[entry.limit], &[entry.window_size], slides));
-            windows(&name, measure, rates.collect())
+            windows(&name, measure, rates.collect(), conditions.is_empty())
         };
-        let conditions = Conditions::new(policy.conditions.as_deref())?;
         rules.push(Rule {
             windows: Measure::ALL.into_iter().flat_map(of_measure).collect(),
             is_by_identifier: conditions.is_empty(),

@@ -10,6 +10,7 @@ use super::{
     dirty_rows::{DirtyRows, Rows},
     eviction::{self, Candidate, Tag},
     first_sync::FirstSync,
+    naming,
 };
 use siphasher::sip::SipHasher13;
 use std::{
@@ -233,7 +234,7 @@ impl Counters {
             evicted: AtomicU64::new(0),
             changed: None,
             quotas: None,
-            hasher: SipHasher13::new_with_keys(secret as u64, (secret >> 64) as u64),
+            hasher: naming::keyed(secret),
         }
     }
 
@@ -243,6 +244,11 @@ impl Counters {
         let mut hasher = self.hasher;
         write(&mut hasher);
         hasher
+    }
+
+    /// Whether other nodes hash the same names, so that their form has to stay as it is.
+    pub(super) fn is_shared(&self) -> bool {
+        self.changed.is_some()
     }
 
     /// Writes the table's metrics, and returns the bytes used by counters whose windows have not ended.

@@ -56,6 +56,15 @@ impl Identifiers {
         ))
     }
 
+    /// Whether the key names a customer.
+    pub fn is_by_customer(&self) -> bool {
+        self.0.iter().any(|part| match part {
+            Part::Basic(by) => by.is_by_customer(),
+            Part::Username | Part::CustomId => true,
+            Part::Route | Part::Group(_) => false,
+        })
+    }
+
     /// Whether the key needs the consumer's groups, in which case [`Self::find`] must be used instead of [`Self::of`].
     pub fn need_groups(&self) -> bool {
         self.0.iter().any(|part| matches!(part, Part::Group(None)))

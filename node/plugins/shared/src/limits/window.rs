@@ -6,10 +6,10 @@
 use super::{
     counters::{self, Key},
     eviction::Tag,
+    naming::Lasting,
 };
 use siphasher::sip::SipHasher13;
-use std::{hash::Hasher, sync::Arc};
-use troop_ledger::quotas::Rule;
+use std::hash::Hasher;
 
 /// The bit of a counter's name that marks odd-numbered windows. The odd and the even counter are in the same row unless
 /// it is full, so nodes exchange them together.
@@ -58,7 +58,7 @@ pub struct Window {
     /// The part of the Redis key that identifies this window. It follows the plugin instance's prefix.
     pub label: String,
     /// The ledger's view of this window, if it keeps the counts.
-    pub(super) rule: Option<Arc<Rule>>,
+    pub(super) rule: Option<Lasting>,
 }
 
 impl Window {
@@ -68,8 +68,7 @@ impl Window {
         let kind = if rate.slides { "sliding" } else { "fixed" };
         let label = format!("{subject}:{kind}:{}", rate.size_s);
         let unit = counters::unit(rate.limit);
-        name.write(label.as_bytes());
-        name.write(&[0xff, unit]);
+        write_label(&mut name, &label, unit);
         Window {
             rate,
             unit,
@@ -107,6 +106,12 @@ impl Window {
             counted_before: 0,
         }
     }
+}
+
+/// Hashes the part of a counter's name that lies between its namespace and its identifier.
+pub(super) fn write_label(name: &mut SipHasher13, label: &str, unit: u8) {
+    name.write(label.as_bytes());
+    name.write(&[0xff, unit]);
 }
 
 /// How much of a rate one identifier has used.

@@ -7,9 +7,10 @@ use super::{
     admission::{CounterSets, Policy},
     counters::{Counters, Key},
     eviction::Tag,
+    naming::{Naming, Plan},
     pending_counts::PendingCount,
     redis_counts::RedisCounts,
-    window::{Rate, Window, WindowCount},
+    window::{Rate, Window, WindowCount, write_label},
 };
 use crate::{config::read_part, redis_client::RedisFailure};
 use futures_util::future::{join_all, try_join, try_join_all};
@@ -25,12 +26,37 @@ pub struct WindowCounters {
     counters: Arc<Counters>,
     is_of_cluster: bool,
     redis: Option<RedisCounts>,
-    /// The partial hash of the namespace, with which all counter names begin.
-    name: SipHasher13,
+    namespace: Namespace,
+    plan: Plan,
     tag: Tag,
-    plugin: &'static str,
     instance: Uuid,
     counter_key: Option<String>,
+}
+
+/// What the names of all counters of an instance begin with.
+#[derive(Clone)]
+struct Namespace {
+    plugin: &'static str,
+    /// The configured namespace. Without one, the instance's scope takes its place.
+    given: Option<String>,
+    route: Option<Uuid>,
+    service: Option<Uuid>,
+}
+
+impl Namespace {
+    fn prefix(&self, plan: Plan) -> String {
+        let ids = [self.route, self.service, plan.consumer, plan.group];
+        let of_scope = || {
+            ids.map(|id| id.map(|id| id.to_string()).unwrap_or_default())
+                .join("/")
+        };
+        format!("{}:{}:", self.plugin, self.given.clone().unwrap_or_else(of_scope))
+    }
+
+    fn write(&self, name: &mut SipHasher13, plan: Plan) {
+        name.write(self.prefix(plan).as_bytes());
+        name.write(&[0xff]);
+    }
 }
 
 #[derive(Deserialize)]
@@ -53,51 +79,63 @@ impl WindowCounters {
         let options: Options = read_part(setup.config)?;
         let strategy = options.strategy.filter(|_| options.sync_rate != Some(-1.0));
         let policy = strategy.unwrap_or(Policy::Local);
-        let of_scope = || {
-            let ids = [
-                setup.scope.route,
-                setup.scope.service,
-                setup.scope.consumer,
-                group,
-            ];
-            let ids = ids.map(|id| id.map(|id| id.to_string()).unwrap_or_default());
-            ids.join("/")
+        let plan = Plan {
+            consumer: setup.scope.consumer,
+            group,
         };
-        let namespace = options.namespace.unwrap_or_else(of_scope);
-        let prefix = format!("{plugin}:{namespace}:");
+        let namespace = Namespace {
+            plugin,
+            given: options.namespace,
+            route: setup.scope.route,
+            service: setup.scope.service,
+        };
         let counters = counter_sets.counters(setup, policy);
-        let name = counters.begin_name(|name| {
-            name.write(prefix.as_bytes());
-            name.write(&[0xff]);
-        });
-        let redis =
-            (policy == Policy::Redis).then(|| counter_sets.redis_counts(setup, prefix, options.sync_rate));
+        let redis = (policy == Policy::Redis)
+            .then(|| counter_sets.redis_counts(setup, namespace.prefix(plan), options.sync_rate));
         Ok(WindowCounters {
             redis: redis.transpose()?,
             is_of_cluster: policy == Policy::Cluster,
             counters,
-            name,
+            namespace,
+            plan,
             tag: Tag::new(plugin, setup.id),
-            plugin,
             instance: setup.id,
             counter_key: options.counter_key,
         })
     }
 
     /// Returns the window for a rate. `subject` distinguishes the different things that one plugin instance counts.
-    pub fn window(&self, subject: &str, rate: Rate) -> Window {
-        let mut window = Window::new(rate, self.name, subject, self.tag);
+    /// `is_by_customer` says whether its identifiers name customers, who keep their counts when their plan changes.
+    pub fn window(&self, subject: &str, rate: Rate, is_by_customer: bool) -> Window {
+        // The names in Redis and in the cluster's table are those that other nodes expect.
+        let is_private = !self.is_of_cluster && self.redis.is_none();
+        let plan = if is_by_customer && is_private {
+            Plan::default()
+        } else {
+            self.plan
+        };
+        let name = self.counters.begin_name(|name| self.namespace.write(name, plan));
+        let mut window = Window::new(rate, name, subject, self.tag);
         let about = QuotaCount {
-            plugin: self.plugin.to_owned(),
+            plugin: self.namespace.plugin.to_owned(),
             plugin_id: self.instance,
             counts: subject.to_owned(),
             window: rate.window_name(),
             limit: rate.limit,
             ..QuotaCount::default()
         };
-        let (copy, counter_key) = (window.clone(), self.counter_key.clone());
-        window.rule = self.counters.publish(about, move |identifier, now_ms| {
-            let count = copy.count(identifier.text(counter_key.as_deref()), now_ms);
+        let (copy, namespace, label) = (window.clone(), self.namespace.clone(), window.label.clone());
+        let naming = Naming {
+            plan,
+            is_by_customer: is_by_customer && namespace.given.is_none(),
+            prefix: Box::new(move |name, plan, unit| {
+                namespace.write(name, plan);
+                write_label(name, &label, unit);
+            }),
+        };
+        let names = (naming, self.counter_key.clone());
+        window.rule = self.counters.publish(about, names, move |identifier, now_ms| {
+            let count = copy.count(identifier, now_ms);
             let previous = count.previous.map(|key| (key, count.overlap()));
             (
                 count.current.window + rate.size_s,
@@ -218,8 +256,9 @@ impl WindowCounters {
         amount: u64,
     ) -> bool {
         let Some(redis) = &self.redis else {
+            let lasting = keys(counts).filter_map(|(window, key)| Some((key, window.rule.as_ref()?)));
             self.counters
-                .prepare(keys(counts).map(|(_, key)| key), callers)
+                .prepare(lasting.collect(), identifier, callers)
                 .await;
             return false;
         };

@@ -7,7 +7,7 @@ use http::{HeaderName, HeaderValue};
 use serde::Deserialize;
 use troop_plugin_api::{
     AccessResult, Action, Edits, Exchange, Handler, Misconfigured, Phases, Plugin, PluginError, Reason,
-    Reply, Scope, Setup,
+    Reply, Setup,
 };
 use troop_plugins_shared::{
     limits::{
@@ -61,24 +61,22 @@ impl Limiter {
         let options: Options = setup.read(plugin)?;
         let (by, status) = (options.limit_by.as_str(), options.error_code);
         let admission = Admission::configure(setup, counter_sets, "ratelimit")?;
+        let by = match group.filter(|_| by == BY_GROUP) {
+            Some(group) => LimitBy::Group(group.to_string()),
+            None => LimitBy::new(Some(by), options.header_name.as_deref(), options.path.as_deref())?,
+        };
         let owner = Owner {
             plugin: PLUGIN,
             instance: setup.id,
-            // The group can take the consumer's place, because an instance is scoped to a consumer or to a group, never
-            // both.
-            scope: Scope {
-                consumer: setup.scope.consumer.or(group),
-                ..setup.scope
-            },
+            scope: setup.scope,
+            group,
+            is_by_customer: by.is_by_customer(),
             limit: "",
         };
         Ok(Limiter {
             quota: Quota::new(&setup.read(plugin)?, &admission.counters, &owner),
             admission,
-            by: match group.filter(|_| by == BY_GROUP) {
-                Some(group) => LimitBy::Group(group.to_string()),
-                None => LimitBy::new(Some(by), options.header_name.as_deref(), options.path.as_deref())?,
-            },
+            by,
             clients: Clients::of(setup)?,
             hides: options.hide_client_headers,
             // Kong accepts any number as `error_code`. A value that is not an error status falls back to 429.
@@ -123,7 +121,7 @@ impl Limiter {
         let identifier = self.by.identifier(exchange, self.clients);
         self.quota
             .lasting_keys(&identifier, now_s())
-            .all(|key| self.admission.counters.is_ready(key))
+            .all(|(key, _)| self.admission.counters.is_ready(key))
     }
 
     async fn count_when_ready(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
@@ -131,7 +129,7 @@ impl Limiter {
         let keys = self.quota.lasting_keys(&identifier, now_s());
         self.admission
             .counters
-            .prepare(keys, self.by.callers(exchange))
+            .prepare(keys.collect(), &identifier, self.by.callers(exchange))
             .await;
         self.count(exchange)
     }

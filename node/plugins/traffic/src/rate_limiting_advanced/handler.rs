@@ -68,6 +68,7 @@ impl Limiter {
         group: Option<Uuid>,
     ) -> Result<Self, Misconfigured> {
         let counters = WindowCounters::configure(setup, counter_sets, PLUGIN, group)?;
+        let identifiers = Identifiers::configure(setup.config, group)?;
         let slides = options.window_type.as_deref() != Some("fixed");
         let rates = window::distinct(window_fields::rates(&options.limit, &options.window_size, slides));
         let limits = rates.into_iter().map(|rate| {
@@ -76,14 +77,13 @@ impl Limiter {
                     .expect("invariant: windows are named by words or numbers")
             };
             Limit {
-                window: counters.window("requests", rate),
+                window: counters.window("requests", rate, identifiers.is_by_customer()),
                 value: to_header_value(rate.limit),
                 limit_name: name("limit"),
                 remaining_name: name("remaining"),
             }
         });
         let limits = limits.collect();
-        let identifiers = Identifiers::configure(setup.config, group)?;
         let throttling = options.throttling.as_ref().and_then(Throttling::new);
         Ok(Limiter {
             may_wait: identifiers.need_groups() || throttling.is_some(),

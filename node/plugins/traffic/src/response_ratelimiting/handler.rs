@@ -82,11 +82,14 @@ impl Limiter {
         counter_sets: &CounterSets,
     ) -> Result<Self, Misconfigured> {
         let admission = Admission::configure(setup, counter_sets, "response-ratelimit")?;
+        let by = LimitBy::new(options.limit_by.as_deref(), None, None)?;
         let limit = |(name, quota): (&String, &PeriodLimits)| {
             let owner = Owner {
                 plugin: PLUGIN,
                 instance: setup.id,
                 scope: setup.scope,
+                group: None,
+                is_by_customer: by.is_by_customer(),
                 limit: name,
             };
             Limit {
@@ -103,7 +106,7 @@ impl Limiter {
             limits: options.limits.iter().map(limit).collect(),
             admission,
             header: named_header("header_name", &options.header_name)?,
-            by: LimitBy::new(options.limit_by.as_deref(), None, None)?,
+            by,
             blocks: options.block_on_first_violation,
             clients: Clients {
                 ipv6_prefix: options.ipv6_prefix,
@@ -127,7 +130,7 @@ impl Limiter {
             .flat_map(|limit| limit.quota.lasting_keys(&identifier, now_s()));
         self.admission
             .counters
-            .prepare(keys, self.by.callers(exchange))
+            .prepare(keys.collect(), &identifier, self.by.callers(exchange))
             .await;
         self.check_limits(exchange)
     }

@@ -2,6 +2,7 @@
 //! be read from the disk. A caller for whom the ledger has no room is counted in the table, like a shorter window.
 
 use super::{Counters, Key};
+use crate::limits::naming::{Lasting, Naming};
 use std::sync::Arc;
 use troop_ledger::{
     accounts::Account,
@@ -29,34 +30,39 @@ impl Counters {
         Counters { quotas, ..self }
     }
 
-    /// Lets operators see and reset a limit, if it lasts, for as long as the result is held. `window` returns for an
-    /// identifier and a time when its window ends, and its counters with the factors by which they count.
+    /// Hands a limit to the ledger, if it lasts. `counter_key` selects the text by which consumers are counted. `window` returns
+    /// for an identifier and a time when its window ends, and its counters with the share of each that still counts.
     pub(crate) fn publish(
         &self,
         about: QuotaCount,
-        window: impl Fn(&Identifier, u64) -> (u64, Vec<(Key, f64)>) + Send + Sync + 'static,
-    ) -> Option<Arc<Rule>> {
-        let quotas = self.quotas.as_ref().filter(|_| {
-            window(&Identifier::Text(String::new()), 0)
-                .1
-                .iter()
-                .any(|(key, _)| key.lasts())
-        })?;
-        let rule: Arc<Rule> = Arc::new(move |identifier, now_ms| {
+        (naming, counter_key): (Naming, Option<String>),
+        window: impl Fn(&[u8], u64) -> (u64, Vec<(Key, f64)>) + Send + Sync + 'static,
+    ) -> Option<Lasting> {
+        let quotas = self
+            .quotas
+            .as_ref()
+            .filter(|_| window(b"", 0).1.iter().any(|(key, _)| key.lasts()))?;
+        let (naming, hasher) = (Arc::new(naming), self.hasher);
+        let names = Arc::clone(&naming);
+        let window = move |quotas: &Quotas, identifier: &Identifier, now_ms| {
+            let identifier = identifier.text(counter_key.as_deref());
             let (resets_at, keys) = window(identifier, now_ms);
-            let accounts = keys
-                .iter()
-                .map(|(key, factor)| (key.of_ledger(), factor * key.requests(1) as f64));
+            let account = |(key, share): (Key, f64)| {
+                let family = names.family(quotas, hasher, (key.name, key.unit), identifier);
+                (key.of_ledger(), family, share)
+            };
             CallerWindow {
-                count: QuotaCount {
-                    resets_at,
-                    ..about.clone()
-                },
-                accounts: accounts.collect(),
+                resets_at,
+                accounts: keys.into_iter().map(account).collect(),
             }
+        };
+        let rule = Arc::new(Rule {
+            about,
+            group: naming.plan.group,
+            window: Box::new(window),
         });
         quotas.add_rule(&rule);
-        Some(rule)
+        Some(Lasting { naming, _rule: rule })
     }
 
     #[inline]
@@ -69,24 +75,20 @@ impl Counters {
     /// Whether a request may use a counter without calling [`Counters::prepare`].
     #[inline]
     pub fn is_ready(&self, key: Key) -> bool {
-        let is_loaded = |quotas: &Quotas| {
-            quotas
-                .accounts
-                .get(&key.of_ledger())
-                .is_some_and(|account| account.is_loaded())
-        };
-        self.quotas_for(key).is_none_or(is_loaded)
+        self.quotas_for(key)
+            .is_none_or(|quotas| quotas.is_ready(&key.of_ledger()))
     }
 
-    /// Waits for the first synchronization with the cluster, and for the stored counts of these counters.
-    pub async fn prepare(&self, keys: impl IntoIterator<Item = Key>, callers: Callers) {
+    /// Waits for the first synchronization with the cluster, and for the stored counts of these counters of an identifier.
+    pub async fn prepare(&self, keys: Vec<(Key, &Lasting)>, identifier: &[u8], callers: Callers) {
         self.first_sync.wait().await;
-        for key in keys {
+        for (key, Lasting { naming, .. }) in keys {
             let Some(quotas) = self.quotas_for(key) else {
                 continue;
             };
+            let family = || naming.family(quotas, self.hasher, (key.name, key.unit), identifier);
             match quotas.account(key.of_ledger(), callers) {
-                Some(account) => quotas.accounts.load(&account).await,
+                Some(account) => quotas.prepare(&account, family).await,
                 None => {
                     key.tag.report_full();
                     self.slot(key, None);
