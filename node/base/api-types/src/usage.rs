@@ -101,3 +101,23 @@ pub struct QuotaCount {
     pub used: u64,
     pub resets_at: u64,
 }
+
+/// One request of `POST /troop/usage/import`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct UsageImport {
+    /// Keys and unencrypted values of a snapshot's ledger, in Base64.
+    pub rows: Vec<(String, String)>,
+    /// Where the rows come from. Only the last request has this.
+    pub origin: Option<UsageOrigin>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct UsageOrigin {
+    /// The id of the cluster that took the snapshot.
+    pub cluster: Uuid,
+    /// The ids of the clusters from which that one was restored.
+    pub ancestors: Vec<Uuid>,
+    pub taken_at: u64,
+}

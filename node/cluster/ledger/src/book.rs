@@ -331,6 +331,6 @@ impl Edit<'_> {
 }
 
 /// A stored value consists of the position of the row's latest change, and the row.
-fn row_in(value: &[u8]) -> io::Result<Row> {
+pub(crate) fn row_in(value: &[u8]) -> io::Result<Row> {
     decode::<(u64, Row)>(value).map(|(_, row)| row)
 }

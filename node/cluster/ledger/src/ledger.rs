@@ -23,6 +23,7 @@ use std::{
 use tokio::{sync::Notify, time::Instant};
 use troop_telemetry::{Exposition, metric};
 use troop_topics::Channel;
+use uuid::Uuid;
 
 /// An operator's question takes longer than this only if the disk hangs.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
@@ -39,6 +40,7 @@ pub trait Host: Send + Sync {
 }
 
 pub struct Options {
+    pub cluster: Uuid,
     pub node_name: String,
     /// How long usage is kept. With `None`, this node counts no usage.
     pub retention: Option<Duration>,
@@ -97,7 +99,7 @@ impl Ledger {
             .iter()
             .for_each(|table| table.trust(host.trusted_time_ms()));
         tables.iter().try_for_each(|table| table.attach(&book))?;
-        Ok(Arc::new(Ledger {
+        let ledger = Arc::new(Ledger {
             has_company: AtomicBool::new(book.first_number(Kind::Cursor.all())?.is_some()),
             intake: Arc::new(Intake::new(options.waiting_rows_max)),
             host,
@@ -113,7 +115,9 @@ impl Ledger {
             has_heard_all: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
             bytes: AtomicU64::new(0),
-        }))
+        });
+        ledger.read_secrets()?;
+        Ok(ledger)
     }
 
     /// Returns where workers put their usage, or `None` if this node counts none.

@@ -13,6 +13,7 @@ mod caller_quotas;
 mod codec;
 mod gaps;
 mod handover;
+mod import;
 pub mod key;
 mod ledger;
 mod marker;

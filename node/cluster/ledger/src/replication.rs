@@ -105,7 +105,7 @@ impl Ledger {
         let is_complete = self.book.take(message.node, page, !self.is_edge(), |key, row| {
             limits.extend(key::is_limit(key).then(|| (key.to_vec(), row.clone())));
         })?;
-        self.tables.iter().for_each(|table| table.take_rows(&limits));
+        self.take_limits(&limits)?;
         if is_complete {
             self.peers
                 .update(message.node, |peer| peer.complete_at = Some(Instant::now()));

@@ -96,6 +96,19 @@ impl Row {
         &self.shares
     }
 
+    /// Whether the shares and their columns are in order, as they are in every row that a ledger has written.
+    pub(crate) fn is_ordered(&self) -> bool {
+        let columns = self
+            .shares
+            .iter()
+            .map(|share| &share.columns)
+            .chain([&self.folded]);
+        self.shares.is_sorted_by(|a, b| a.writer < b.writer)
+            && columns
+                .into_iter()
+                .all(|columns| columns.0.is_sorted_by(|a, b| a.0 < b.0))
+    }
+
     pub fn share(&self, writer: Writer) -> Option<&Share> {
         self.find(writer).ok().map(|at| &self.shares[at])
     }

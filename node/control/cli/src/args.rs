@@ -54,7 +54,7 @@ pub(crate) use self::node::NodeCommand;
 pub(crate) use self::plugin::{CheckArgs, InstanceArgs, PluginCommand, ScopeArgs, ShowPluginArgs};
 pub(crate) use self::route::{AddArgs, ExplainArgs, RouteCommand, SplitArgs};
 pub(crate) use self::route_access::AccessArgs;
-pub(crate) use self::snapshot::{KeyArgs, SnapshotCommand};
+pub(crate) use self::snapshot::{KeyArgs, SnapshotCommand, UsageChoice};
 pub(crate) use self::tail::TailArgs;
 pub(crate) use self::target::{TargetArgs, TargetCommand};
 pub(crate) use self::token::TokenCommand;

@@ -63,6 +63,7 @@ impl OpenLedger {
             quotas.accounts.occupancy().0 * Part::Quotas.entry_bytes()
         });
         let options = Options {
+            cluster: store.cluster().parse().unwrap_or_default(),
             node_name: process.node_name(),
             retention: Some(settings.usage_retention).filter(|retention| !retention.is_zero()),
             disk_max_bytes: settings.ledger_max_size.limit(),

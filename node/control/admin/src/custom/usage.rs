@@ -6,15 +6,17 @@ use crate::{
     context::ApiContext,
     custom::{
         row::{EndpointDef, Parameter, handler},
-        traffic_reports::{find, name_of, named, unavailable, usage_ledger},
+        traffic_reports::{find, ledger, name_of, named, unavailable, unusable, usage_ledger},
     },
     endpoint::ApiRequest,
     error::{ApiError, ApiResult},
     response,
 };
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde::Deserialize as _;
 use serde_json::{Value, json};
-use std::{collections::BTreeSet, ops::Range};
-use troop_api_types::usage::UsageReport;
+use std::{collections::BTreeSet, io, ops::Range};
+use troop_api_types::usage::{UsageImport, UsageReport};
 use troop_ledger::calendar::Day;
 use troop_ledger_reports::pages::{By, Offset, UsageQuery};
 use troop_schema::Admission;
@@ -58,6 +60,9 @@ pub(super) const ENDPOINTS: &[EndpointDef] = &[
         .summary("Acknowledge the gaps in the usage of a period, so that reports no longer warn of them")
         .errors(&[404])
         .parameters(&[FROM, TO]),
+    EndpointDef::post("/troop/usage/import", Needs::Admin, handler!(import))
+        .summary("Merge the quotas, budgets and usage of a snapshot, as `troop snapshot apply` sends them")
+        .errors(&[404]),
     EndpointDef::get("/troop/usage/credentials", Needs::AnyRole, handler!(last_uses))
         .summary("When credentials were last used")
         .errors(&[404])
@@ -107,6 +112,31 @@ async fn acknowledge(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     Ok(response::ok(
         &json!({"missing": gaps.missing, "acknowledged": gaps.acknowledged}),
     ))
+}
+
+async fn import(api: &ApiContext, request: &ApiRequest) -> ApiResult {
+    let invalid = || ApiError::bad("expected the rows of a snapshot's ledger");
+    let UsageImport { rows, origin } =
+        UsageImport::deserialize(request.payload.fields()).map_err(|_| invalid())?;
+    let decoded =
+        |(key, value): (String, String)| Some((STANDARD.decode(key).ok()?, STANDARD.decode(value).ok()?));
+    let pairs: Vec<_> = rows
+        .into_iter()
+        .map(decoded)
+        .collect::<Option<_>>()
+        .ok_or_else(invalid)?;
+    let (ledger, rows) = (ledger(api)?, pairs.len());
+    let importing = ledger.read(move |ledger| {
+        ledger.import(pairs)?;
+        origin.map_or(Ok(()), |origin| {
+            ledger.end_import(origin.cluster, &origin.ancestors, origin.taken_at)
+        })
+    });
+    match importing.await.map_err(|reason| unavailable(reason.to_owned()))? {
+        Ok(()) => Ok(response::ok(&json!({ "rows": rows }))),
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(invalid()),
+        Err(error) => Err(unusable(error)),
+    }
 }
 
 async fn query(api: &ApiContext, request: &ApiRequest) -> Result<UsageQuery, ApiError> {

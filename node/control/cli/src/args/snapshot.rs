@@ -59,6 +59,8 @@ pub(crate) enum SnapshotCommand {
         #[command(flatten)]
         key: KeyArgs,
         #[command(flatten)]
+        usage: UsageChoice,
+        #[command(flatten)]
         change: ChangeArgs,
         #[command(flatten)]
         target: Target,
@@ -119,4 +121,15 @@ pub(crate) enum SnapshotCommand {
         #[command(flatten)]
         start: StartArgs,
     },
+}
+
+/// Whether `snapshot apply` also brings back quotas, budgets and usage.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub(crate) struct UsageChoice {
+    /// Add the snapshot's quotas, budgets and usage to those of the cluster. This is the default for an empty cluster.
+    #[arg(long, conflicts_with = "without_usage")]
+    pub(crate) with_usage: bool,
+    /// Apply only the configuration, even to an empty cluster.
+    #[arg(long)]
+    pub(crate) without_usage: bool,
 }

@@ -2,6 +2,7 @@
 //! so the main binary implements them.
 
 mod changes;
+mod counts;
 mod files;
 mod records;
 mod stored;
@@ -35,10 +36,16 @@ pub(super) fn run(
         SnapshotCommand::Apply {
             file,
             key,
+            usage,
             change,
             target,
         } => changes::apply(
             &SnapshotRecords::read(&file, &key)?,
+            &counts::Counts {
+                file: &file,
+                key: &key,
+                choice: usage,
+            },
             &change,
             tables,
             &target,

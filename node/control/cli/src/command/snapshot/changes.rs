@@ -13,17 +13,20 @@ use crate::command::config::inventory::Inventory;
 use crate::error::CommandError;
 use crate::exit;
 
+use super::counts::Counts;
 use super::records::SnapshotRecords;
 
 pub(super) fn apply(
     wanted: &SnapshotRecords,
+    counts: &Counts<'_>,
     args: &ChangeArgs,
     tables: Tables<'_>,
     target: &Target,
     output: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> Result<u8, CommandError> {
-    apply_changes(args, target, output, errors, |_| {
+    let mut counts = Some(counts).filter(|_| !args.dry_run);
+    apply_changes(args, target, output, errors, |errors| {
         let changes_of = |Inventory {
                               registry,
                               records,
@@ -43,8 +46,13 @@ pub(super) fn apply(
             Ok(differences(registry, records, &wanted))
         };
         let inventory = Inventory::take(target, tables, false)?;
+        let changes = changes_of(&inventory)?;
+        // The counts go first, so that no request finds its route without its quota.
+        if let Some(counts) = counts.take() {
+            counts.apply(inventory.records.is_empty(), target, errors)?;
+        }
         Ok(Difference {
-            changes: changes_of(&inventory)?,
+            changes,
             conflicting_rollouts: inventory.conflicting_rollouts(target, tables, changes_of)?,
             selection: Default::default(),
             has_rollouts: !inventory.rollouts.is_empty(),
