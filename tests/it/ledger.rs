@@ -1,5 +1,6 @@
 //! Quotas and usage outlive the nodes that counted them.
 
+mod customers;
 mod disks;
 mod gaps;
 mod quotas;
