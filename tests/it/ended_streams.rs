@@ -13,7 +13,7 @@ use troop_tests::{
 
 const GOING_AWAY: &[u8] = b"\x88\x02\x03\xe9";
 
-fn websocket(node: &Node, path: &str, key: &str) -> Connection {
+pub fn websocket(node: &Node, path: &str, key: &str) -> Connection {
     let request = Request::get(path)
         .header("apikey", key)
         .header("Connection", "Upgrade")
@@ -26,7 +26,7 @@ fn websocket(node: &Node, path: &str, key: &str) -> Connection {
     connection
 }
 
-fn echoes(socket: &mut Connection) -> bool {
+pub fn echoes(socket: &mut Connection) -> bool {
     socket.write(b"\x81\x81\0\0\0\0a").is_ok() && socket.read(3).is_ok_and(|frame| frame == b"\x81\x01a")
 }
 

@@ -1,5 +1,6 @@
-//! Whatever a client or a backend experiences as a failure, troop has counted once, with its cause. The oracle is the record
-//! of the clients and backends of `tests/clients/lines`, which share no code with troop.
+//! Whatever a client or a backend experiences as a failure, troop has counted once, with its cause, and the usage has each
+//! exchange with its outcome and its bytes. The oracle is the record of the clients and backends of `tests/clients/lines`,
+//! which share no code with troop.
 
 mod examples;
 mod plans;
@@ -23,6 +24,7 @@ const EXCHANGES: u8 = 80;
 struct Views {
     services: Value,
     targets: Value,
+    usage: Value,
     metrics: String,
     log: Vec<Value>,
 }
@@ -39,6 +41,11 @@ impl Views {
         Views {
             services: report("services"),
             targets: report("targets"),
+            usage: node
+                .admin()
+                .get("/troop/usage?by=route&size=1000")
+                .expecting(200)
+                .json(),
             metrics: node.admin().get("/metrics").text(),
             log: lines
                 .filter_map(|line| serde_json::from_str(&line).ok())
@@ -99,6 +106,25 @@ impl Views {
                 _ => plan.cause(),
             };
             compare("the access log", logged.cloned().collect(), json!([wanted]));
+
+            let mut rows = self.usage["data"].as_array().into_iter().flatten();
+            let row = rows
+                .find(|row| row["route"]["name"] == plan.name)
+                .unwrap_or(&Value::Null);
+            let column = plan.usage_column(record);
+            compare(
+                &format!("the usage's {column}"),
+                json!([row["requests"], row[column]]),
+                json!([1, 1]),
+            );
+            // A client may lack the end of a broken response, and does not count the frames of a WebSocket.
+            let (sent, received) = (number(&row["bytes_sent"]), number(&record["received"]));
+            let is_exact = record["experience"] == "whole" && plan.kind != "websocket";
+            compare(
+                "the usage's bytes_sent",
+                sent.into(),
+                if is_exact { received } else { sent.max(received) }.into(),
+            );
         }
         found
     }

@@ -35,6 +35,8 @@ type plan struct {
 	// Source is the address from which a TCP session comes.
 	Source          string
 	Version, Status int
+	// received counts the bytes of the body, or of the messages, that the client has got.
+	received *int
 }
 
 func (f *faults) plan(path string) plan {
@@ -78,6 +80,7 @@ func (f *faults) run() error {
 	for at, p := range f.Plans {
 		all.Go(func() {
 			time.Sleep(ms(20 * at))
+			p.received = new(int)
 			experience, dropped := f.exchange(senders[p.Version], p), 0
 			if p.Attempt == "mirror" {
 				select {
@@ -86,7 +89,7 @@ func (f *faults) run() error {
 				case <-time.After(ms(10_000)):
 				}
 			}
-			line, _ := json.Marshal(map[string]any{"name": p.Name, "experience": experience, "dropped": dropped + len(f.dropped[p.Name])})
+			line, _ := json.Marshal(map[string]any{"name": p.Name, "experience": experience, "received": *p.received, "dropped": dropped + len(f.dropped[p.Name])})
 			fmt.Println(string(line))
 		})
 	}
@@ -137,7 +140,9 @@ func fetch(ctx context.Context, sender *http.Client, url string, p plan) error {
 	if p.Kind != "grpc" || p.Fault == "leave" {
 		return readBody(response.Body, p)
 	}
-	if _, err := io.Copy(io.Discard, response.Body); err != nil {
+	body, err := io.ReadAll(response.Body)
+	*p.received = len(body)
+	if err != nil {
 		return err
 	}
 	// NOT_FOUND is a result like any other.
@@ -154,7 +159,9 @@ func readBody(body io.Reader, p plan) error {
 		}
 		return errLeft
 	}
-	if received, err := io.ReadAll(body); err != nil || !bytes.Equal(received, pattern(bodyBytes)) {
+	received, err := io.ReadAll(body)
+	*p.received = len(received)
+	if err != nil || !bytes.Equal(received, pattern(bodyBytes)) {
 		return fmt.Errorf("%d bytes: %v", len(received), err)
 	}
 	return nil
@@ -168,7 +175,10 @@ func openSocket(ctx context.Context, sender *http.Client, url string, p plan) er
 	defer socket.CloseNow()
 	socket.SetReadLimit(-1)
 	for err == nil {
-		if _, _, err = socket.Read(ctx); err == nil && p.Fault == "leave" {
+		var message []byte
+		_, message, err = socket.Read(ctx)
+		*p.received += len(message)
+		if err == nil && p.Fault == "leave" {
 			return errLeft
 		}
 	}

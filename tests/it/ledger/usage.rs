@@ -1,6 +1,7 @@
 //! `troop usage`, the last use of keys, and the long view of traffic.
 
 use super::*;
+use crate::ended_streams::{echoes, websocket};
 use crate::models::{
     chat,
     provider::{Behaviour, CALL_TOKENS, Provider},
@@ -94,6 +95,29 @@ fn usage_is_exact_after_graceful_stops_and_a_report_names_a_killed_node() {
 }
 
 #[test]
+fn what_an_open_websocket_has_carried_outlives_a_kill_and_a_graceful_stop_is_no_failure() {
+    let (origin, mut node) = (Origin::start("origin"), Node::single(&[("drain_timeout", "1s")]));
+    shop(&node, origin.address(), 100);
+    for (round, is_killed) in [(1, true), (2, false)] {
+        let mut socket = websocket(&node, "/shop", "anna");
+        assert!((0..100).all(|_| echoes(&mut socket)));
+        wait_for(&node, "/troop/usage", "/data/0/bytes_sent", round * 300);
+        match is_killed {
+            true => node.kill(),
+            false => _ = node.stop(),
+        }
+        node.start();
+        node.wait_healthy();
+        let row = node.admin().get("/troop/usage").json()["data"][0].take();
+        assert_eq!(
+            [&row["succeeded"], &row["bytes_received"]],
+            [round, round * 700],
+            "{row}"
+        );
+    }
+}
+
+#[test]
 fn renamed_and_deleted_entities_keep_their_usage_and_names_stay_text() {
     let (origin, provider, node) = (
         Origin::start("origin"),
@@ -173,7 +197,7 @@ fn renamed_and_deleted_entities_keep_their_usage_and_names_stay_text() {
     for wrong in [
         "from=2027-02-30",
         "from=2027-02&to=2027-01",
-        "by=route",
+        "by=target",
         "period=week",
         "offset=1",
         "size=0",

@@ -243,6 +243,23 @@ fn a_client_that_hangs_up_pays_its_reservation_or_the_estimate() {
         );
         drop(client);
         wait_for(&node, name, before_response + in_stream, 0);
+        eventually(DEADLINE, "the usage has what the budget was charged", || {
+            let report = node
+                .admin()
+                .get(&format!("/troop/usage?service={name}&by=model"))
+                .json();
+            let rows = report["data"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .filter(|row| row["model"].is_string());
+            let figures = ["model_calls", "prompt_tokens", "completion_tokens"];
+            let [calls, prompt, completion] =
+                figures.map(|figure| rows.clone().filter_map(|row| row[figure].as_u64()).sum::<u64>());
+            (calls == 2 && prompt + completion == before_response + in_stream)
+                .then_some(())
+                .ok_or(report.clone())
+        });
     }
 }
 

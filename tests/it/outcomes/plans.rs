@@ -107,6 +107,17 @@ impl Plan {
         }
     }
 
+    /// The column of the usage in which the manual puts this exchange.
+    pub fn usage_column(&self, record: &Value) -> &'static str {
+        let is_endless = matches!(self.kind, "websocket" | "events");
+        match (record["experience"].as_str(), self.fault) {
+            (Some("whole"), "status") => "client_errors",
+            (Some("whole" | "left"), _) => "succeeded",
+            (_, "silence") if is_endless && self.has_head() => "succeeded",
+            _ => "failed",
+        }
+    }
+
     /// Adds the entities of this exchange to a declarative file.
     pub fn configure(&self, backends: &Backends, file: &mut Value) {
         let mut add = |list: &str, entity| file[list].as_array_mut().expect("a list").push(entity);
