@@ -288,3 +288,21 @@ fn requests_that_fall_to_another_application_may_reach_its_protected_pages() {
         assert_eq!(impact["access"], access, "{path}: {impact:#}");
     }
 }
+
+#[test]
+fn a_route_that_gives_up_one_of_two_paths_to_a_page_may_open_it() {
+    let node = node_with(&[
+        "route add private --path /private --url http://127.0.0.1:9001",
+        "plugin enable key-auth --route private",
+        "service add shop host=127.0.0.1 port=9001",
+        "service add blog host=127.0.0.1 port=9002",
+    ]);
+    let admin = node.admin();
+    for (at, service) in [(1, "blog"), (2, "shop")] {
+        let route = json!({"name": service, "paths": ["/api"], "created_at": 1_700_000_000 + at});
+        admin.create(&format!("/services/{service}/routes"), &route);
+    }
+    let preview = admin.patch("/routes/blog?dry_run=1&impact=1", &json!({"paths": ["/api/"]}));
+    let impact = &preview.expecting(200).json()["impact"];
+    assert_eq!(impact["access"], "open", "{impact:#}");
+}

@@ -379,7 +379,7 @@ impl<'a> Destinations<'a> {
         let after = self.after.perhaps_taken(new, page);
         let before = self.before.perhaps_taken(old, page).into_iter();
         let of_routes =
-            before.map(|(id, methods)| methods.without(after.get(&id).copied().unwrap_or_default()));
+            before.map(|(taker, methods)| methods.without(after.get(&taker).copied().unwrap_or_default()));
         of_routes.fold(Methods::default(), Methods::with)
     }
 

@@ -92,9 +92,10 @@ impl<'a> Side<'a> {
         near
     }
 
-    /// Returns the other routes that may take the requests of `way` for `page` first, each with the methods of those requests.
-    pub(crate) fn perhaps_taken(&self, way: &Way, page: &str) -> HashMap<Uuid, Methods> {
-        let mut taken = HashMap::<Uuid, Methods>::new();
+    /// Returns the other routes that may take the requests of `way` for `page` first, each with the path of such a request
+    /// and its methods.
+    pub(crate) fn perhaps_taken(&self, way: &Way, page: &str) -> HashMap<(Uuid, String), Methods> {
+        let mut taken = HashMap::<_, Methods>::new();
         for path in way.requests_for(page) {
             for id in self.competing_routes(way, &format!("{path}{ANY_REST}")) {
                 for part in self
@@ -102,7 +103,7 @@ impl<'a> Side<'a> {
                     .iter()
                     .filter(|part| way.may_be_taken_by(part, &path))
                 {
-                    let methods = taken.entry(id).or_default();
+                    let methods = taken.entry((id, path.clone())).or_default();
                     *methods = methods.with(part.methods());
                 }
             }
