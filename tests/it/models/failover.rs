@@ -414,3 +414,28 @@ fn a_call_that_times_out_is_charged_like_one_whose_client_left() {
         wait_for(&node, name, RESERVED, 0);
     }
 }
+
+#[test]
+fn the_usage_has_the_body_of_a_request_that_has_failed_over() {
+    let (node, first) = (Node::single(&[]), Provider::start(Behaviour::Status(429)));
+    let second = Provider::start(Behaviour::Answers);
+    let criteria = json!({"failover_criteria": ["http_429"]});
+    route(
+        &node,
+        "chat",
+        &[in_order(
+            &first,
+            second.target("openai", "second", json!({})),
+            criteria,
+        )],
+    );
+    let body = r#"{"messages":[{"role":"user","content":"Hi"}]}"#;
+    let request = Request::new("POST", "/chat").header("Content-Type", "application/json");
+    node.proxy(&request.body(body)).expecting(200);
+    eventually(DEADLINE, "the usage has the body", || {
+        let report = node.admin().get("/troop/usage").json();
+        (report["data"][0]["bytes_received"] == body.len())
+            .then_some(())
+            .ok_or(report)
+    });
+}

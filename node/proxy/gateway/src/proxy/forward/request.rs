@@ -108,7 +108,7 @@ impl<'c> RequestState<'c> {
             let owner = BodyOwner::new(&shared_body);
             // The future is boxed, so that HTTP/1.1 requests do not reserve the memory that HTTP/2 needs.
             let result = Box::pin(attempt.send_http2(&shared_body)).await;
-            self.received = client.count_rest_of_upload(&shared_body);
+            self.received = self.received.max(client.count_rest_of_upload(&shared_body));
             return Ok(result
                 .inspect_err(|_| body.set(shared_body.close()))?
                 .with_request_body(owner));
@@ -117,7 +117,8 @@ impl<'c> RequestState<'c> {
         let announces_empty = announces_empty_body(method, routed.request.version, scan.has_length, length);
         let mut upstream_body = Http1RequestBody::new_announced(body.take(), announces_empty);
         let result = attempt.send_http1(&mut upstream_body).await;
-        self.received = upstream_body.received();
+        // After a plugin's failover, the body comes from memory and has received nothing.
+        self.received = self.received.max(upstream_body.received());
         let mut response = match result {
             Ok(response) => response,
             Err(failed) => {
