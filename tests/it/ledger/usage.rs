@@ -7,7 +7,8 @@ use crate::models::{
     provider::{Behaviour, CALL_TOKENS, Provider},
     route, served,
 };
-use troop_tests::{cluster::with_cluster, origin::Origin};
+use std::io::{Read as _, Write as _};
+use troop_tests::{cluster::with_cluster, listener::Listener, origin::Origin, received::Requests};
 
 #[test]
 fn usage_is_exact_after_graceful_stops_and_a_report_names_a_killed_node() {
@@ -115,6 +116,23 @@ fn what_an_open_websocket_has_carried_outlives_a_kill_and_a_graceful_stop_is_no_
             "{row}"
         );
     }
+}
+
+#[test]
+fn an_event_stream_that_troop_ends_has_succeeded() {
+    let mut node = Node::single(&[("drain_timeout", "1s")]);
+    let server = Listener::start(|mut stream, _| {
+        Requests::new(stream).read()?;
+        stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\ndata: 1\n\n")?;
+        stream.read(&mut [0]).map(drop)
+    });
+    node.admin().publish("events", server.address(), "/events");
+    let mut client = node.connect();
+    client.send(&Request::get("/events")).unwrap();
+    client.receive_head().unwrap().expecting(200);
+    restart(&mut node);
+    let row = node.admin().get("/troop/usage").json()["data"][0].take();
+    assert_eq!([&row["succeeded"], &row["failed"]], [1, 0], "{row}");
 }
 
 #[test]

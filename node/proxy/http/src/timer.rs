@@ -158,10 +158,6 @@ impl ConnectionTimer {
         self.ends_with_tunnels.set(ends);
     }
 
-    pub fn ends_with_tunnels(&self) -> bool {
-        self.ends_with_tunnels.get()
-    }
-
     /// Sets the caller that [`Timers::review_callers`] examines.
     #[inline]
     pub fn set_caller(&self, caller: Option<OpenCaller>) {

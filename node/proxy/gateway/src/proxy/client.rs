@@ -409,7 +409,7 @@ impl Client {
     }
 
     pub fn tunnel_started(&self) {
-        self.exchange.is_tunnel.set(true);
+        self.exchange.is_endless.set(true);
         self.set_counted_state(CountedState::Writing);
     }
 

@@ -45,6 +45,7 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
+use troop_api_types::signals::MediaClass;
 use troop_compiled::PluginEntry;
 use troop_http::{
     AcceptedFormat, ClientRequest, Compressor, ErrorPages, ErrorResponse, HeaderTable, KnownHeader,
@@ -119,6 +120,13 @@ impl RequestState<'_> {
             self.mark_event_stream(request, &parts);
         }
         let content = content_of(request, parts.status, &parts.headers).filter(|_| parts.tunnel.is_none());
+        if length.is_none() {
+            let is_events = content.is_some_and(|content| content.media == MediaClass::EventStream);
+            client
+                .exchange
+                .is_endless
+                .set(is_events && request.method == Method::GET);
+        }
         self.count_response(parts.status, content, took);
         self.count_measures(request, took);
         let after = parts.after;

@@ -44,8 +44,8 @@ pub(crate) struct OpenExchange {
     pub uncounted_upload: Cell<u64>,
     /// Whether this is a gRPC call whose status blames the client.
     pub is_client_error: Cell<bool>,
-    /// Whether this is a tunnel, which has no end of its own.
-    pub is_tunnel: Cell<bool>,
+    /// Whether this is a tunnel or an event stream for `GET`, which has no end of its own.
+    pub is_endless: Cell<bool>,
     pub pauses: Pauses,
     error: Cell<Option<Box<LateError>>>,
 }
@@ -110,6 +110,7 @@ impl OpenExchange {
         if self.is_client_error.take() {
             self.correct_usage(worker, Column::ClientErrors);
         }
+        self.is_endless.set(false);
         outcome
     }
 
@@ -120,7 +121,7 @@ impl OpenExchange {
         };
         error.count(worker, &timer.request.routing(), backend, Some(id));
         // A WebSocket or an event stream lasts until somebody ends it, so it has worked if troop does that.
-        let is_endless = self.is_tunnel.get() || timer.ends_with_tunnels();
+        let is_endless = self.is_endless.get();
         let is_ended_here = matches!(
             error.kind.cause,
             Cause::Cut | Cause::IdleTimeout | Cause::BodyTimeout
