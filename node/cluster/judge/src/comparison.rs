@@ -14,7 +14,7 @@ use troop_traffic::Cause;
 
 /// The test statistic above which two control samples count as different. That happens by chance once in 20 times, and
 /// a false positive only costs precision.
-const CONTROL_LEVEL: f64 = 2.0;
+pub(crate) const CONTROL_LEVEL: f64 = 2.0;
 /// The factor by which an unrelated incident may hit the traffic with the change harder than the control traffic. It
 /// allows for the incident reaching them at different times.
 const INCIDENT_FACTOR: f64 = 1.5;

@@ -181,7 +181,9 @@ impl Judgement {
             (true, false) => "no measure is clearly worse",
             (true, true) => "only what was confirmed is clearly worse",
         };
-        let points = (rise * 100.0).ceil().max(2.0);
+        // The test allows for an incident that grows, but the sentence must not rule out the difference that it shows.
+        let shown_rise = failed.share_without().map_or(0.0, |old| new.value() - old);
+        let points = (rise.max(shown_rise) * 100.0).ceil().max(2.0);
         let is_ruled_out = rise
             <= if counts.has_causes() {
                 RISES_MAX[1]

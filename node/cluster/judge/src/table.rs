@@ -3,7 +3,7 @@
 
 use crate::{
     change::Change,
-    comparison::Comparison,
+    comparison::{CONTROL_LEVEL, Comparison},
     counts::{Counts, Sides},
     finding::Verdict,
     groups::{Group, Subject},
@@ -157,9 +157,12 @@ fn sums<'c, 'g>(
     sums
 }
 
-/// Returns the rate of the same moment during a stage, and otherwise the rate before the change.
+/// Returns the rate of the same moment during a stage. Otherwise it is the rate before the change, or that of its last seconds
+/// if an incident had begun by then.
 fn seen_without(counts: &Counts, shares: Sides<Share>) -> Share {
-    match counts.is_stage() && shares.latest.trials > 0.0 {
+    let has_incident =
+        shares.latest.difference(shares.past) > CONTROL_LEVEL && shares.latest.value() > shares.past.value();
+    match (counts.is_stage() || has_incident) && shares.latest.trials > 0.0 {
         true => shares.latest,
         false => shares.past,
     }
