@@ -6,6 +6,7 @@ mod application;
 mod clients;
 mod effect;
 mod examples;
+mod lost_headers;
 mod scene;
 
 use crate::harmless_verdicts::{

@@ -101,6 +101,16 @@ signals! {
     AbnormalClose = 21,
     /// A response that [`Signal::Media`] counts came from a backend, and not from a cache or a plugin.
     FromBackend = 22,
+    /// A response had the status 304.
+    NotModified = 23,
+    /// A response that [`Signal::Media`] counts had the status 206.
+    Partial = 24,
+    /// A response that [`Signal::Media`] counts had another status than 206.
+    Whole = 25,
+    /// A response with a status such as 302 had no `Location` header.
+    WithoutLocation = 26,
+    /// A plugin removed `Content-Encoding` from a response, and nothing decoded the body.
+    LostEncoding = 27,
     ;
     /// The reason for a [`Signal::CorsRefused`], as the index of a [`CorsFault`].
     CorsFault(u8) = 0x20..0x26,

@@ -117,7 +117,7 @@ fn of_error(status: u16, cause: Cause, has_failed: bool) -> Explanations {
 fn of_signal(signal: Signal) -> Explanations {
     match signal {
         BusyWorker => &[(Fault, ANY_CODE), (Fault, &[Rules])],
-        CorsRefused => &[(Refusal, &[Response, Request, Backend])],
+        CorsRefused | WithoutLocation | LostEncoding => &[(Refusal, &[Response, Request, Backend])],
         Signal::Redirect => &[(SideEffect, &[Backend]), BY_EDIT],
         Late(step) if LATE_MS[usize::from(step)] >= HANG_MS => &[BY_BACKEND, BY_REQUEST, BY_CODE],
         Late(_) => &[BY_REQUEST, BY_CODE],

@@ -53,6 +53,8 @@ pub(crate) enum Among {
     Upgrades,
     /// The successful responses whose content was counted.
     Contents,
+    /// The same, and the responses that said that the client's copy is still valid.
+    ContentsAndUnmodified,
 }
 
 pub(crate) struct Row {
@@ -96,6 +98,12 @@ fn row_of(signal: Signal) -> Option<Row> {
             Symptom,
             Successes,
             "got CORS headers that their browsers refuse".into(),
+        ),
+        WithoutLocation => (Symptom, Successes, "were redirected without a Location".into()),
+        LostEncoding => (
+            Symptom,
+            Successes,
+            "got a compressed body without Content-Encoding".into(),
         ),
         UpgradeRefused => (Symptom, Upgrades, "were refused a WebSocket".into()),
         AbnormalClose => (
@@ -143,12 +151,17 @@ fn row_of(signal: Signal) -> Option<Row> {
         EmptyBody => (Content, Contents, "got an empty body".into()),
         WithoutCookie => (Content, Contents, "got no Set-Cookie".into()),
         FromBackend => (Content, Contents, "were passed to a backend".into()),
+        Whole => (
+            Content,
+            ContentsAndUnmodified,
+            "got a whole body instead of 206 or 304".into(),
+        ),
         Media(class) => (
             Content,
             Contents,
             MediaClass::ALL[usize::from(class)].text().into(),
         ),
-        Session | LateEnded | Upgraded | Handshake(_) | CorsFault(_) => return None,
+        Session | LateEnded | Upgraded | Handshake(_) | CorsFault(_) | NotModified | Partial => return None,
         // Health checks are no traffic, and are judged by `probes`.
         MarkedUnhealthy | FailedProbe(_) => return None,
     };

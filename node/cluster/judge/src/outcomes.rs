@@ -113,6 +113,7 @@ impl Outcomes {
             Among::Waits => self.open + self.requests(|status| matches!(status, 499 | 504)),
             Among::Upgrades => count + self.signals.get(Upgraded),
             Among::Contents => self.contents(),
+            Among::ContentsAndUnmodified => self.contents() + self.signals.get(NotModified),
         };
         Share::of(count, trials)
     }

@@ -115,7 +115,7 @@ pub(crate) fn table(
         let is_constant = |value: f64| sum.changed.value() == value && sum.expected.value() == value;
         let is_dull = match measure {
             Measure::Signal(Signal::Slow(SLOW_STEP_MIN) | Signal::Long(SLOW_STEP_MIN)) => false,
-            Measure::Signal(Signal::WithoutCookie | Signal::FromBackend) => is_constant(1.0),
+            Measure::Signal(Signal::WithoutCookie | Signal::FromBackend | Signal::Whole) => is_constant(1.0),
             _ => is_constant(0.0),
         };
         if !is_dull && !shown.contains(measure) {

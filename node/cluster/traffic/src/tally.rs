@@ -138,6 +138,8 @@ impl Tally {
         counts
             .signals
             .add(Signal::FromBackend, self.backend.map_or(0, |_| contents));
+        let whole = contents.saturating_sub(self.signals.get(Signal::Partial));
+        counts.signals.add(Signal::Whole, whole);
         counts
     }
 

@@ -127,6 +127,10 @@ impl RequestState<'_> {
                 .is_endless
                 .set(is_events && request.method == Method::GET);
         }
+        if parts.status.is_redirection() || parts.headers.has_seen(&[KnownHeader::ContentEncoding]) {
+            let is_raw = filters.is_none() && !matches!(parts.bytes, ResponseSource::Memory(_));
+            self.count_lost_headers(parts.status, &parts.headers, is_raw);
+        }
         self.count_response(parts.status, content, took);
         self.count_measures(request, took);
         let after = parts.after;

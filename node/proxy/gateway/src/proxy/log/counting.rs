@@ -27,7 +27,7 @@ impl RequestState<'_> {
     pub fn count_response(&self, status: StatusCode, content: Option<Content>, took: Duration) {
         let worker = &self.client.worker;
         let class = worker.metrics.response_times.record(took);
-        if status.as_u16() >= 300 || self.cause.is_some() || !self.attempt_log.failures.is_empty() {
+        if status.as_u16() >= 206 || self.cause.is_some() || !self.attempt_log.failures.is_empty() {
             if status.is_server_error() {
                 worker.metrics.server_errors.increment();
             }
@@ -43,6 +43,17 @@ impl RequestState<'_> {
             CallerCounts::count_success,
         );
         self.count_usage(self.consumer(), None);
+    }
+
+    /// Counts a response that its client cannot use, because it lacks a header. `is_raw` says that its body is the service's own.
+    #[cold]
+    pub fn count_lost_headers(&self, status: StatusCode, headers: &HeaderTable, is_raw: bool) {
+        let signal = match status.as_u16() {
+            301..=303 | 307 | 308 if headers.first("location").is_none() => Signal::WithoutLocation,
+            200..=299 if is_raw && !headers.contains(KnownHeader::ContentEncoding) => Signal::LostEncoding,
+            _ => return,
+        };
+        self.client.worker.traffic.signal(&self.routing, signal);
     }
 
     /// Counts what a preview compares with limits. Call it after [`count_response`](Self::count_response).
@@ -210,7 +221,15 @@ impl RequestState<'_> {
         let backend = self.attempt_log.current_backend().filter(|_| !has_none);
         self.begin_response(StatusCode::from_u16(kind.status).unwrap_or(status), backend);
         let count = |tally: &mut Tally| match kind.status {
-            ..300 | 304 => count_success(tally, class, content),
+            ..300 | 304 => {
+                count_success(tally, class, content);
+                tally
+                    .signals
+                    .add(Signal::Partial, (kind.status == 206 && content.is_some()).into());
+                tally
+                    .signals
+                    .add(Signal::NotModified, (kind.status == 304).into());
+            }
             300..400 => {
                 tally.count_response(class);
                 tally.signals.count(Signal::Redirect);
