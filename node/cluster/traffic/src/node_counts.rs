@@ -294,6 +294,11 @@ impl NodeCounts {
         load
     }
 
+    /// Whether this edge has counts that no delivery has taken yet.
+    pub fn has_undelivered(&self) -> bool {
+        self.outbox.as_ref().is_some_and(|outbox| !outbox.is_empty())
+    }
+
     /// Takes the counts that edge `me` has not delivered yet. Returns `None` if there are none and no heartbeat is due.
     pub fn take_delivery(&mut self, me: NodeId, now_s: u64) -> Option<Delivery> {
         let outbox = self.outbox.get_or_insert_with(|| History::new(OUTBOX_MAX_BYTES));

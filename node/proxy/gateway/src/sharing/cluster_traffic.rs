@@ -172,6 +172,10 @@ impl Exchange for Deliveries {
         Some(json)
     }
 
+    fn is_delivered(&self) -> bool {
+        self.undelivered.is_none() && !self.collector.counts().has_undelivered()
+    }
+
     fn replied(&mut self, _: u64, reply: Result<(), Failure>, _: Instant) -> bool {
         if reply != Err(Failure::Refused) {
             self.undelivered = None;
