@@ -9,5 +9,6 @@ pub mod endpoint_file;
 pub mod endpoint_relay;
 pub(crate) mod follow;
 pub(crate) mod replace_state;
+pub(crate) mod restarted_edges;
 pub(crate) mod source;
 pub(crate) mod zone_search;

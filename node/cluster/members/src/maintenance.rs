@@ -5,7 +5,7 @@
 use crate::{
     credentials::token::Role,
     duties::{certificates::Pki, feature_levels::FeatureLevels},
-    edge::absent_edges,
+    edge::{absent_edges, restarted_edges},
     health::{state_log, watch},
     membership::{
         leadership::Leadership,
@@ -70,6 +70,7 @@ pub async fn run(cluster: Arc<Cluster>, dead_node_timeout: Duration) {
         empty_members::run(&cluster),
         state_log::run(&cluster),
         absent_edges::run(&cluster),
+        restarted_edges::run(&cluster),
         restored_twice::run(&cluster),
         maintain(Arc::clone(&cluster), dead_node_timeout)
     );

@@ -98,10 +98,16 @@ impl EdgeList<'_> {
             let current = self.0.store.linearize(CALL_TIMEOUT).await;
             current.map_err(|e| e.to_string())?;
             self.set_absent(&stopped).await?;
+            for last in stopped
+                .iter()
+                .filter_map(|id| self.0.edges.report_of_stopped(*id))
+            {
+                self.0.edges.watch(last.node_id, last.address);
+            }
             self.0.edges.forget_stopped(&stopped);
             tracing::info!(node_ids = ?stopped, "edges have stopped and are off the list");
         }
-        self.list_again().await
+        self.list_again(&self.0.edges.live()).await
     }
 
     /// Takes edges off the list until they connect again.
@@ -133,11 +139,10 @@ impl EdgeList<'_> {
         Ok(())
     }
 
-    /// Puts absent edges back on the node list if they are following this member again.
-    async fn list_again(self) -> Result<(), String> {
-        let live = self.0.edges.live();
+    /// Puts those of the `live` edges that are absent back on the node list.
+    pub(crate) async fn list_again(self, live: &[wire::EdgeReport]) -> Result<(), String> {
         let mut returned =
-            read(&*self.0.store, |view| returned_edges(view, &live)).map_err(|e| e.to_string())?;
+            read(&*self.0.store, |view| returned_edges(view, live)).map_err(|e| e.to_string())?;
         if returned.is_empty() {
             return Ok(());
         }

@@ -440,6 +440,20 @@ impl Cluster {
         self.client_over(self.connector.channel(id, address, TrafficClass::Control), id)
     }
 
+    /// Whether a member's machine refuses connections to its peer port, which shows that the member does not run.
+    pub async fn refuses_connections(&self, id: u64) -> bool {
+        let member = self
+            .store
+            .members()
+            .iter()
+            .find(|member| member.id == id)
+            .cloned();
+        match member {
+            Some(member) => self.connector.is_refused(id, &member.address).await,
+            None => false,
+        }
+    }
+
     /// A client for cluster management calls to an edge, which may be far away.
     pub(crate) fn edge_client(&self, id: u64, address: &str) -> ClusterPeer {
         self.client_over(self.connector.edge_channel(id, address), id)

@@ -15,6 +15,8 @@ use troop_proto::peer as wire;
 const LEASE: Duration = Duration::from_secs(5);
 /// How often a task that waits for edge nodes rechecks their leases. A lease can expire without any notification.
 const LEASE_CHECK: Duration = Duration::from_millis(250);
+/// The most stopped edges that a member calls to see whether they run again. Each call takes a descriptor.
+const WATCHED_MAX: usize = 32;
 
 /// What a node knows about its downstream edges and, if it is an edge itself, about its source.
 pub(crate) struct Edges {
@@ -26,6 +28,8 @@ pub(crate) struct Edges {
     /// The last reports of edges that have announced their stop and may still be on the node list. These entries
     /// outlive the edges' leases.
     stopped: Mutex<BTreeMap<u64, wire::EdgeReport>>,
+    /// The id, the address and the time of the stop of the edges that were taken off the list, the latest last.
+    watched: Mutex<Vec<(u64, String, Instant)>>,
     /// Whether this edge has stopped serving clients.
     pub(crate) is_stopping: watch::Sender<bool>,
     /// Whether this edge's last source runs a release that does not take stopped edges off the node list.
@@ -114,6 +118,7 @@ impl Default for Edges {
             duplicates: watch::Sender::new(BTreeMap::new()),
             has_seen: watch::Sender::new(Vec::new()),
             stopped: Mutex::default(),
+            watched: Mutex::default(),
             is_stopping: watch::Sender::new(false),
             source_ignores_stops: watch::Sender::new(false),
             came_or_went: Notify::new(),
@@ -215,6 +220,28 @@ impl Edges {
     /// but recently heard of a quorum also waits, because it may be switching sources.
     pub(crate) fn expects_stop_confirmed(&self, has_quorum: bool) -> bool {
         !*self.source_ignores_stops.borrow() && (has_quorum || !self.path().is_empty())
+    }
+
+    /// Remembers the address of an edge that has stopped. Of too many, the one that stopped first is forgotten.
+    pub(crate) fn watch(&self, id: u64, address: String) {
+        let mut watched = self.watched.lock().unwrap_or_else(PoisonError::into_inner);
+        watched.retain(|(known, ..)| *known != id);
+        watched.push((id, address, Instant::now()));
+        let excess = watched.len().saturating_sub(WATCHED_MAX);
+        watched.drain(..excess);
+    }
+
+    pub(crate) fn unwatch(&self, id: u64) {
+        let mut watched = self.watched.lock().unwrap_or_else(PoisonError::into_inner);
+        watched.retain(|(known, ..)| *known != id);
+    }
+
+    /// Returns the edges that have stopped within `age_max`, each with its address and the time since its stop.
+    pub(crate) fn watched(&self, age_max: Duration) -> Vec<(u64, String, Duration)> {
+        let mut watched = self.watched.lock().unwrap_or_else(PoisonError::into_inner);
+        watched.retain(|(.., at)| at.elapsed() < age_max);
+        let aged = |(id, address, at): &(u64, String, Instant)| (*id, address.clone(), at.elapsed());
+        watched.iter().map(aged).collect()
     }
 
     pub(crate) fn forget_stopped(&self, ids: &BTreeSet<u64>) {
