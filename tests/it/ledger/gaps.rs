@@ -5,6 +5,7 @@ use crate::models::served;
 use std::{process::Command, time::UNIX_EPOCH};
 use troop_tests::{
     cluster::{with_cluster, with_cluster_and},
+    link::Link,
     origin::Origin,
 };
 
@@ -15,6 +16,18 @@ fn now_s() -> u64 {
 #[track_caller]
 fn wait_for_no_gap(node: &Node) {
     wait_for(node, "/troop/usage", "/missing", json!([]));
+}
+
+/// Starts a node that cannot use the links. A link cuts only the processes that it knows, so the process waits until it is known.
+fn start_cut_off(node: &mut Node, links: &[Link]) {
+    let (gate, mut waiting) = (tempfile::NamedTempFile::new().unwrap(), Command::new("sh"));
+    waiting
+        .args(["-c", r#"while [ -e "$0" ]; do sleep 0.01; done; exec "$@""#])
+        .arg(gate.path());
+    node.start_under(waiting);
+    links.iter().for_each(|link| link.cut_from(&[node.pid()]));
+    drop(gate);
+    node.wait_answering();
 }
 
 #[test]
@@ -108,19 +121,12 @@ fn an_edge_that_restarts_while_it_is_cut_off_is_named_until_it_returns() {
         wait_for_usage(cluster.node(1), "anna", 5);
         wait_for_no_gap(cluster.node(1));
 
-        let cut = |pid: u32| links.iter().for_each(|link| link.cut_from(&[pid]));
-        cut(cluster.node(edge).pid());
+        links
+            .iter()
+            .for_each(|link| link.cut_from(&[cluster.node(edge).pid()]));
         assert_eq!(served(cluster.node(edge), &by("anna"), 10), 10);
         cluster.node_mut(edge).stop();
-        // A link cuts only the processes that it knows, so the next process waits until it is known.
-        let (gate, mut waiting) = (tempfile::NamedTempFile::new().unwrap(), Command::new("sh"));
-        waiting
-            .args(["-c", r#"while [ -e "$0" ]; do sleep 0.01; done; exec "$@""#])
-            .arg(gate.path());
-        cluster.node_mut(edge).start_under(waiting);
-        cut(cluster.node(edge).pid());
-        drop(gate);
-        cluster.node_mut(edge).wait_answering();
+        start_cut_off(cluster.node_mut(edge), &links);
         assert_eq!(served(cluster.node(edge), &by("anna"), 10), 10);
         let reason = "left the list of nodes without handing over its last counts";
         let report = wait_for(cluster.node(1), "/troop/usage", "/missing/0/reason", reason);
@@ -131,6 +137,15 @@ fn an_edge_that_restarts_while_it_is_cut_off_is_named_until_it_returns() {
 
         links.iter().for_each(|link| link.cut_from(&[]));
         wait_for_usage(cluster.node(1), "anna", 25);
+        wait_for_no_gap(cluster.node(1));
+
+        // This time the members know of the stop, and only a call to the edge shows that it runs again.
+        cluster.node_mut(edge).wait_healthy();
+        cluster.node_mut(edge).stop();
+        wait_for_no_gap(cluster.node(1));
+        start_cut_off(cluster.node_mut(edge), &links);
+        wait_for(cluster.node(1), "/troop/usage", "/missing/0/id", id);
+        links.iter().for_each(|link| link.cut_from(&[]));
         wait_for_no_gap(cluster.node(1));
     });
 }
@@ -143,7 +158,12 @@ fn top_names_the_members_that_have_lost_their_recent_traffic() {
         let path = "/troop/traffic/services?window=900";
         wait_for(cluster.node(1), path, "/missing", json!([]));
         assert_eq!(served(cluster.node(2), &by("anna"), 3), 3);
-        restart(cluster.node_mut(2));
+        cluster.node_mut(2).stop();
+        cluster
+            .node(1)
+            .run_command(&["usage", "--fail-on-gaps"])
+            .expecting(0);
+        cluster.start_stopped();
         wait_for(cluster.node(1), path, "/missing/0/reason", "has restarted");
         let top = cluster
             .node(1)

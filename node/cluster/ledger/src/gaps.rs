@@ -17,6 +17,17 @@ impl Ledger {
     pub fn gaps(&self, times_s: Range<u64>) -> io::Result<Vec<Gap>> {
         let mut gaps = self.unheard(times_s.end);
         gaps.retain(|_| times_s.start <= now_s());
+        // This process may never have heard the node, but the book knows since when it lacks the node's counts.
+        for pair in self.book.rows(Kind::Run.range(0..1)) {
+            let Some((node, known_s)) = runs::known_of_node(&pair?.1) else {
+                continue;
+            };
+            let is_unknown =
+                |gap: &&mut Gap| gap.id == node && self.peers.get(node).standing == Standing::Unknown;
+            for gap in gaps.iter_mut().filter(is_unknown) {
+                gap.from_s = gap.from_s.max(Some(known_s.saturating_sub(1)));
+            }
+        }
         gaps.extend(self.stored_gaps(&times_s)?.into_iter().map(|(_, gap)| gap));
         gaps.sort_by_key(|gap| (gap.is_acknowledged, gap.until_s.is_some(), gap.from_s));
         gaps.truncate(GAPS_MAX);
@@ -85,6 +96,8 @@ impl Ledger {
                     "has usage_retention set to 0"
                 }
                 _ if peer.is_heard() && !peer.has_failed => return None,
+                // A stopped edge is taken off the list, so one that is listed has run again.
+                _ if peer.has_stopped && (!peer.is_edge || peer.is_heard()) => return None,
                 _ if heard_s > Some(until_s.saturating_add(60)) => return None,
                 Standing::Refuses => "is starting, or runs a release that counts no usage",
                 Standing::HasLedger if peer.has_more && !peer.has_failed => "is still sending its counts",

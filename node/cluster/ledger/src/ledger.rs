@@ -37,6 +37,9 @@ pub trait Host: Send + Sync {
 
     /// Returns a trusted time that the clocks of a majority have reached too, or 0 if there is no majority.
     fn agreed_time_ms(&self) -> BoxFuture<'_, u64>;
+
+    /// Returns whether a member has been shown not to run at this moment.
+    fn is_down(&self, member: u64) -> BoxFuture<'_, bool>;
 }
 
 pub struct Options {

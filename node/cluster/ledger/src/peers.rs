@@ -27,8 +27,8 @@ pub(crate) struct Peer {
     pub process: u64,
     pub counts_usage: bool,
     pub is_edge: bool,
-    /// Whether the node's process has said that it is stopping.
-    pub is_leaving: bool,
+    /// Whether the node's process has stopped after handing over all its counts, and nothing suggests that another one runs.
+    pub has_stopped: bool,
     /// The node's name, once it has been seen in the list of nodes.
     pub name: Option<String>,
     /// How far the node has read this node's changes.

@@ -97,7 +97,7 @@ impl Ledger {
         self.peers.update(message.node, |peer| {
             (peer.standing, peer.process) = (Standing::HasLedger, message.process);
             peer.counts_usage = message.counts_usage;
-            (peer.is_edge, peer.is_leaving) = (message.is_edge, message.is_leaving);
+            (peer.is_edge, peer.has_stopped) = (message.is_edge, false);
             (peer.has, peer.has_more) = (Some(message.has), has_more);
         });
         let Some(page) = message.page else { return Ok(()) };
@@ -107,8 +107,9 @@ impl Ledger {
         })?;
         self.take_limits(&limits)?;
         if is_complete {
-            self.peers
-                .update(message.node, |peer| peer.complete_at = Some(Instant::now()));
+            self.peers.update(message.node, |peer| {
+                (peer.complete_at, peer.has_stopped) = (Some(Instant::now()), message.is_leaving);
+            });
         }
         Ok(())
     }
@@ -120,6 +121,12 @@ impl Ledger {
             false
         });
         self.peers.update(member, |peer| peer.has_failed = !has_succeeded);
+        // A stopped member that cannot be reached may have been started again, and serve requests.
+        let is_doubtful = |peer: Peer| peer.has_stopped && !peer.is_heard();
+        if is_doubtful(self.peers.get(member)) && !self.is_edge() && !self.host.is_down(member).await {
+            self.peers
+                .update(member, |peer| peer.has_stopped &= peer.is_heard());
+        }
         has_succeeded
     }
 
@@ -217,7 +224,7 @@ impl Ledger {
 fn unfinished(node: u64, peer: Peer) -> Option<Unfinished> {
     let complete_s = peer
         .complete_s()
-        .filter(|_| peer.counts_usage && !peer.is_leaving)?;
+        .filter(|_| peer.counts_usage && !peer.has_stopped)?;
     Some(Unfinished {
         run: Run {
             state: State::Open,

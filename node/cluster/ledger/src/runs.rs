@@ -144,6 +144,11 @@ pub(crate) fn is_closed(row: &Row) -> bool {
     decode::<Run>(&row.note.bytes).is_ok_and(|run| run.state == State::Closed)
 }
 
+/// Returns the node of a row, and the time up to which the row knows its counts.
+pub(crate) fn known_of_node(row: &Row) -> Option<(u64, u64)> {
+    Some((decode::<Run>(&row.note.bytes).ok()?.node, known_until_s(row)))
+}
+
 /// Returns the last time that a row tells about.
 pub(crate) fn last_s(row: &Row) -> u64 {
     known_until_s(row).max(Fact::EndedBy.get(row).unwrap_or_default())

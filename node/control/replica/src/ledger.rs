@@ -47,6 +47,10 @@ impl Host for ClusterHost {
     fn agreed_time_ms(&self) -> BoxFuture<'_, u64> {
         agreed_time_ms(&self.0).boxed()
     }
+
+    fn is_down(&self, member: u64) -> BoxFuture<'_, bool> {
+        self.0.refuses_connections(member).boxed()
+    }
 }
 
 impl OpenLedger {
