@@ -187,9 +187,19 @@ fn a_newcomer_with_a_former_name_starts_afresh_and_a_returning_customer_does_not
             false => drop(node.admin().post("/config", &file).expecting(201)),
         }
     };
-    for (at, (custom_id, admitted)) in [("1", 3), ("1", 2), ("2", 3), ("1", 0), ("2", 2), ("3", 3)]
-        .into_iter()
-        .enumerate()
+    node.admin()
+        .create("/consumers", &json!({"username": "acme", "custom_id": "1"}));
+    for (at, (custom_id, admitted)) in [
+        ("1", 3),
+        ("1", 2),
+        ("2", 3),
+        ("1", 0),
+        ("2", 2),
+        ("3", 3),
+        ("2", 0),
+    ]
+    .into_iter()
+    .enumerate()
     {
         apply(Some(custom_id), at % 2 == 0);
         apply(Some(custom_id), at % 2 == 1);

@@ -33,7 +33,7 @@ pub struct RecordsHead {
     /// The ids of pending roll-outs. Their changes are not included in the returned entities.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rollouts: Vec<u64>,
-    /// A hash of the `custom_id` of each deleted consumer whose id was derived from its name, by that id.
+    /// A hash of the `custom_id` or the name of each deleted consumer that a file may add again, by its id.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub former_consumers: BTreeMap<uuid::Uuid, uuid::Uuid>,
 }

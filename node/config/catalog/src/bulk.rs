@@ -353,6 +353,9 @@ impl BulkWrite {
         self.free_keys(layout::index_rows(entity, record));
         let mut prepared = PreparedWrite::new(id);
         prepared.remove(entity, id, record);
+        prepared
+            .ops
+            .extend(crate::former_consumers::of_deletion(entity, id, record, true));
         self.push_ops(prepared);
     }
 

@@ -124,6 +124,9 @@ impl<'a> Deletion<'a> {
         let changed = self.changed.remove(&(entity.name(), stored.id));
         let record = changed.as_ref().unwrap_or(&stored.record);
         self.prepared.remove(entity, stored.id, record);
+        self.prepared.ops.extend(crate::former_consumers::of_deletion(
+            entity, stored.id, record, false,
+        ));
         self.refuse_if_named(entity, stored.id)?;
         let unknown = self.unknown.check(self.catalog, self.view, entity, stored.id)?;
         let empty = unknown.into_iter().map(Ensure::PrefixEmpty);

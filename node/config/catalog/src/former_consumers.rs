@@ -1,9 +1,10 @@
-//! A consumer from a file gets an id that is derived from its name, and quotas and usage belong to that id. So a deleted
-//! consumer with a `custom_id` leaves a row, by which a later file tells its return from a newcomer with the same name.
+//! Quotas and usage belong to a consumer's id, which a file derives from the name. So a deleted consumer leaves a row, by which
+//! a later file gives a returning customer the same id, and a newcomer with the same name another one.
 
+use crate::layout;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use troop_schema::{Entity, Record, customer_id};
+use troop_schema::{Entity, Record, customer_of};
 use troop_store::{Key, Op, ReadView, ViewError, scan_all};
 use uuid::{Uuid, Version};
 
@@ -12,27 +13,35 @@ const FORMER_MAX: usize = 200_000;
 
 const ROWS_PER_READ: usize = 1_024;
 
-/// Returns the [`customer_id`] of each deleted consumer, by its id.
+/// Returns the [`customer_of`] each deleted consumer, by its id.
 pub fn all(view: &dyn ReadView) -> Result<BTreeMap<Uuid, Uuid>, ViewError> {
     let (prefix, mut former) = (key(&[]), BTreeMap::new());
     for pair in scan_all(view, &prefix, ROWS_PER_READ).take(FORMER_MAX) {
         let (key, row) = pair?;
         let id = key.strip_prefix(&prefix).and_then(|id| Uuid::from_slice(id).ok());
-        former.extend(id.zip(Uuid::from_slice(&row.value).ok()));
+        // A rollback may have brought the consumer back.
+        if let Some(id) = id
+            && view.get(&layout::record("consumers", id))?.is_none()
+        {
+            former.extend(Uuid::from_slice(&row.value).ok().map(|customer| (id, customer)));
+        }
     }
     Ok(former)
 }
 
-/// Returns the operation that remembers a deleted record, if it is such a consumer.
-pub(crate) fn of_deletion(entity: &Entity, id: Uuid, old: &Record) -> Option<Op> {
-    let is_derived = entity.name() == "consumers" && id.get_version() == Some(Version::Sha1);
-    let custom_id = old
-        .get("custom_id")
-        .and_then(Value::as_str)
-        .filter(|_| is_derived)?;
+/// Returns the operation that remembers a deleted record, if it is a consumer that a file may add again. `is_by_file` says
+/// that a file deletes it. An application that creates and deletes consumers through the Admin API leaves no rows.
+pub(crate) fn of_deletion(entity: &Entity, id: Uuid, old: &Record, is_by_file: bool) -> Option<Op> {
+    let has_custom_id = old.get("custom_id").is_some_and(Value::is_string);
+    // The name alone gives a consumer from a file its id back.
+    let is_needed = match id.get_version() {
+        Some(Version::Sha1) => has_custom_id,
+        _ => is_by_file,
+    };
+    let customer = (is_needed && entity.name() == "consumers").then(|| customer_of(old))??;
     Some(Op::Put {
         key: key(id.as_bytes()),
-        value: customer_id(id, custom_id).as_bytes().to_vec().into(),
+        value: customer.as_bytes().to_vec().into(),
     })
 }
 

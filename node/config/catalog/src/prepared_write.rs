@@ -99,8 +99,6 @@ impl PreparedWrite {
         self.ops.extend(keys.map(|key| Op::Delete { key }));
         self.ops
             .extend(level_marks::of_write(entity, id, Some(old), None));
-        self.ops
-            .extend(crate::former_consumers::of_deletion(entity, id, old));
     }
 
     /// Merges the preconditions, operations and postconditions of a write to other records into this write.

@@ -66,7 +66,7 @@ pub struct Document {
     pub(crate) keeps_others: bool,
     /// Whether the document takes over matching entities that exist outside its tag selection.
     pub(crate) adopts: bool,
-    /// The [`troop_schema::customer_id`] of the cluster's deleted consumers, by their ids.
+    /// The [`troop_schema::customer_of`] each of the cluster's deleted consumers, by their ids.
     pub(crate) former_consumers: std::collections::BTreeMap<Uuid, Uuid>,
     /// The type and the name or id of each entity that the document refers to but does not contain.
     outside: Vec<(&'static str, String)>,

@@ -14,7 +14,7 @@ use crate::{
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use troop_schema::{
-    Auto, Entity, Record, Registry, Sent, WriteContext, customer_id,
+    Auto, Entity, Record, Registry, Sent, WriteContext, customer_of,
     ttl::{EXPIRES_AT, TTL},
 };
 use uuid::Uuid;
@@ -23,7 +23,8 @@ use uuid::Uuid;
 type Renamed = HashMap<(&'static str, Uuid), Uuid>;
 
 impl Document {
-    /// Tells the document of the cluster's deleted consumers, so that a newcomer with the name of one gets another id.
+    /// Tells the document of the cluster's deleted consumers, so that a returning customer gets its id back, and a newcomer
+    /// with the name of one gets another id.
     #[must_use]
     pub fn after_consumers(mut self, former_consumers: BTreeMap<Uuid, Uuid>) -> Document {
         self.former_consumers = former_consumers;
@@ -225,8 +226,13 @@ fn matched(
             None => without_match.push(one),
         }
     }
+    let returning = former_consumers
+        .iter()
+        .filter(|_| had_any && !without_match.is_empty());
+    let returning: HashMap<Uuid, Uuid> = returning.map(|(id, customer)| (*customer, *id)).collect();
     for one in without_match {
-        let id = free.first_unused(newcomer_id(one, former_consumers).unwrap_or(one.id));
+        let of_customer = had_any.then(|| id_of_customer(one, former_consumers, &returning));
+        let id = free.first_unused(of_customer.flatten().unwrap_or(one.id));
         free.take(id);
         renamed.push((one.id, id));
     }
@@ -234,14 +240,19 @@ fn matched(
     renamed
 }
 
-/// Returns the id for a consumer that has the name of a deleted one, but another `custom_id`.
-fn newcomer_id(one: &DesiredRecord, former_consumers: &BTreeMap<Uuid, Uuid>) -> Option<Uuid> {
-    let former = former_consumers.get(&one.id)?;
-    let id = customer_id(
-        one.id,
-        one.record.only(&["custom_id"]).get("custom_id")?.as_str()?,
-    );
-    (id != *former).then_some(id)
+/// Returns the id for a new consumer, unless it is the one that its name gives it. `former` has the customer of each deleted id,
+/// and `returning` an id of each of these customers.
+fn id_of_customer(
+    one: &DesiredRecord,
+    former: &BTreeMap<Uuid, Uuid>,
+    returning: &HashMap<Uuid, Uuid>,
+) -> Option<Uuid> {
+    let record = one.record.only(&["custom_id", "username"]);
+    let (customer, namesake) = (customer_of(&record)?, former.get(&one.id));
+    let is_newcomer = namesake.is_some() && record.get("custom_id").is_some_and(Value::is_string);
+    let other_id = returning.get(&customer).copied();
+    let other_id = other_id.or_else(|| is_newcomer.then(|| Uuid::new_v5(&one.id, customer.as_bytes())));
+    other_id.filter(|_| namesake != Some(&customer))
 }
 
 /// The existing entities of one type that have not been matched yet.

@@ -1,9 +1,15 @@
-//! Tells apart the customers that have had one consumer's name at different times.
+//! Recognizes a customer across the deletion of its consumer.
 
+use crate::record::Record;
+use serde_json::Value;
 use uuid::Uuid;
 
-/// Returns the id of the customer with this `custom_id`, among those whose name gives them the id `of_name`. The result is
-/// stored, so the computation must never change.
-pub fn customer_id(of_name: Uuid, custom_id: &str) -> Uuid {
-    Uuid::new_v5(&of_name, custom_id.as_bytes())
+/// Returns a hash of a consumer's `custom_id`, or of its `username` if it has none. The result is stored, so the computation
+/// must never change.
+pub fn customer_of(consumer: &Record) -> Option<Uuid> {
+    let hash = |field: &str| {
+        let text = consumer.get(field).and_then(Value::as_str)?;
+        Some(Uuid::new_v5(&Uuid::nil(), format!("{field}={text}").as_bytes()))
+    };
+    hash("custom_id").or_else(|| hash("username"))
 }

@@ -81,7 +81,7 @@ pub use access_values::AccessValues;
 pub use bounds::{Bounds, CounterKey, Limit, Rate};
 pub use check::{Branch, Check, Match};
 pub use conversion::{Conversion, Convert};
-pub use customer::customer_id;
+pub use customer::customer_of;
 pub use descriptor::{Category, Descriptor, Descriptors, Effect, Meaning, Privilege, Property};
 pub use entities::{CALLER_BLOCKS, EXTERNAL_VAULTS, MEMBERSHIPS, unknown_plugin_in};
 pub use entity::{Child, Entity, Foreign, NamedChildren, Prepare};
