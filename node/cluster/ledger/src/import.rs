@@ -54,7 +54,11 @@ impl Ledger {
             };
             let secrets = [&cluster].into_iter().chain(ancestors).take(SECRETS_MAX);
             self.merge(secrets.map(row).collect())?;
-            marker::restored(taken_at_s).record(&self.book)?;
+            // The gap ends with the first import.
+            let gap = marker::restored(taken_at_s);
+            if self.book.row(&gap.run.row(0).0)?.is_none() {
+                gap.record(&self.book)?;
+            }
         }
         self.written.notify_waiters();
         self.book.sync()

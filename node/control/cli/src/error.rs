@@ -106,7 +106,7 @@ pub enum CommandError {
     #[error("the impact of the change is unknown; nothing was changed (--allow-unknown-impact goes on)")]
     UnknownImpact,
     #[error(
-        "the report may lack requests; `troop usage --acknowledge` accepts the gaps that cannot be filled"
+        "the report may lack requests; start or remove the nodes that do not respond, and accept lost counts with --acknowledge"
     )]
     Gaps,
     /// Backups cannot be listed or read.

@@ -23,7 +23,8 @@ const COLUMNS: [Column; 8] = [
 
 const NO_COUNTS: &str = "this caller has no count in a limit of an hour or longer with the policy cluster";
 
-const NO_CONSUMERS: &str = "no consumer has a count in a limit of an hour or longer with the policy cluster";
+const NO_CONSUMERS: &str =
+    "no consumer that you may read has a count in a limit of an hour or longer with the policy cluster";
 
 const PARTIAL: &str =
     "there are too many consumers to read them all, so some are left out; --plugin reads fewer limits\n";

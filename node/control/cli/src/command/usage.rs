@@ -113,6 +113,12 @@ pub(super) fn run(
     }
     let newly_acknowledged = if args.acknowledge { &acknowledged[..] } else { &[] };
     write_gaps(newly_acknowledged, &missing, errors)?;
+    if args.acknowledge && !missing.is_empty() {
+        writeln!(
+            errors,
+            "troop: note: the gap of a listed node is still growing, and cannot be acknowledged; start or remove the node"
+        )?;
+    }
     output.flush()?;
     match args.fail_on_gaps && !missing.is_empty() {
         true => Err(CommandError::Gaps),

@@ -49,7 +49,7 @@ impl Counts<'_> {
         match self.send(target) {
             Ok(()) => writeln!(
                 errors,
-                "troop: note: the quotas, budgets and usage of the snapshot were added"
+                "troop: note: the cluster now has the quotas, budgets and usage of the snapshot"
             )?,
             // The node runs release 0.5.0 or an earlier one, or the role may change only the configuration.
             Err(CommandError::Refused {

@@ -155,14 +155,20 @@ impl Entities {
     fn gaps(&self) -> String {
         let missing = match &self.report.missing[..] {
             [] => String::new(),
-            [node] if node.until.is_none() => format!(", without {}, which {}", node.name, node.reason),
+            [node] if node.until.is_none() => format!(", without {}", described(node)),
             [gap] => format!(", without some requests of {}", described(gap)),
             gaps @ [first, others @ ..] => match gaps.iter().map(|gap| gap.until).collect::<Option<Vec<_>>>()
             {
                 Some(ends) => format!(
-                    ", without some requests of {} and {} more nodes until {} UTC",
+                    ", without some requests of {} and {} more nodes (from {} to {} UTC)",
                     first.name,
                     others.len(),
+                    second(
+                        gaps.iter()
+                            .filter_map(|gap| gap.from)
+                            .min()
+                            .unwrap_or(self.report.from)
+                    ),
                     second(ends.into_iter().max().unwrap_or_default())
                 ),
                 None => format!(", without {} and {} more nodes", first.name, others.len()),
