@@ -12,7 +12,7 @@ use crate::{
 use anyhow::{Context as _, Error, Result, ensure};
 use rand::{random_range, random_ratio};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use troop_cluster::token::Role;
+use troop_cluster::{absent_edges::EdgeList, token::Role};
 use troop_ledger::{
     Ledger,
     accounts::{Account, Family},
@@ -197,8 +197,7 @@ impl Story<'_> {
         self.operator.settle()?;
         self.serve()?;
         if is_edge {
-            self.stop(old)?;
-            return self.operator.world.retire(old);
+            return self.retire_edge(old);
         }
         let leaving = [self.operator.id_of(old)];
         let handed = self.with_ledger(new, async move |ledger| ledger.wait_for_handover(&leaving).await)?;
@@ -208,6 +207,24 @@ impl Story<'_> {
             |operator| operator.command(new, operator.replacement(old, new)),
             |operator, _| matches!(operator.world.process(old), Process::Removed),
         )
+    }
+
+    /// Stops an edge for good. As at a real stop, it hands over its counts and then has itself taken off the list.
+    fn retire_edge(&mut self, edge: Machine) -> Result<()> {
+        let cluster = Arc::clone(
+            &self
+                .operator
+                .world
+                .node(edge)
+                .context("the edge does not run")?
+                .cluster,
+        );
+        self.with_ledger(edge, async move |ledger| {
+            ledger.close().await;
+            EdgeList(&cluster).report_stop().await;
+        })?;
+        self.operator.world.host_mut(edge).is_left_out = true;
+        self.operator.world.retire(edge)
     }
 
     fn totals(&self, with_doubtful: bool) -> Totals {
