@@ -159,10 +159,7 @@ fn top_names_the_members_that_have_lost_their_recent_traffic() {
         wait_for(cluster.node(1), path, "/missing", json!([]));
         assert_eq!(served(cluster.node(2), &by("anna"), 3), 3);
         cluster.node_mut(2).stop();
-        cluster
-            .node(1)
-            .run_command(&["usage", "--fail-on-gaps"])
-            .expecting(0);
+        wait_for_no_gap(cluster.node(1));
         cluster.start_stopped();
         wait_for(cluster.node(1), path, "/missing/0/reason", "has restarted");
         let top = cluster

@@ -29,6 +29,8 @@ pub(crate) struct Peer {
     pub is_edge: bool,
     /// Whether the node's process has stopped after handing over all its counts, and nothing suggests that another one runs.
     pub has_stopped: bool,
+    /// Whether the node could not be shown to be off at some time after that stop.
+    pub may_run_again: bool,
     /// The node's name, once it has been seen in the list of nodes.
     pub name: Option<String>,
     /// How far the node has read this node's changes.

@@ -8,7 +8,7 @@ use crate::{
     key,
     ledger::Ledger,
     peers::{Peer, Standing},
-    runs::{Cause, Run, State, Unfinished},
+    runs::{self, Cause, Run, State, Unfinished},
     storage::locked,
 };
 use bytes::Bytes;
@@ -97,7 +97,8 @@ impl Ledger {
         self.peers.update(message.node, |peer| {
             (peer.standing, peer.process) = (Standing::HasLedger, message.process);
             peer.counts_usage = message.counts_usage;
-            (peer.is_edge, peer.has_stopped) = (message.is_edge, false);
+            peer.is_edge = message.is_edge;
+            (peer.has_stopped, peer.may_run_again) = (false, false);
             (peer.has, peer.has_more) = (Some(message.has), has_more);
         });
         let Some(page) = message.page else { return Ok(()) };
@@ -121,13 +122,29 @@ impl Ledger {
             false
         });
         self.peers.update(member, |peer| peer.has_failed = !has_succeeded);
-        // A stopped member that cannot be reached may have been started again, and serve requests.
-        let is_doubtful = |peer: Peer| peer.has_stopped && !peer.is_heard();
-        if is_doubtful(self.peers.get(member)) && !self.is_edge() && !self.host.is_down(member).await {
-            self.peers
-                .update(member, |peer| peer.has_stopped &= peer.is_heard());
+        if !has_succeeded && !self.is_edge() {
+            self.check_stop(member).await;
         }
         has_succeeded
+    }
+
+    /// Finds out whether a member that does not respond has stopped, and has stayed off ever since. Otherwise it may serve requests.
+    async fn check_stop(self: &Arc<Self>, member: u64) {
+        let peer = self.peers.get(member);
+        if peer.standing != Standing::HasLedger || peer.may_run_again {
+            return;
+        }
+        // A stopping member waits for only half of the others, which pass its closed row on.
+        let process = peer.process;
+        let is_closed = self.blocking(move |ledger| runs::has_closed(&ledger.book, process));
+        if peer.has_stopped || is_closed.await.unwrap_or(false) {
+            let is_off = peer.is_heard() || self.host.is_down(member).await;
+            self.peers.update(member, |peer| {
+                if peer.process == process {
+                    (peer.has_stopped, peer.may_run_again) = (is_off, !is_off);
+                }
+            });
+        }
     }
 
     async fn call_until_done(self: &Arc<Self>, member: u64) -> io::Result<bool> {

@@ -144,6 +144,11 @@ pub(crate) fn is_closed(row: &Row) -> bool {
     decode::<Run>(&row.note.bytes).is_ok_and(|run| run.state == State::Closed)
 }
 
+pub(crate) fn has_closed(book: &Book, process: u64) -> io::Result<bool> {
+    let row = book.row(&Kind::Run.key(0, &process.to_be_bytes()))?;
+    Ok(row.is_some_and(|row| is_closed(&row)))
+}
+
 /// Returns the node of a row, and the time up to which the row knows its counts.
 pub(crate) fn known_of_node(row: &Row) -> Option<(u64, u64)> {
     Some((decode::<Run>(&row.note.bytes).ok()?.node, known_until_s(row)))
