@@ -110,6 +110,13 @@ pub fn check_reports(node: &Node, file: &Path, is_restored: bool) {
         if is_restored && let Some(Value::Array(missing)) = found.get_mut("missing") {
             missing.retain(|gap| gap["from"].as_u64() < Some(LAST_DAY_S / DAY_S * DAY_S));
         }
+        // Release 0.5.0 names a crash only in the usage, although the long view of traffic lacks the same requests.
+        if let Some(Value::Array(missing)) = found
+            .get_mut("missing")
+            .filter(|_| path.starts_with("/troop/traffic"))
+        {
+            missing.retain(|gap| !data::contains(gap, &reports[USAGE]["missing"][0]));
+        }
         assert!(
             data::contains(&found, recorded),
             "{}: {path} was {recorded}, and is {found}",
