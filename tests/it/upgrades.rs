@@ -189,17 +189,17 @@ fn a_rolling_upgrade_and_the_way_back_keep_every_change() {
 #[test]
 #[ignore = "needs the latest release"]
 fn a_rollout_of_the_latest_release_ends_under_a_new_leader_which_counts_all_nodes() {
-    end_rollout_under_a_new_leader(release::latest_binary(), false);
+    end_rollout_under_a_new_leader(release::latest_binary(), "attempts and media types");
 }
 
 #[test]
 #[ignore = "needs the older releases"]
 fn a_rollout_of_0_3_0_ends_under_a_new_leader_which_names_the_older_nodes() {
-    end_rollout_under_a_new_leader(release::binary("941f111"), true);
+    end_rollout_under_a_new_leader(release::binary("941f111"), "causes");
 }
 
-/// `counts_less` says that nodes of the release do not count all causes of failures, which the verdict must mention.
-fn end_rollout_under_a_new_leader(release: PathBuf, counts_less: bool) {
+/// `uncounted` is what the nodes of the release do not count, which the verdict must mention.
+fn end_rollout_under_a_new_leader(release: PathBuf, uncounted: &str) {
     let origins = ["first", "second"].map(Origin::start);
     with_cluster_of(release, 3, |cluster| {
         cluster
@@ -250,11 +250,8 @@ fn end_rollout_under_a_new_leader(release: PathBuf, counts_less: bool) {
             (guard["state"] != "undone").then(|| guard.clone()).ok_or(guard)
         });
         let reason = guard["reason"].to_string();
-        assert_eq!(
-            reason.contains("some nodes run an earlier release"),
-            counts_less,
-            "{guard}"
-        );
+        let remark = format!("{uncounted} (some nodes run an earlier release)");
+        assert!(reason.contains(&remark), "{guard}");
         assert_eq!(admin.get("/services/echo").json()["port"], port);
         assert!(load.finish().into_iter().all(|(_, stats)| stats.failed == 0));
     });
