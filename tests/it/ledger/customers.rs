@@ -128,7 +128,16 @@ fn the_counts_of_plans_are_shared_with_the_latest_release_and_carry_over() {
         restart(cluster.node_mut(3));
         for (n, other, used) in [(3, 1, 4), (1, 3, 6)] {
             assert_eq!(served(cluster.node(n), &by("clara"), 2), 2);
-            wait_for_quota(cluster.node(other), "clara", used);
+            // Release 0.5.0 also lists the plans that do not apply.
+            eventually(DEADLINE, "the other release has the count", || {
+                let counts = shown(cluster.node(other), &["clara"]);
+                counts
+                    .as_array()
+                    .unwrap()
+                    .contains(&json!([used, 6]))
+                    .then_some(())
+                    .ok_or(counts)
+            });
         }
         // The new release has never counted dora under her first plan.
         move_to(cluster.node(1), "clara", "gold");
