@@ -113,6 +113,7 @@ impl Plan {
         match (record["experience"].as_str(), self.fault) {
             (Some("whole"), "status") => "client_errors",
             (Some("whole" | "left"), _) => "succeeded",
+            (_, "leave") => "client_errors",
             (_, "silence") if is_endless && self.has_head() => "succeeded",
             _ => "failed",
         }
