@@ -116,21 +116,11 @@ impl RequestState<'_> {
             client.end_wait();
             self.register_open_caller();
         }
-        if length.is_none() && client.worker.timers.has_drain_begun() {
+        if length.is_none() {
             self.mark_event_stream(request, &parts);
         }
         let content = content_of(request, parts.status, &parts.headers).filter(|_| parts.tunnel.is_none());
-        if length.is_none() {
-            let is_events = content.is_some_and(|content| content.media == MediaClass::EventStream);
-            client
-                .exchange
-                .is_endless
-                .set(is_events && request.method == Method::GET);
-        }
-        if parts.status.is_redirection() || parts.headers.has_seen(&[KnownHeader::ContentEncoding]) {
-            let is_raw = filters.is_none() && !matches!(parts.bytes, ResponseSource::Memory(_));
-            self.count_lost_headers(parts.status, &parts.headers, is_raw);
-        }
+        self.check_headers(&parts, filters.is_some());
         self.count_response(parts.status, content, took);
         self.count_measures(request, took);
         let after = parts.after;
@@ -187,17 +177,27 @@ impl RequestState<'_> {
         }
     }
 
-    /// Marks an event stream for `GET` to be closed together with tunnels during a drain. Like a WebSocket, it never
-    /// ends by itself, and its client reconnects. An event stream for `POST`, such as an AI model's output, is finite
+    /// Marks an event stream for `GET`. Like a WebSocket, it never ends by itself, and its client reconnects, so one that begins
+    /// during a drain is closed together with the tunnels. An event stream for `POST`, such as an AI model's output, is finite
     /// and would be lost.
-    #[cold]
+    #[inline(never)]
     fn mark_event_stream(&self, request: &ClientRequest, parts: &ResponseParts) {
-        let content_type = parts.headers.get(KnownHeader::ContentType);
-        let is_event_stream =
-            content_type.is_some_and(|value| value.to_ascii_lowercase().starts_with(b"text/event-stream"));
-        self.client
-            .timer
-            .set_ends_with_tunnels(is_event_stream && request.method == Method::GET);
+        let media = MediaClass::of(parts.headers.get(KnownHeader::ContentType));
+        let is_endless = media == MediaClass::EventStream && request.method == Method::GET;
+        let client = self.client;
+        client.exchange.is_endless.set(is_endless);
+        if client.worker.timers.has_drain_begun() {
+            client.timer.set_ends_with_tunnels(is_endless);
+        }
+    }
+
+    /// Has a response counted if it may lack a header that its client needs.
+    #[inline(always)]
+    fn check_headers(&self, parts: &ResponseParts, is_filtered: bool) {
+        if parts.status.is_redirection() || parts.headers.has_seen(&[KnownHeader::ContentEncoding]) {
+            let is_raw = !is_filtered && !matches!(parts.bytes, ResponseSource::Memory(_));
+            self.count_lost_headers(parts.status, &parts.headers, is_raw);
+        }
     }
 
     #[inline(never)]
