@@ -59,9 +59,9 @@ fn move_to(node: &Node, consumer: &str, group: &str) {
 fn shown(node: &Node, arguments: &[&str]) -> Value {
     let arguments = [&["quota", "show", "--output", "json"], arguments].concat();
     let list = node.run_command(&arguments).expecting(0).json();
-    let counts = list["data"].as_array().unwrap().iter();
+    let counts = list["data"].as_array().expect("a list").iter();
     counts
-        .map(|count| json!([count["used"], count["limit"].as_f64().unwrap() as u64]))
+        .map(|count| json!([count["used"], count["limit"].as_f64().expect("a number") as u64]))
         .collect()
 }
 

@@ -10,7 +10,7 @@ use troop_tests::{
 };
 
 fn now_s() -> u64 {
-    UNIX_EPOCH.elapsed().unwrap().as_secs()
+    UNIX_EPOCH.elapsed().expect("a clock after 1970").as_secs()
 }
 
 #[track_caller]
@@ -20,7 +20,10 @@ fn wait_for_no_gap(node: &Node) {
 
 /// Starts a node that cannot use the links. A link cuts only the processes that it knows, so the process waits until it is known.
 fn start_cut_off(node: &mut Node, links: &[Link]) {
-    let (gate, mut waiting) = (tempfile::NamedTempFile::new().unwrap(), Command::new("sh"));
+    let (gate, mut waiting) = (
+        tempfile::NamedTempFile::new().expect("a file"),
+        Command::new("sh"),
+    );
     waiting
         .args(["-c", r#"while [ -e "$0" ]; do sleep 0.01; done; exec "$@""#])
         .arg(gate.path());
