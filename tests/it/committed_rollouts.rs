@@ -69,6 +69,7 @@ fn a_change_with_which_clients_clearly_fare_worse_is_not_committed() {
 }
 
 /// Rolls out one harmful and one harmless change. A surprising decision counts only if a longer record confirms the effect.
+#[allow(clippy::print_stdout, reason = "a long run shows each failure as it is found")]
 fn check_seed(
     seed: u64,
     schemas: &Schemas,
