@@ -209,7 +209,7 @@ impl Story<'_> {
         )
     }
 
-    /// Stops an edge for good. As at a real stop, it hands over its counts and then has itself taken off the list.
+    /// Stops an edge permanently. Like a real edge, it first hands over its counts and then reports its stop to the members.
     fn retire_edge(&mut self, edge: Machine) -> Result<()> {
         let cluster = Arc::clone(
             &self

@@ -25,7 +25,7 @@ const SECRETS_AT: u64 = u64::MAX;
 /// Each secret adds lookups to a caller's first request, so only the latest ones are used.
 const SECRETS_MAX: usize = 8;
 
-/// No named window is as long as this, so older secrets have no counts any more.
+/// A secret is ignored after this time. The windows of its quotas have ended by then, unless they last over two years.
 const SECRET_USED_S: u64 = 800 * DAY_S;
 
 impl Ledger {

@@ -40,7 +40,7 @@ impl Marker {
         Ok(Marker { earlier, own: None })
     }
 
-    /// Adds the gaps of earlier processes to the book.
+    /// Writes a row for each earlier process of this node whose counts may be incomplete.
     pub fn record(&self, book: &Book) -> io::Result<()> {
         self.earlier.iter().try_for_each(|process| process.record(book))
     }
@@ -80,7 +80,7 @@ impl Marker {
 
     pub fn write(&mut self, storage: &dyn Storage) -> io::Result<()> {
         if let Some(own) = &mut self.own {
-            // The second interval allows for a renewal that is late.
+            // If the process is killed, it has ended before its next renewal. Twice the interval allows for a late renewal.
             own.ended_s = Some(now_s() + 2 * RENEWAL.as_secs());
         }
         let all = Vec::from_iter(self.earlier.iter().chain(&self.own));

@@ -228,7 +228,7 @@ impl Quotas {
         self.former_secrets.load_full()
     }
 
-    /// Returns a number that changes when accounts get further relatives, so that their families have to be read again.
+    /// Returns a number that rises with each import of another cluster's counts, after which all families are read again.
     pub(crate) fn generation(&self) -> u32 {
         self.generation.load(Relaxed) + 1
     }

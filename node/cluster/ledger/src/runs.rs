@@ -100,7 +100,7 @@ impl Unfinished {
             .complete_s
             .saturating_sub(if is_hearsay { CLOCKS_DIFFER_S } else { 0 });
         let (key, mut known) = self.run.row(noted_s * 1_000);
-        // An unlisted node may return with the true cause, which then has to win.
+        // A member stores no cause for a node that has vanished, because that node may return and store the true one.
         if !is_hearsay {
             Fact::Cause.set(&mut known, self.cause as u64);
         }

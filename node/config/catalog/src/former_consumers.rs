@@ -33,7 +33,8 @@ pub fn all(view: &dyn ReadView) -> Result<BTreeMap<Uuid, Uuid>, ViewError> {
 /// that a file deletes it. An application that creates and deletes consumers through the Admin API leaves no rows.
 pub(crate) fn of_deletion(entity: &Entity, id: Uuid, old: &Record, is_by_file: bool) -> Option<Op> {
     let has_custom_id = old.get("custom_id").is_some_and(Value::is_string);
-    // The name alone gives a consumer from a file its id back.
+    // A version 5 id was derived from the username, so a file gives the same name the same id again. Such a consumer needs
+    // a row only if a `custom_id` can tell it from a newcomer.
     let is_needed = match id.get_version() {
         Some(Version::Sha1) => has_custom_id,
         _ => is_by_file,

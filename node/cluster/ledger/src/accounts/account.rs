@@ -123,7 +123,7 @@ pub struct Account<K> {
     pub(super) credit: AtomicU64,
     /// What the other accounts of the family have counted.
     pub(super) inherited: AtomicU64,
-    /// The generation of the names with which the account's family was read, or 0 if `inherited` is not kept up to date.
+    /// The value of `Quotas::generation` when the customer's other accounts were read, or 0 if `inherited` may be stale.
     pub(super) joined: AtomicU32,
     pub(super) limit: AtomicU64,
     /// Whether the account is in the queue `changed`.
@@ -184,7 +184,7 @@ impl<K: AccountKey> Account<K> {
         self.is_wanted.load(SeqCst) || self.is_joining.load(SeqCst)
     }
 
-    /// Whether the account follows its family, as it was named in this generation.
+    /// Whether the customer's other accounts were read since the last import of a snapshot, and are still in memory.
     pub(crate) fn has_joined(&self, generation: u32) -> bool {
         self.joined.load(SeqCst) == generation
     }

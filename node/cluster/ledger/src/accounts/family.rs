@@ -9,7 +9,7 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// The accounts of a family by their names. Each counts in units of two to the power of its value.
+/// Maps the name of each account of a family to its unit. An account stores its count divided by 2^unit.
 pub(crate) type Members = BTreeMap<u64, u8>;
 
 /// What a limit knows about the family of one of its accounts. All accounts of a family expire together.
@@ -76,7 +76,7 @@ pub(super) fn link(home: &Row, name: u64, unit: u8, now_ms: u64) -> Share {
     }
 }
 
-/// Returns what an account has counted since its last reset, in single units.
+/// Returns the requests or tokens that an account has counted since its last reset. The row stores them divided by 2^`unit`.
 pub(crate) fn used(row: &Row, unit: u8) -> u64 {
     let units = row
         .total(Column::Used as u8)

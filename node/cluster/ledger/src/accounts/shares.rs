@@ -40,7 +40,8 @@ pub(super) struct Entry<K> {
     /// The number under which this process counts in the row, once it has counted.
     process: Option<u64>,
     pub used_at_ms: u64,
-    /// The name of the home of the account's family, once a request has needed that family.
+    /// The name of the same customer's account without a plan, whose row links all their accounts. It is set when a request
+    /// first reads these accounts.
     pub home: Option<u64>,
 }
 
@@ -254,8 +255,8 @@ impl<K: AccountKey> Entry<K> {
     }
 }
 
-/// Returns the writer of a budget's credit that follows the credits `before`. Nodes that deduct at the same time agree in the
-/// upper half of the number.
+/// Returns the writer for a new credit of a budget whose credits so far add up to `before`. The upper 32 bits of its process
+/// number depend only on `before`, so the credits that several nodes give at the same time can be recognized.
 pub(super) fn credit_writer(before: u64) -> Writer {
     /// 2^64 divided by the golden ratio, as in Fibonacci hashing.
     const MIX: u64 = 0x9e37_79b9_7f4a_7c15;

@@ -33,7 +33,7 @@ pub(crate) struct TrustedClock {
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct StoredClock {
     time_ms: u64,
-    /// The wall clock has been ahead by at least `lead_ms` for `held_ms`.
+    /// The least amount by which the wall clock has been ahead of this clock. `held_ms` says for how long it has been so.
     lead_ms: u64,
     held_ms: u64,
 }
@@ -130,7 +130,7 @@ impl TrustedClock {
         self.behind_ms.is_some()
     }
 
-    /// Returns the jump that an operator should know of.
+    /// Returns the latest jump of the wall clock, while it lasts and for some minutes after a long one has ended.
     pub(crate) fn jump(&self, now: Instant) -> Option<Jump> {
         let (jump, began, seen) = self.jump?;
         let is_recent = seen - began >= REPORTED.0 && now.saturating_duration_since(seen) < REPORTED.1;

@@ -33,7 +33,8 @@ pub(super) struct Counts<'a> {
 }
 
 impl Counts<'_> {
-    /// Sends the counts if they are wanted, and says what has become of them. By default, only an empty cluster gets them.
+    /// Uploads the snapshot's quotas, budgets and usage if the cluster is empty or `--with-usage` is set, and prints a note
+    /// on whether it has done so.
     pub fn apply(&self, is_empty: bool, target: &Target, errors: &mut dyn Write) -> Result<(), CommandError> {
         let UsageChoice {
             with_usage,

@@ -33,7 +33,7 @@ impl Csv {
             }
         }
         columns.extend(figures.iter().copied().map(plain));
-        // This column is the last one, because programs may count the positions of the others.
+        // `custom_id` comes last, so that the columns of release 0.5.0 keep their positions.
         columns.extend(subjects.contains(&"consumer").then(|| plain("custom_id")));
         let (names, pointers): (Vec<_>, _) = columns.into_iter().unzip();
         Csv {
