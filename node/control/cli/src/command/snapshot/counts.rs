@@ -47,10 +47,10 @@ impl Counts<'_> {
             let note = "the cluster keeps its own quotas, budgets and usage; --with-usage adds those of the snapshot";
             return Ok(writeln!(errors, "troop: note: {note}")?);
         }
-        match self.send(target) {
+        match self.send(target, errors) {
             Ok(()) => writeln!(
                 errors,
-                "troop: note: the cluster now has the quotas, budgets and usage of the snapshot"
+                "troop: note: the counts of the snapshot were merged into those of the cluster"
             )?,
             // The node runs release 0.5.0 or an earlier one, or the role may change only the configuration.
             Err(CommandError::Refused {
@@ -69,7 +69,7 @@ impl Counts<'_> {
         Ok(())
     }
 
-    fn send(&self, target: &Target) -> Result<(), CommandError> {
+    fn send(&self, target: &Target, errors: &mut dyn Write) -> Result<(), CommandError> {
         let unusable = |reason: &dyn std::fmt::Display| unusable(self.file, reason);
         let post = |request: &UsageImport| target.post("/troop/usage/import", &json!(request)).map(drop);
         let mut reader = SnapshotReader::open(open(self.file)?).map_err(|error| unusable(&error))?;
@@ -78,6 +78,11 @@ impl Counts<'_> {
             ancestors: Vec::new(),
             taken_at: reader.head().taken_at_ms / 1_000,
         };
+        // `snapshot salvage` writes no id if the node's identity is damaged, and quotas are stored under hashes of that id.
+        if origin.cluster.is_nil() {
+            let warning = "the snapshot does not name its cluster, so its quotas may begin anew; budgets and usage are not affected";
+            writeln!(errors, "troop: warning: {warning}")?;
+        }
         let (mut keys, mut request) = (LedgerKeys::default(), UsageImport::default());
         let (mut bytes, mut sent, mut progress) = (0, 0, Progress::start());
         while let Some((table, pairs)) = reader.next_block().map_err(|error| unusable(&error))? {
