@@ -225,3 +225,32 @@ fn a_single_node_names_a_jump_and_a_page_that_it_caches_meanwhile_expires_in_tim
     clock.set_right();
     wait_for_status("Miss");
 }
+
+#[test]
+fn usage_under_a_wrong_date_is_named_also_if_the_clock_is_corrected_during_a_restart() {
+    for restarts in [false, true] {
+        let (origin, mut node) = (Origin::start("origin"), Node::single(&[]));
+        node.admin().publish("a", origin.address(), "/a");
+        let clock = Clock::of(&mut node, false);
+        clock.set_a_day_ahead();
+        node.fetch("/a").expecting(200);
+        eventually(DEADLINE, "the request is counted", || {
+            let report = node
+                .run_command(&["usage", "--by", "service", "--output", "json"])
+                .stdout;
+            report.contains("\"a\"").then_some(()).ok_or(report)
+        });
+        if restarts {
+            node.stop();
+            node.start();
+            node.wait_healthy();
+        }
+        clock.set_right();
+        eventually(DEADLINE, "the report names the gap", || {
+            let report = node.run_command(&["usage", "--fail-on-gaps"]);
+            let is_named = report.code == Some(13) && report.stderr.contains("while its clock was ahead");
+            is_named.then_some(()).ok_or(format!("{report:?}"))
+        });
+        wait_named(&node, "clock_jumped", Some(node.id()));
+    }
+}

@@ -29,6 +29,7 @@ fn code(kind: IncidentKind) -> ReasonCode {
         IncidentKind::FieldsLost => ReasonCode::FieldsLost,
         IncidentKind::ServiceStuck => ReasonCode::ServiceStuck,
         IncidentKind::LedgerFull => ReasonCode::LedgerFull,
+        IncidentKind::UsageMisdated => ReasonCode::ClockJumped,
         IncidentKind::MetricsFull => ReasonCode::MetricsFull,
         IncidentKind::CountersFull => ReasonCode::CountersFull,
         IncidentKind::PrivateCached => ReasonCode::PrivateCached,

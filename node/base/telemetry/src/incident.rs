@@ -36,6 +36,8 @@ pub enum IncidentKind {
     ServiceStuck,
     CountersFull,
     LedgerFull,
+    /// Usage was counted under a later day, because the clock was ahead.
+    UsageMisdated,
     MetricsFull,
     PrivateCached,
     UndoFailed,

@@ -3,6 +3,7 @@
 use crate::{
     accounts::Table,
     book::Book,
+    calendar::Day,
     key::Kind,
     marker::Marker,
     peers::{Peers, Standing},
@@ -62,8 +63,10 @@ pub struct Ledger {
     pub(crate) intake: Arc<Intake>,
     pub(crate) writing: Mutex<Writing>,
     pub(crate) marker: Mutex<Marker>,
-    /// The processes that have left the list of nodes without a word, and that the book does not know of yet.
-    pub(crate) unlisted: Mutex<Vec<Unfinished>>,
+    /// The gaps that the book does not know of yet, such as those of nodes that have left the list without a word.
+    pub(crate) unrecorded: Mutex<Vec<Unfinished>>,
+    /// The latest day under which usage was counted by mistake, and when that was found.
+    pub(crate) misdated: Mutex<Option<(Day, Instant)>>,
     /// Notified after this node has written counts of its own.
     pub(crate) written: Notify,
     /// Whether this ledger has ever got a message from another.
@@ -113,7 +116,8 @@ impl Ledger {
             tables,
             writing: Mutex::default(),
             marker: Mutex::new(marker),
-            unlisted: Mutex::default(),
+            unrecorded: Mutex::default(),
+            misdated: Mutex::default(),
             written: Notify::new(),
             has_heard_all: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),

@@ -225,7 +225,7 @@ impl Ledger {
         if let Some(names) = &names {
             let unlisted = self.peers.keep_listed(names).into_iter();
             let unfinished = unlisted.filter_map(|(node, peer)| unfinished(node, peer));
-            locked(&self.unlisted).extend(unfinished.filter(|_| !network.is_edge()));
+            locked(&self.unrecorded).extend(unfinished.filter(|_| !network.is_edge()));
         }
         let nodes: BTreeSet<u64> = match network.is_edge() {
             true => network.members().into_iter().collect(),
@@ -253,5 +253,6 @@ fn unfinished(node: u64, peer: Peer) -> Option<Unfinished> {
         // A node writes its counts once a second, and only then passes them on.
         complete_s: complete_s.saturating_sub(1),
         ended_s: None,
+        dated_s: None,
     })
 }

@@ -55,6 +55,8 @@ pub(crate) enum Cause {
     Unlisted,
     UsageOff,
     Restored,
+    /// The counts exist, but under a later date.
+    ClockAhead,
 }
 
 /// A process that did not close its row, as its successor or a member knows it.
@@ -66,6 +68,8 @@ pub(crate) struct Unfinished {
     pub complete_s: u64,
     /// The process has served no request after this time.
     pub ended_s: Option<u64>,
+    /// With [`Cause::ClockAhead`], the latest time that the clock showed while requests were counted.
+    pub dated_s: Option<u64>,
 }
 
 /// A number that a row holds beside its note, whose form release 0.5.0 fixes. Each is the version of a share without counts,
@@ -77,6 +81,7 @@ enum Fact {
     EndedBy,
     /// The row's [`known_until_s`] when an operator acknowledged its gap. A later gap of the same process is a new one.
     Acknowledged,
+    Dated,
 }
 
 impl Run {
@@ -107,6 +112,9 @@ impl Unfinished {
         Fact::CompleteUntil.set(&mut known, self.complete_s);
         if let Some(ended_s) = self.ended_s {
             Fact::EndedBy.set(&mut known, ended_s);
+        }
+        if let Some(dated_s) = self.dated_s {
+            Fact::Dated.set(&mut known, dated_s);
         }
         book.edit(|edit| {
             edit.update(&key, |row| {
@@ -187,6 +195,14 @@ pub(crate) fn gap_of(row: &Row, now_s: u64, may_run: impl Fn(&Run) -> bool) -> i
         (State::Open, Some(ended_s)) if is(Cause::Restored) => {
             let reason = "may have served requests after its snapshot was taken";
             (reason.to_owned(), known_s, ended_s)
+        }
+        (State::Open, Some(ended_s)) if is(Cause::ClockAhead) => {
+            let dated = Day::of(Fact::Dated.get(row).unwrap_or_default());
+            (
+                format!("counted requests under dates up to {dated} while its clock was ahead"),
+                from_s,
+                ended_s,
+            )
         }
         (State::Open, Some(ended_s)) => {
             let reason = "had a process that ended without handing over its last counts";

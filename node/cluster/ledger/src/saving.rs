@@ -11,13 +11,16 @@ use tokio::time::Instant;
 use troop_stdx::clock::{now_ms, now_s};
 use troop_telemetry::incident::{self, IncidentKind};
 
+/// The status names a jump of the clock for as long. Usage reports name the gap until it is acknowledged.
+const MISDATED_NAMED_FOR: Duration = Duration::from_secs(300);
+
 impl Ledger {
     /// Writes all that this node has counted to the disk, and syncs it. This blocks.
     pub fn save(&self) -> io::Result<()> {
         let saved = self
             .save_accounts()
             .and(self.save_usage())
-            .and(self.save_unlisted());
+            .and(self.save_unrecorded());
         // The sync also retries the writes that the disk has refused, which makes room for those that have failed here.
         self.book.sync().and(saved)
     }
@@ -32,6 +35,7 @@ impl Ledger {
         let today = Day::of(now_s());
         writing.unwritten.write(&self.book, today)?;
         writing.unwritten = self.intake.take(self.host.trusted_time_ms() / 1_000);
+        self.check_dates(writing.unwritten.latest_s);
         let is_closed = self.is_closed.load(SeqCst);
         // The members may have taken an idle edge off their list, and opened a row for it.
         let may_be_open = writing.noted.is_some() || self.is_edge();
@@ -41,6 +45,34 @@ impl Ledger {
             return Ok(());
         }
         self.note_run(writing, if is_closed { State::Closed } else { State::Open })
+    }
+
+    /// Turns usage that was counted under a wrong day into a gap, as soon as the clock has been corrected. `dated_s` is
+    /// the time of the newest usage.
+    fn check_dates(&self, dated_s: u64) {
+        let (marker, trusted_s) = (&mut *locked(&self.marker), self.host.trusted_time_ms() / 1_000);
+        if marker.note_date(|| self.run(State::Open), dated_s, trusted_s)
+            && let Err(error) = marker.write(&*self.book.storage.disk)
+        {
+            tracing::warn!(%error, "usage reports would not know of a wrong clock after a restart");
+        }
+        if let Some(gap) = marker.settle_dates(now_s(), trusted_s) {
+            *locked(&self.misdated) = gap.dated_s.map(|dated_s| (Day::of(dated_s), Instant::now()));
+            locked(&self.unrecorded).push(gap);
+            self.report_misdated();
+        }
+    }
+
+    /// Names misdated usage in the status for some minutes after it was found.
+    pub(crate) fn report_misdated(&self) {
+        let misdated = *locked(&self.misdated);
+        if let Some((day, _)) = misdated.filter(|(_, found_at)| found_at.elapsed() < MISDATED_NAMED_FOR) {
+            incident::report(IncidentKind::UsageMisdated, "usage", || {
+                format!(
+                    "the clock was ahead, so some requests count in the usage, quotas and budgets of days up to {day}"
+                )
+            });
+        }
     }
 
     /// Closes this process's row if it has counted nothing for some time, and returns whether the row is closed. A later
@@ -84,14 +116,14 @@ impl Ledger {
         }
     }
 
-    fn save_unlisted(&self) -> io::Result<()> {
+    fn save_unrecorded(&self) -> io::Result<()> {
         loop {
-            let Some(process) = locked(&self.unlisted).pop() else {
+            let Some(process) = locked(&self.unrecorded).pop() else {
                 return Ok(());
             };
             process
                 .record(&self.book)
-                .inspect_err(|_| locked(&self.unlisted).push(process.clone()))?;
+                .inspect_err(|_| locked(&self.unrecorded).push(process.clone()))?;
         }
     }
 

@@ -17,6 +17,7 @@ use std::{
     time::Duration,
 };
 use tokio::time::{Instant, sleep, timeout};
+use troop_stdx::clock::now_s;
 use troop_telemetry::{
     background,
     incident::{self, IncidentKind},
@@ -79,7 +80,11 @@ impl Ledger {
                 table.trust(self.host.trusted_time_ms());
                 table.sweep();
             }
-            let has_news = !self.intake.is_empty() || !locked(&self.unlisted).is_empty();
+            let is_corrected = self
+                .marker
+                .try_lock()
+                .is_ok_and(|marker| marker.has_misdated(now_s()));
+            let has_news = is_corrected || !self.intake.is_empty() || !locked(&self.unrecorded).is_empty();
             let is_unsynced = has_failed || has_news || !self.book.is_synced();
             let save = if marked_at.elapsed() >= marker::RENEWAL {
                 marked_at = Instant::now();
@@ -141,6 +146,7 @@ impl Ledger {
         let mut done = Done::default();
         loop {
             sleep(UPKEEP_INTERVAL).await;
+            self.report_misdated();
             if self.book.position() == 0 && !self.is_edge() {
                 continue;
             }

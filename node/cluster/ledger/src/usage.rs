@@ -160,6 +160,7 @@ struct Pending {
     /// Each name and each use of a credential has its time in milliseconds.
     names: HashMap<(Label, Uuid), (u64, Vec<u8>)>,
     credentials: HashMap<u128, u64>,
+    latest_s: u64,
 }
 
 /// Counts that have left the intake. They stay in here until a write has succeeded.
@@ -169,6 +170,8 @@ pub struct Unwritten {
     /// The calls to models, by the key of their subject and the name of the model.
     models: BTreeMap<Key, BTreeMap<String, Columns>>,
     notes: BTreeMap<Key, Row>,
+    /// The latest time that the clock showed when a worker handed over usage, or 0 if none did.
+    pub(crate) latest_s: u64,
 }
 
 impl fmt::Debug for Intake {
@@ -202,6 +205,9 @@ impl Intake {
 
     fn take_over(&self, pending: &mut Pending, counted: &mut Counted, now_ms: u64) {
         let start_s = |length_s: u64| now_ms / 1_000 / length_s * length_s;
+        if !counted.usage.is_empty() {
+            pending.latest_s = pending.latest_s.max(now_ms / 1_000);
+        }
         for (subject, usage) in counted.usage.drain() {
             if let Some(sum) = self.room(&mut pending.usage, (start_s(DAY_S), subject)) {
                 sum.add_all(usage);
@@ -271,7 +277,10 @@ impl Intake {
     /// and gets the day of that time, because it might be deleted as expired otherwise.
     pub fn take(&self, trusted_s: u64) -> Unwritten {
         let pending = std::mem::take(&mut *locked(&self.pending));
-        let mut unwritten = Unwritten::default();
+        let mut unwritten = Unwritten {
+            latest_s: pending.latest_s,
+            ..Unwritten::default()
+        };
         let day = |day_s: u64| match day_s + 2 * DAY_S <= trusted_s {
             true => Day::of(trusted_s),
             false => Day::of(day_s),
