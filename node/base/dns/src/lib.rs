@@ -7,9 +7,11 @@
 //! | `search.rs` | one lookup: the hosts file, search domains, both address families and `SRV` records |
 //! | `sources.rs` | the current content of `resolv.conf` and `hosts` |
 //! | `servers.rs` | the order in which name servers are asked |
+//! | `large_answers.rs` | EDNS, and TCP for answers that may have been cut |
 //! | `machine.rs` | files and sockets, which tests replace |
 
 mod address;
+mod large_answers;
 mod machine;
 mod options;
 mod reply;

@@ -1,6 +1,9 @@
 //! The files and sockets that the resolver uses. The default methods are those of a real machine.
 
-use crate::address::ResolvedAddress;
+use crate::{
+    address::ResolvedAddress,
+    large_answers::{self, Channel},
+};
 use futures_util::{FutureExt, future::BoxFuture};
 use hickory_resolver::{
     ConnectionProvider, PoolContext, Resolver,
@@ -66,12 +69,23 @@ pub trait Machine: Send + Sync {
     fn transport(&self, server: SocketAddr, mut options: ResolverOpts) -> Transport {
         // hickory's cache would drop expired answers, and its copy of the hosts file would never be read again.
         (options.cache_size, options.attempts, options.use_hosts_file) = (0, 0, ResolveHosts::Never);
-        let config = ResolverConfig::from_name_servers(vec![server_at(server)]);
-        let builder = Resolver::builder_with_config(config, Connections::default());
-        let resolver = builder.with_options(options).build().map(Arc::new);
+        options.edns_payload_len = large_answers::PAYLOAD_BYTES;
+        let resolver = |channel: Channel| {
+            let mut options = options.clone();
+            options.edns0 = !matches!(channel, Channel::PlainUdp);
+            let config = ResolverConfig::from_name_servers(vec![server_at(server, channel)]);
+            let builder = Resolver::builder_with_config(config, Connections::default());
+            builder.with_options(options).build().map(Arc::new)
+        };
+        let resolvers = Arc::new([Channel::UdpWithEdns, Channel::PlainUdp, Channel::Tcp].map(resolver));
         Box::new(move |name, record_type| {
-            let resolver = resolver.clone();
-            async move { resolver?.lookup(name, record_type).await }.boxed()
+            let resolvers = Arc::clone(&resolvers);
+            large_answers::query(move |channel| {
+                let resolver = resolvers[channel as usize].clone();
+                let name = name.clone();
+                async move { resolver?.lookup(name, record_type).await }
+            })
+            .boxed()
         })
     }
 
@@ -123,8 +137,12 @@ impl ConnectionProvider for Connections {
     }
 }
 
-fn server_at(address: SocketAddr) -> NameServerConfig {
-    let mut server = NameServerConfig::udp_and_tcp(address.ip());
+fn server_at(address: SocketAddr, channel: Channel) -> NameServerConfig {
+    let mut server = match channel {
+        // hickory moves on to TCP by itself if the server marks its answer as truncated.
+        Channel::UdpWithEdns | Channel::PlainUdp => NameServerConfig::udp_and_tcp(address.ip()),
+        Channel::Tcp => NameServerConfig::tcp(address.ip()),
+    };
     for connection in &mut server.connections {
         connection.port = address.port();
     }

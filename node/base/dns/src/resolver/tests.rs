@@ -379,3 +379,19 @@ async fn the_next_name_server_is_asked_if_one_is_silent_fails_or_refuses() {
         assert_eq!(last(&resolver.resolve("a.test.").await), [1], "{reply:?}");
     }
 }
+
+#[tokio::test]
+async fn all_instances_are_found_although_the_server_silently_cuts_datagrams() {
+    for count in [10, 100] {
+        let site = Site::start(&[("shop.service.consul", Reply::Instances(count))]).await;
+        let mut found = last(&site.resolver.resolve("shop.service.consul").await);
+        found.sort_unstable();
+        assert_eq!(found, Vec::from_iter(0..count));
+    }
+}
+
+#[tokio::test]
+async fn a_server_that_rejects_edns_is_asked_without_it() {
+    let site = Site::start(&[("old.test", Reply::AddressWithoutEdns([10, 0, 0, 7]))]).await;
+    assert_eq!(last(&site.resolver.resolve("old.test").await), [7]);
+}
