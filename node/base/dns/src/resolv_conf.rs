@@ -9,11 +9,10 @@ use hickory_resolver::{
 };
 
 /// Parses the content of `resolv.conf`. A file without name servers is an error only if `needs_servers` is true. If it
-/// is false, the name servers in the result must be ignored.
+/// is false, the result's last name server is the local one, which the C library asks if the file names none.
 pub(crate) fn parse(text: &str, needs_servers: bool) -> Result<(ResolverConfig, ResolverOpts), NetError> {
     let mut lines: String = text.lines().map(valid_part).collect();
     if !needs_servers {
-        // Add a dummy entry, because the parser rejects a file without any name server.
         lines.push_str("nameserver 127.0.0.1\n");
     }
     let (config, mut options) = parse_resolv_conf(lines)?;

@@ -77,10 +77,11 @@ impl Sources {
     fn new(files: &Files, options: &DnsOptions, machine: &dyn Machine) -> Arc<Self> {
         let needs_servers = options.name_servers.is_empty();
         let (config, mut query_options) = resolv_conf::parse(&files.resolv_conf, needs_servers)
-            .unwrap_or_else(|error| {
-                tracing::warn!(%error, "no name servers configured; using only the hosts file");
-                (ResolverConfig::default(), ResolverOpts::default())
-            });
+            .or_else(|error| {
+                tracing::warn!(%error, "resolv.conf names no server; asking the one on this machine");
+                resolv_conf::parse(&files.resolv_conf, false)
+            })
+            .unwrap_or_else(|_| (ResolverConfig::default(), ResolverOpts::default()));
         query_options.timeout = query_options.timeout.min(options.query_timeout);
         let servers: Vec<SocketAddr> = match needs_servers {
             true => config

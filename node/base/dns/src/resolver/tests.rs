@@ -395,3 +395,9 @@ async fn a_server_that_rejects_edns_is_asked_without_it() {
     let site = Site::start(&[("old.test", Reply::AddressWithoutEdns([10, 0, 0, 7]))]).await;
     assert_eq!(last(&site.resolver.resolve("old.test").await), [7]);
 }
+
+#[tokio::test]
+async fn without_a_listed_name_server_the_local_one_is_asked() {
+    let resolver = resolver_with(&DnsOptions::default());
+    assert_eq!(resolver.name_servers(), ["127.0.0.1:53".parse().unwrap()]);
+}
