@@ -9,7 +9,9 @@ use troop_telemetry::{
 
 pub fn current() -> Vec<(ReasonCode, String)> {
     let incidents = incident::current().into_iter();
-    let failures = background::current().into_iter();
+    let failures = troop_client::lookup_failure()
+        .into_iter()
+        .chain(background::current());
     incidents
         .map(|found| (code(found.kind), found.detail))
         .chain(failures.map(|line| (ReasonCode::BackgroundFailing, line)))

@@ -240,6 +240,11 @@ fn write_proxy(counters: &CounterSnapshot, text: &mut Exposition) {
         metric::CONNECTIONS_REJECTED_TOTAL,
         counters.connections_rejected_total,
     );
+    let lookups = troop_client::lookup_counts();
+    text.metric(metric::DNS_LOOKUPS_TOTAL);
+    text.sample(&[("result", "found")], lookups.found);
+    text.sample(&[("result", "not_found")], lookups.not_found);
+    text.sample(&[("result", "failed")], lookups.failed);
     let dropped_lines = troop_telemetry::dropped_log_lines();
     text.number(metric::LOG_LINES_DROPPED_TOTAL, dropped_lines);
     text.number(

@@ -61,7 +61,7 @@ pub use http_client::{
 pub use http_connection::{HttpConnection, Protocol, SpeaksTls};
 pub use http_proxy::{HttpProxy, Proxies, authority};
 pub use local::{is_local, machine_addresses};
-pub use names::{name_servers, resolve, set_connector};
+pub use names::{lookup_counts, lookup_failure, name_servers, resolve, set_connector};
 pub use provider::tls_provider;
 pub use retry_after::retry_after;
 pub use reuse::{POOL_SILENCE_MAX, Peer, PoolSilence, has_moved};

@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 use tokio::net::lookup_host;
-use troop_dns::NameError;
+use troop_dns::{LookupCounts, NameError};
 
 /// Returns the addresses for a name and a port, or `None` if the name has to be looked up in DNS.
 type Discovery = dyn Fn(&str, u16) -> Option<Vec<SocketAddr>> + Send + Sync;
@@ -32,6 +32,17 @@ pub fn name_servers() -> Vec<SocketAddr> {
     connector()
         .map(|connector| connector.resolver().name_servers())
         .unwrap_or_default()
+}
+
+pub fn lookup_counts() -> LookupCounts {
+    connector()
+        .map(|connector| connector.resolver().lookup_counts())
+        .unwrap_or_default()
+}
+
+/// Describes the node's lookups that have been failing for some seconds, if there are any.
+pub fn lookup_failure() -> Option<String> {
+    connector()?.resolver().lasting_failure()
 }
 
 /// Whether the node's settings name other name servers than the machine's.

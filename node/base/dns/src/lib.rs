@@ -8,9 +8,11 @@
 //! | `sources.rs` | the current content of `resolv.conf` and `hosts` |
 //! | `servers.rs` | the order in which name servers are asked |
 //! | `large_answers.rs` | EDNS, and TCP for answers that may have been cut |
+//! | `failures.rs` | the counts of lookups, and the names whose lookups keep failing |
 //! | `machine.rs` | files and sockets, which tests replace |
 
 mod address;
+mod failures;
 mod large_answers;
 mod machine;
 mod options;
@@ -23,8 +25,9 @@ mod servers;
 mod sources;
 
 pub use address::{AddressOrigin, PortMap, ResolvedAddress};
+pub use failures::LookupCounts;
 pub use hickory_resolver::proto::rr::RecordType;
 pub use machine::{Files, Machine, Transport};
 pub use options::DnsOptions;
-pub use resolution::{Mark, NameError, Resolution};
+pub use resolution::{Mark, NameError, NameOrigin, Resolution};
 pub use resolver::Resolver;

@@ -30,6 +30,15 @@ pub enum NameError {
     Shortage,
 }
 
+/// Where a name comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NameOrigin {
+    /// The name is that of a service or target. The configuration bounds the number of these, so all are cached.
+    Configuration,
+    /// A plugin has chosen the name, perhaps from a request.
+    Plugin,
+}
+
 /// What connections have shown about an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mark {
@@ -51,6 +60,7 @@ pub struct Resolution {
     /// Whether the TTL has run out and the name is not being renewed.
     pub(crate) is_expired: bool,
     pub(crate) is_idle: bool,
+    pub(crate) origin: NameOrigin,
     pub(crate) usage: Arc<Usage>,
     pub(crate) replaced: CancellationToken,
 }
@@ -77,6 +87,7 @@ impl Resolution {
             ttl,
             is_expired: false,
             is_idle: false,
+            origin: NameOrigin::Plugin,
             usage: Arc::default(),
             replaced: CancellationToken::new(),
         }

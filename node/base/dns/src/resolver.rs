@@ -5,9 +5,10 @@
 //! now belong to another machine.
 
 use crate::{
+    failures::{Failures, LookupCounts},
     machine::Machine,
     options::DnsOptions,
-    resolution::{Mark, NameError, Resolution},
+    resolution::{Mark, NameError, NameOrigin, Resolution},
     search::{self, Answer},
     sources::Sources,
 };
@@ -16,7 +17,10 @@ use hickory_resolver::net::NetError;
 use std::{
     collections::HashMap,
     net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering::Relaxed},
+    sync::{
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     time::Duration,
 };
 use tokio::{
@@ -67,14 +71,18 @@ pub struct Resolver {
     options: DnsOptions,
     runtime: Handle,
     /// The maximum number of cached names, because hosts can come from requests. Further names are looked up for each
-    /// use, and as many of them may wait for their lookup.
+    /// use, and as many of them may wait for their lookup. Configured names do not count against this limit.
     names_max: usize,
+    /// The number of tasks whose names come from the configuration.
+    configured_names: AtomicUsize,
+    failures: Failures,
 }
 
 /// The task of one name. However it ends, the name expires.
 struct Renewal {
     resolver: Arc<Resolver>,
     name: Arc<str>,
+    origin: NameOrigin,
     answers: watch::Sender<Option<Arc<Resolution>>>,
     wake: Arc<Notify>,
 }
@@ -90,6 +98,8 @@ impl Resolver {
             options: options.clone(),
             runtime,
             names_max: memory::max_entries(Part::DnsNames),
+            configured_names: AtomicUsize::new(0),
+            failures: Failures::default(),
         });
         memory::track(Part::DnsNames, &resolver, Resolver::held_bytes);
         resolver
@@ -116,6 +126,15 @@ impl Resolver {
         self.sources.borrow().servers.addresses()
     }
 
+    pub fn lookup_counts(&self) -> LookupCounts {
+        self.failures.counts()
+    }
+
+    /// Describes the lookups that have been failing for some seconds, if there are any.
+    pub fn lasting_failure(&self) -> Option<String> {
+        self.failures.describe(&self.name_servers())
+    }
+
     /// Returns the cached answer unless it is expired, and counts that as a use of the name.
     pub fn cached(&self, name: &str) -> Option<Arc<Resolution>> {
         let resolution = self.last(name).filter(|resolution| !resolution.is_expired)?;
@@ -128,13 +147,18 @@ impl Resolver {
         self.cached.load().get(name).cloned()
     }
 
-    /// Returns the cached answer, or else waits for a lookup. The lookup continues even if all callers stop waiting.
+    /// Resolves a name that a plugin has chosen.
     pub async fn resolve(self: &Arc<Self>, name: &str) -> Arc<Resolution> {
+        self.resolve_from(NameOrigin::Plugin, name).await
+    }
+
+    /// Returns the cached answer, or else waits for a lookup. The lookup continues even if all callers stop waiting.
+    pub async fn resolve_from(self: &Arc<Self>, origin: NameOrigin, name: &str) -> Arc<Resolution> {
         if let Some(resolution) = self.cached(name) {
             return resolution;
         }
         let failed = |error| Arc::new(Resolution::failed(error, INTERVAL_MIN));
-        let Some((mut answers, _)) = self.task_of(name) else {
+        let Some((mut answers, _)) = self.task_of(origin, name) else {
             return failed(NameError::Shortage);
         };
         let answer = answers
@@ -148,8 +172,10 @@ impl Resolver {
     /// Starts a lookup before the TTL has run out, unless there has just been one. The returned future waits for that
     /// lookup, and may be dropped.
     pub fn refresh(self: &Arc<Self>, name: &str) -> impl Future<Output = ()> + Send + use<> {
-        let is_due = self.last(name).is_none_or(|last| last.age() >= INTERVAL_MIN);
-        let mut task = is_due.then(|| self.task_of(name)).flatten();
+        let last = self.last(name);
+        let origin = last.as_ref().map_or(NameOrigin::Plugin, |last| last.origin);
+        let is_due = last.is_none_or(|last| last.age() >= INTERVAL_MIN);
+        let mut task = is_due.then(|| self.task_of(origin, name)).flatten();
         if let Some((answers, wake)) = &mut task
             && answers.borrow_and_update().is_some()
         {
@@ -186,14 +212,19 @@ impl Resolver {
     }
 
     /// Returns the handles of a name's task, and starts that task if necessary. Returns `None` if there are too many.
-    fn task_of(self: &Arc<Self>, name: &str) -> Option<TaskHandles> {
+    fn task_of(self: &Arc<Self>, origin: NameOrigin, name: &str) -> Option<TaskHandles> {
         let mut tasks = self.tasks();
-        if tasks.contains_key(name) || tasks.len() >= 2 * self.names_max {
+        let is_full = origin == NameOrigin::Plugin && tasks.len() >= self.capacity() + self.names_max;
+        if tasks.contains_key(name) || is_full {
             return tasks.get(name).cloned();
+        }
+        if origin == NameOrigin::Configuration {
+            self.configured_names.fetch_add(1, Relaxed);
         }
         let renewal = Renewal {
             resolver: Arc::clone(self),
             name: name.into(),
+            origin,
             answers: watch::Sender::new(None),
             wake: Arc::default(),
         };
@@ -205,11 +236,22 @@ impl Resolver {
         Some(handles)
     }
 
+    fn capacity(&self) -> usize {
+        self.names_max + self.configured_names.load(Relaxed)
+    }
+
     fn tasks(&self) -> MutexGuard<'_, HashMap<Arc<str>, TaskHandles>> {
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn look_up(&self, name: &str, sources: &Sources, last: Option<&Resolution>) -> Resolution {
+    /// `failure` gets the cause if a query has failed, also if the last answer takes its place.
+    async fn look_up(
+        &self,
+        name: &str,
+        sources: &Sources,
+        last: Option<&Resolution>,
+        failure: &OnceLock<String>,
+    ) -> Resolution {
         if let Some(address) = self.machine.built_in(name) {
             return Resolution::of(
                 Answer {
@@ -221,14 +263,17 @@ impl Resolver {
         }
         let previous = last.map(|last| Arc::clone(&last.replies)).unwrap_or_default();
         let is_awaited = last.is_none_or(|last| last.is_expired);
-        let found = search::find(name, &self.options.order, sources, &previous, is_awaited).await;
+        let found = search::find(name, &self.options.order, sources, &previous, is_awaited, failure).await;
+        if let Err(error) = &found {
+            failure.get_or_init(|| error.to_string());
+        }
         match (found, last.filter(|last| last.addresses().is_ok())) {
             (Ok(answer), _) => {
                 let ttl = match answer.addresses.is_empty() {
                     true => self.options.not_found_ttl,
                     false => self.options.valid_ttl.unwrap_or(answer.ttl),
                 };
-                let ttl_max = if answer.is_incomplete {
+                let ttl_max = if failure.get().is_some() {
                     RETRY_INTERVAL
                 } else {
                     TTL_MAX
@@ -254,11 +299,12 @@ impl Resolver {
         let before = self.cached.rcu(|known| {
             let mut known = imbl::HashMap::clone(known);
             let last = known.get(name).cloned();
-            if last.is_none() && known.len() >= self.names_max {
+            if last.is_none() && known.len() >= self.capacity() {
                 known.retain(|_, resolution| !resolution.is_expired);
             }
-            let has_room = last.is_some() || known.len() < self.names_max;
-            stored = next(last.as_deref()).filter(|_| has_room).map(|mut next| {
+            let has_room = last.is_some() || known.len() < self.capacity();
+            let fits = |next: &Resolution| has_room || next.origin == NameOrigin::Configuration;
+            stored = next(last.as_deref()).filter(fits).map(|mut next| {
                 next.replaced = CancellationToken::new();
                 Arc::new(next)
             });
@@ -287,9 +333,10 @@ impl Renewal {
         let (mut used_at, mut is_renewed, mut has_existed) = (Instant::now(), is_repeated, false);
         loop {
             let (began, current) = (Instant::now(), Arc::clone(&sources.borrow_and_update()));
+            let failure = OnceLock::new();
             // The lookup is boxed, so that the task needs little memory while it sleeps.
             let mut found = tokio::select! {
-                found = Box::pin(self.look_up(&current)) => found,
+                found = Box::pin(self.look_up(&current, &failure)) => found,
                 Ok(()) = sources.changed() => continue,
             };
             let exists = found.addresses().is_ok();
@@ -298,6 +345,14 @@ impl Renewal {
                 found.ttl = found.ttl.min(RETRY_INTERVAL);
             }
             has_existed |= exists;
+            let failures = &self.resolver.failures;
+            failures.count(failure.get().is_some(), exists);
+            // A name that a client has made up must not appear in the status.
+            let is_needed = has_existed || self.origin == NameOrigin::Configuration;
+            match failure.into_inner().filter(|_| is_needed) {
+                Some(cause) => failures.add(&self.name, began, cause),
+                None => failures.remove(&self.name),
+            }
             found.is_idle = used_at.elapsed() >= IN_USE_FOR;
             let Some(found) = self.publish(found) else { return };
             let is_requested = tokio::select! {
@@ -315,12 +370,15 @@ impl Renewal {
     }
 
     /// Looks the name up. If that takes long and there is an expired answer, callers get that answer meanwhile.
-    async fn look_up(&self, sources: &Sources) -> Resolution {
+    async fn look_up(&self, sources: &Sources, failure: &OnceLock<String>) -> Resolution {
         let last = self
             .resolver
             .last(&self.name)
             .filter(|last| !last.is_expired || last.age() < last.ttl + STALE_MAX);
-        let mut lookup = Box::pin(self.resolver.look_up(&self.name, sources, last.as_deref()));
+        let mut lookup = Box::pin(
+            self.resolver
+                .look_up(&self.name, sources, last.as_deref(), failure),
+        );
         if let Some(last) = last
             .as_ref()
             .filter(|last| last.is_expired && last.addresses().is_ok())
@@ -337,6 +395,7 @@ impl Renewal {
     fn publish(&self, found: Resolution) -> Option<Arc<Resolution>> {
         let stored = self.resolver.replace(&self.name, |last| {
             let mut next = found.clone();
+            next.origin = self.origin;
             if let Some(last) = last {
                 next.usage = Arc::clone(&last.usage);
                 next.marks = last
@@ -358,6 +417,10 @@ impl Drop for Renewal {
     fn drop(&mut self) {
         let mut tasks = self.resolver.tasks();
         tasks.remove(&self.name);
+        self.resolver.failures.remove(&self.name);
+        if self.origin == NameOrigin::Configuration {
+            self.resolver.configured_names.fetch_sub(1, Relaxed);
+        }
         self.resolver.replace(&self.name, |last| {
             let mut expired = last?.clone();
             expired.is_expired = true;

@@ -22,10 +22,7 @@ use std::{
     collections::HashMap,
     net::IpAddr,
     pin::pin,
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Mutex, OnceLock, PoisonError},
     time::Duration,
 };
 use tokio::time::{sleep, timeout};
@@ -54,8 +51,6 @@ pub(crate) struct Answer {
     /// The addresses of the other family.
     pub fallbacks: Vec<ResolvedAddress>,
     pub ttl: Duration,
-    /// Whether a query failed that could have changed `addresses`.
-    pub is_incomplete: bool,
     pub replies: Replies,
 }
 
@@ -67,7 +62,7 @@ struct Search<'a> {
     /// Whether a caller waits for the lookup, as opposed to a renewal in the background.
     is_awaited: bool,
     replies: Mutex<Replies>,
-    is_incomplete: AtomicBool,
+    failure: &'a OnceLock<String>,
 }
 
 /// When the `SRV` records of a name are queried.
@@ -79,13 +74,15 @@ enum SrvUse {
     Never,
 }
 
-/// Resolves `host`. The answer has no addresses if the host does not exist.
+/// Resolves `host`. The answer has no addresses if the host does not exist. `failure` gets the first failed query that
+/// could have changed the answer.
 pub(crate) async fn find(
     host: &str,
     order: &[RecordType],
     sources: &Sources,
     previous: &Replies,
     is_awaited: bool,
+    failure: &OnceLock<String>,
 ) -> Result<Answer, NetError> {
     // The relaxed parser accepts underscores, which container names may contain although IDNA forbids them.
     let name = Name::from_str_relaxed(host.to_ascii_lowercase())?;
@@ -103,11 +100,10 @@ pub(crate) async fn find(
         previous,
         is_awaited,
         replies: Mutex::default(),
-        is_incomplete: AtomicBool::new(false),
+        failure,
     };
     let answer = search.find_in_domains(&name, SrvUse::of(host, order)).await?;
     Ok(Answer {
-        is_incomplete: search.is_incomplete.into_inner(),
         replies: search
             .replies
             .into_inner()
@@ -243,7 +239,12 @@ impl Search<'_> {
             Ok(reply) => reply.is_doubtful,
             Err(error) => !is_refusal(error) || previous.is_some(),
         };
-        self.is_incomplete.fetch_or(has_failed && matters, Relaxed);
+        if has_failed && matters {
+            self.failure.get_or_init(|| match &result {
+                Ok(_) => format!("not every server has answered the query for {record_type} {name}"),
+                Err(error) => format!("the query for {record_type} {name} has failed: {error}"),
+            });
+        }
         let reply = match (result, previous) {
             // Only the server that had the records can say that they are gone. Another one may never have known them.
             (Ok(reply), Some(previous))

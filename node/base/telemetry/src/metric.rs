@@ -206,6 +206,9 @@ metrics! {
     /// Lines of the node's log and of access logs that were dropped because a write failed or too many lines were
     /// waiting to be written.
     LOG_LINES_DROPPED_TOTAL: Counter = "troop_log_lines_dropped_total";
+    /// Lookups of host names. A lookup counts as `failed` if a query got no usable answer, even if the last known
+    /// addresses stay in use.
+    DNS_LOOKUPS_TOTAL: Counter = "troop_dns_lookups_total" ["result": "`found`, `not_found`, `failed`"];
     /// Access log lines dropped because too many lines were waiting to be written.
     ACCESS_LINES_DROPPED_TOTAL: Counter = "troop_access_lines_dropped_total";
     /// Entries that a log plugin dropped because its queue was full or the log server did not accept them.

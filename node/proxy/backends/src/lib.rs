@@ -31,6 +31,6 @@ pub use options::{UpstreamVerification, VerificationDefaults};
 pub use problems::UpstreamProblems;
 pub use resolver::{PluginNames, Resolver};
 pub use retry_budget::{RetryBudget, RetryPermit};
-pub use troop_dns::{DnsOptions, NameError, RecordType, Resolution};
+pub use troop_dns::{DnsOptions, NameError, NameOrigin, RecordType, Resolution};
 pub use upstream::{AddressStatus, TargetEntry, TargetStatus, Upstream, UpstreamStatus};
 pub use verification::{Authorities, DefaultTls, UpstreamTls, Verification};

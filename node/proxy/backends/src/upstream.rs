@@ -31,7 +31,7 @@ use troop_balancer::{
     health::{HealthChange, Limits, Report},
 };
 use troop_client::{Connector, Egress, is_local};
-use troop_dns::{NameError, Resolution, ResolvedAddress};
+use troop_dns::{NameError, NameOrigin, Resolution, ResolvedAddress};
 use troop_endpoints::{EndpointName, EndpointSets, EndpointTable};
 use troop_entities::{TargetRecord, UpstreamRecord};
 use troop_schema::managed::EXTERNAL_ONLY_TAG;
@@ -587,7 +587,7 @@ async fn resolve_after(
         let delay = last.ttl_left().clamp(*REFRESH.start(), *REFRESH.end());
         _ = tokio::time::timeout(delay, last.replaced()).await;
     }
-    let resolution = resolver.dns.resolve(&host).await;
+    let resolution = resolver.dns.resolve_from(NameOrigin::Configuration, &host).await;
     (host, resolution)
 }
 

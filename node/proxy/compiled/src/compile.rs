@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use troop_backends::{ConcurrencyLimit, RetryBudget, UpstreamTls};
+use troop_backends::{ConcurrencyLimit, NameOrigin, RetryBudget, UpstreamTls};
 use troop_client::HttpProxy;
 use troop_endpoints::visible_host;
 use troop_entities::{EndpointRecord, ProxyProtocol, Retry, RouteRecord, RouteTimeouts, ServiceRecord};
@@ -36,6 +36,7 @@ pub struct Service {
     /// Whether HTTP/2 requests to the upstream carry `Content-Length` when the length is known. It is false for gRPC.
     pub declares_length: bool,
     pub host: ServiceHost,
+    pub host_origin: NameOrigin,
     pub port: u16,
     pub path: Option<Box<str>>,
     /// The maximum number of retries after the first attempt.
@@ -108,6 +109,7 @@ impl Service {
                 Some(address) => ServiceHost::Address((address, record.port).into()),
                 None => ServiceHost::Name(record.host.as_str().into()),
             },
+            host_origin: NameOrigin::Configuration,
             port: record.port,
             path: record.path.as_deref().map(Into::into),
             retries: record.retries,

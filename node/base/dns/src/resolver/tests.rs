@@ -381,6 +381,59 @@ async fn the_next_name_server_is_asked_if_one_is_silent_fails_or_refuses() {
 }
 
 #[tokio::test]
+async fn a_failure_that_the_last_answer_hides_is_named_until_it_ends() {
+    let address = Reply::Address([10, 0, 0, 1], 0);
+    let site = Site::start(&[("kept.search.test", address.clone())]).await;
+    let wait_for = async |is_named: bool| {
+        let waiting = async {
+            while site.resolver.lasting_failure().is_some() != is_named {
+                assert_eq!(last(&site.resolver.resolve("kept").await), [1]);
+                sleep(Duration::from_millis(50)).await;
+            }
+        };
+        timeout(Duration::from_secs(50), waiting).await.unwrap();
+    };
+    site.resolver.resolve("kept").await;
+    assert_eq!(site.resolver.lookup_counts().failed, 0);
+    site.names.set_reply("kept.search.test", Reply::ServerFailure);
+    wait_for(true).await;
+    let failure = site.resolver.lasting_failure().unwrap();
+    for part in [
+        "of kept fail",
+        "kept.search.test",
+        &site.names.address.to_string(),
+    ] {
+        assert!(failure.contains(part), "{failure}");
+    }
+    assert!(site.resolver.lookup_counts().failed > 0);
+    site.names.set_reply("kept.search.test", address);
+    wait_for(false).await;
+}
+
+#[tokio::test]
+async fn configured_names_are_cached_beyond_the_limit_and_leave_room_for_others() {
+    let resolver = resolver_with(&DnsOptions::default());
+    let is_cached = async |origin, name: String| {
+        resolver.resolve_from(origin, &name).await;
+        resolver.cached(&name).is_some()
+    };
+    for number in 0..=resolver.names_max {
+        assert!(is_cached(NameOrigin::Configuration, format!("target-{number}.localhost")).await);
+    }
+    for number in 0..resolver.names_max {
+        assert!(is_cached(NameOrigin::Plugin, format!("chosen-{number}.localhost")).await);
+    }
+    assert!(!is_cached(NameOrigin::Plugin, "surplus.localhost".into()).await);
+    assert!(is_cached(NameOrigin::Configuration, "service.localhost".into()).await);
+}
+
+#[tokio::test]
+async fn without_a_listed_name_server_the_local_one_is_asked() {
+    let resolver = resolver_with(&DnsOptions::default());
+    assert_eq!(resolver.name_servers(), ["127.0.0.1:53".parse().unwrap()]);
+}
+
+#[tokio::test]
 async fn all_instances_are_found_although_the_server_silently_cuts_datagrams() {
     for count in [10, 100] {
         let site = Site::start(&[("shop.service.consul", Reply::Instances(count))]).await;
@@ -394,10 +447,4 @@ async fn all_instances_are_found_although_the_server_silently_cuts_datagrams() {
 async fn a_server_that_rejects_edns_is_asked_without_it() {
     let site = Site::start(&[("old.test", Reply::AddressWithoutEdns([10, 0, 0, 7]))]).await;
     assert_eq!(last(&site.resolver.resolve("old.test").await), [7]);
-}
-
-#[tokio::test]
-async fn without_a_listed_name_server_the_local_one_is_asked() {
-    let resolver = resolver_with(&DnsOptions::default());
-    assert_eq!(resolver.name_servers(), ["127.0.0.1:53".parse().unwrap()]);
 }

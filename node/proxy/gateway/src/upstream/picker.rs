@@ -309,9 +309,10 @@ impl<'p> Picker<'p> {
     ) -> Result<Option<Arc<Resolution>>, ProxyError> {
         match &self.source {
             BackendSource::Address(_) => Ok(None),
-            BackendSource::Name { name, .. } => with_timeout(timer, self.service, resolver.dns.resolve(name))
-                .await
-                .map(Some),
+            BackendSource::Name { name, .. } => {
+                let resolving = resolver.dns.resolve_from(self.service.host_origin, name);
+                with_timeout(timer, self.service, resolving).await.map(Some)
+            }
             BackendSource::Upstream { upstream, .. } => {
                 with_timeout(timer, self.service, upstream.wait_until_resolved()).await?;
                 Ok(None)

@@ -21,7 +21,8 @@ pub(crate) async fn resolve(config: &CompiledConfig, service: &Service, resolver
             let _ = timeout(service.timeouts.connect, upstream.wait_until_resolved()).await;
         }
     } else if EndpointName::parse(host).is_none() && resolver.dns.cached(host).is_none() {
-        let _ = timeout(service.timeouts.connect, resolver.dns.resolve(host)).await;
+        let resolving = resolver.dns.resolve_from(service.host_origin, host);
+        let _ = timeout(service.timeouts.connect, resolving).await;
     }
 }
 

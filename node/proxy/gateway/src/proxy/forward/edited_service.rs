@@ -9,7 +9,7 @@ use std::{
     net::{IpAddr, SocketAddr},
     sync::Arc,
 };
-use troop_backends::DefaultTls;
+use troop_backends::{DefaultTls, NameOrigin};
 use troop_compiled::{Service, ServiceHost, compile::with_port};
 use troop_endpoints::visible_host;
 use troop_http::Timeouts;
@@ -58,6 +58,9 @@ fn edited(service: &Service, edits: &UpstreamEdits, default_tls: &DefaultTls) ->
         let service_tls = service.upstream_tls.take().filter(|_| uses_tls);
         let default_tls = || uses_tls.then(|| Arc::clone(default_tls.of_service()));
         service.upstream_tls = service_tls.or_else(default_tls);
+    }
+    if edits.destination.is_some() {
+        service.host_origin = NameOrigin::Plugin;
     }
     match &edits.destination {
         None => {}
