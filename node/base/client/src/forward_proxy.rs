@@ -91,7 +91,7 @@ impl ForwardProxy {
             },
             is_enabled: setting.is_some(),
             exceptions: exceptions
-                .split([',', ' '])
+                .split(|letter: char| letter == ',' || letter.is_whitespace())
                 .filter(|entry| !entry.is_empty())
                 .map(str::to_owned)
                 .collect(),
@@ -214,6 +214,7 @@ mod tests {
     fn no_proxy_covers_domains_addresses_and_networks() {
         for (entry, covered, other) in [
             ("corp.test", "corp.test", "acorp.test"),
+            ("x,\n\tcorp.test\r\n", "corp.test", "acorp.test"),
             ("x, .Corp.test", "A.corp.test.", "test"),
             ("*.corp.test", "a.b.corp.test", "corp.test.example"),
             ("a.test:443,b.test:80", "a.test", "b.test"),
