@@ -21,7 +21,9 @@ fn available_below(root: &Path) -> Option<u64> {
         let mut fields = line.splitn(3, ':').skip(1);
         let (mount, files): (_, &[_]) = match fields.next() {
             Some("") => ("sys/fs/cgroup", &["memory.max", "memory.high"]),
-            Some("memory") => ("sys/fs/cgroup/memory", &["memory.limit_in_bytes"]),
+            Some(controllers) if controllers.split(',').any(|name| name == "memory") => {
+                ("sys/fs/cgroup/memory", &["memory.limit_in_bytes"])
+            }
             _ => continue,
         };
         // The limits of parent cgroups also apply, and inside a container its own cgroup may appear as the root.
@@ -31,9 +33,19 @@ fn available_below(root: &Path) -> Option<u64> {
                 .iter()
                 .flat_map(|file| fs::read_to_string(directory.join(file)));
             limits.extend(texts.flat_map(|text| text.trim().parse::<u64>()));
+            limits.extend(inherited_limit(&directory));
         }
     }
     limits.into_iter().min()
+}
+
+/// Returns the limit that cgroup v1 derives from a group's ancestors, which a container cannot see itself.
+fn inherited_limit(group: &Path) -> Option<u64> {
+    let statistics = fs::read_to_string(group.join("memory.stat")).ok()?;
+    let limit = statistics
+        .lines()
+        .find_map(|line| line.strip_prefix("hierarchical_memory_limit "))?;
+    limit.parse().ok()
 }
 
 fn kib_field(file: &Path, name: &str) -> Option<u64> {
@@ -76,6 +88,14 @@ mod tests {
             "4:memory:/docker/1\n",
             &[("memory/memory.limit_in_bytes", "700\n")],
             700,
+        );
+        check(
+            "4:memory:/pod/container\n",
+            &[
+                ("memory/memory.limit_in_bytes", "9223372036854771712\n"),
+                ("memory/memory.stat", "rss 1\nhierarchical_memory_limit 600\n"),
+            ],
+            600,
         );
     }
 }
