@@ -191,6 +191,16 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_byte_order_mark_is_no_part_of_a_name() {
+        for file in ["\u{feff}u:{PLAIN}p", "\u{feff}# a\n\u{feff}u:{PLAIN}p"] {
+            let handler = configured(&HtpasswdAuth::default(), json!({"htpasswd": file}));
+            // These are the credentials `u:p`.
+            let result = run(&*handler, "Basic dTpw").await;
+            assert_eq!(result.edit("x-credential-identifier"), Some(Some("u")));
+        }
+    }
+
+    #[tokio::test]
     async fn only_a_user_of_the_file_passes_and_only_with_the_password() {
         let config = json!({"htpasswd": FILE, "realm": "a \"b\"", "hide_credentials": true});
         let handler = configured(&HtpasswdAuth::default(), config);

@@ -17,6 +17,8 @@ impl Users {
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut users = HashMap::new();
         for (number, line) in (1..).zip(text.lines().map(str::trim_end)) {
+            // Files that were joined may each have brought a byte order mark.
+            let line = line.trim_start_matches('\u{feff}');
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
