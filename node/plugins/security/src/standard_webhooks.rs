@@ -38,8 +38,8 @@ impl Plugin for StandardWebhooks {
                 (
                     "tolerance_second",
                     Field::integer().required().default(300).gt(-1).access(Access::MAXIMUM).describe(
-                        "Maximum age of the timestamp in a request's `webhook-timestamp` header, in \
-                             seconds.",
+                        "How far the time in a request's `webhook-timestamp` header may be in the past or in the \
+                         future, in seconds.",
                     ),
                 ),
             ],

@@ -52,7 +52,9 @@ impl SignatureCheck {
         let body = body::signed(exchange).await?;
         let signed = sign(&self.key, &[&*id, &*timestamp, &*body].join(&b'.'));
         let expected = format!("v1,{}", BASE64.encode(signed));
-        let is_signed: bool = expected.as_bytes().ct_eq(&signature).into();
+        // A sender that rotates its secret lists one signature for each secret.
+        let mut signatures = signature.split(|byte| *byte == b' ');
+        let is_signed = signatures.any(|one| expected.as_bytes().ct_eq(one).into());
         if body.is_empty() || !is_signed {
             return Err(refused(Reason::InvalidSignature));
         }
@@ -64,7 +66,8 @@ impl SignatureCheck {
         let Some(sent_at) = timestamp.and_then(|text| text.parse::<u64>().ok()) else {
             return false;
         };
-        now_s().saturating_sub(sent_at) <= self.tolerance_seconds
+        // Kong accepts any later time, with which a captured request could be repeated for that long.
+        now_s().abs_diff(sent_at) <= self.tolerance_seconds
     }
 }
 
@@ -116,8 +119,19 @@ mod tests {
         assert_eq!(check(0, "b", |_| {}), 200);
         assert_eq!(check(290, "b", |_| {}), 200);
         assert_eq!(check(310, "b", |_| {}), 400);
-        // A timestamp in the future is accepted, because the sender's clock may be ahead.
+        // The sender's clock may be ahead, within the same tolerance.
         assert_eq!(check(-100, "b", |_| {}), 200);
+        assert_eq!(check(-3_600, "b", |_| {}), 400);
+    }
+
+    #[test]
+    fn one_of_several_signatures_suffices() {
+        for (list, status) in [("v1,b2xk {}", 200), ("{} v1a,b2xk", 200), ("v1,b2xk x{}", 400)] {
+            let listed = check(0, "b", |headers| {
+                headers[2].1 = list.replace("{}", headers[2].1).leak()
+            });
+            assert_eq!(listed, status, "{list}");
+        }
     }
 
     #[test]
