@@ -11,13 +11,13 @@ use troop_tests::{
 };
 
 #[test]
-fn the_file_decides_and_is_followed_and_without_it_nobody_passes() {
+fn the_file_decides_and_is_followed_and_its_last_good_copy_stays() {
     let (origin, folder) = (Origin::start("origin"), tempfile::tempdir().unwrap());
     let (file, log) = (
         folder.path().join("countries.mmdb"),
         folder.path().join("access.log"),
     );
-    let node = Node::single(&[
+    let mut node = Node::single(&[
         ("trusted_ips", "127.0.0.1"),
         ("proxy_access_log", log.to_str().unwrap()),
         ("proxy_access_log_format", "$status $country"),
@@ -66,21 +66,31 @@ fn the_file_decides_and_is_followed_and_without_it_nobody_passes() {
             .ok_or(text)
     });
 
-    let wait_for = |expected: [u16; 5]| {
+    let wait_for = |expected: [u16; 5], is_named: bool| {
         eventually(DEADLINE, "the node follows the file", || {
             let seen = statuses();
             let verdict = node.run_command(&["status"]).stdout;
-            (seen == expected && (seen[0] != 500 || verdict.contains("countries.mmdb")))
+            (seen == expected && verdict.contains("countries.mmdb") == is_named)
                 .then_some(())
                 .ok_or(format!("{seen:?} {verdict}"))
         });
     };
+    let second = database(&[("192.0.2.0/24", "FR")]);
     for broken in [Some(first[..first.len() / 2].to_vec()), Some(database(&[])), None] {
         broken
             .map_or_else(|| fs::remove_file(&file), |bytes| fs::write(&file, bytes))
             .unwrap();
-        wait_for([500; 5]);
-        fs::write(&file, database(&[("192.0.2.0/24", "FR")])).unwrap();
-        wait_for([403, 200, 200, 200, 200]);
+        wait_for([200, 403, 403, 403, 200], true);
+        fs::write(&file, &second).unwrap();
+        wait_for([403, 200, 200, 200, 200], false);
+        fs::write(&file, &first).unwrap();
+        wait_for([200, 403, 403, 403, 200], false);
     }
+
+    // A node that has never read the file admits nobody.
+    fs::remove_file(&file).unwrap();
+    node.stop();
+    node.start();
+    node.wait_healthy();
+    node.fetch("/").expecting(500);
 }

@@ -9,13 +9,29 @@ enum Branch {
     Data(usize),
 }
 
+/// How a record names its country.
+#[derive(Clone, Copy, Debug)]
+pub enum Layout {
+    MaxMind,
+    /// `country_code` has the code and `country` the name, as in IPinfo Lite.
+    CodeAndName,
+    /// `country` has the code, as in IPinfo's older files.
+    Code,
+}
+
 /// Returns a database of networks such as `10.0.0.0/8`, which must not overlap, with the code of each one's country.
 pub fn database(networks: &[(&str, &str)]) -> Vec<u8> {
+    database_in(Layout::MaxMind, 6, networks)
+}
+
+/// Like [`database`], for any layout. With `ip_version` 4, the database cannot have IPv6 networks.
+pub fn database_in(layout: Layout, ip_version: u8, networks: &[(&str, &str)]) -> Vec<u8> {
     let (mut nodes, mut data) = (vec![[Branch::Empty; 2]], Vec::new());
     for (network, code) in networks {
         let (address, length) = network.split_once('/').expect("a network");
         let length: usize = length.parse().expect("a prefix length");
         let (bits, length) = match address.parse().expect("an address") {
+            IpAddr::V4(address) if ip_version == 4 => (u128::from(address.to_bits()) << 96, length),
             IpAddr::V4(address) => (u128::from(address.to_bits()), 96 + length),
             IpAddr::V6(address) => (address.to_bits(), length),
         };
@@ -30,7 +46,11 @@ pub fn database(networks: &[(&str, &str)]) -> Vec<u8> {
             }
         }
         nodes[node][bit(length - 1)] = Branch::Data(data.len());
-        data.extend(map(&[("country", map(&[("iso_code", text(code))]))]));
+        data.extend(match layout {
+            Layout::MaxMind => map(&[("country", map(&[("iso_code", text(code))]))]),
+            Layout::CodeAndName => map(&[("country", text("A name")), ("country_code", text(code))]),
+            Layout::Code => map(&[("country", text(code))]),
+        });
     }
     let tree = nodes.iter().flatten().flat_map(|branch| {
         let number = match branch {
@@ -46,7 +66,7 @@ pub fn database(networks: &[(&str, &str)]) -> Vec<u8> {
         ("build_epoch", vec![1, 2, 1]),
         ("database_type", text("Country")),
         ("description", map(&[])),
-        ("ip_version", vec![0xa1, 6]),
+        ("ip_version", vec![0xa1, ip_version]),
         ("languages", vec![0, 4]),
         (
             "node_count",
