@@ -417,6 +417,23 @@ async fn a_failed_order_is_in_the_verdict_until_its_plugin_is_removed() {
     wait_until_named(false).await;
 }
 
+#[tokio::test]
+async fn a_failed_first_order_of_a_configured_name_is_planned_again() {
+    let cluster = Cluster::start(1);
+    let server = HttpServer::start(|_| response(502, "bad gateway"));
+    let directory = format!("http://{}/directory", server.address());
+    let _handlers = cluster.configure_with(&directory, json!(["first.test", "*.demand.test"]));
+    let worker = worker::Worker::new(&cluster.nodes[0].known, &cluster.records());
+    let before_s = troop_stdx::clock::now_s();
+    let next_s = worker.get("first.test", known::Requester::Schedule).await;
+    let after_the_pause = before_s + 300..troop_stdx::clock::now_s() + 310;
+    assert!(
+        next_s.is_some_and(|next_s| after_the_pause.contains(&next_s)),
+        "{next_s:?}"
+    );
+    assert_eq!(worker.get("a.demand.test", known::Requester::Client).await, None);
+}
+
 async fn call(node: &Acme, method: http::Method, target: &str) -> http::Response<Bytes> {
     let request = AdminRequest {
         method,

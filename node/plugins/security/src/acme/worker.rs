@@ -51,15 +51,7 @@ pub(super) fn start(known: &Arc<AcmeState>, tasks: &Arc<dyn BackgroundTasks>) {
     let inbox = known.inbox.lock().unwrap_or_else(PoisonError::into_inner).take();
     let Some(inbox) = inbox else { return };
     let records = known.records.get_or_init(|| tasks.records());
-    let worker = Worker {
-        known: Arc::clone(known),
-        records: Arc::clone(records),
-        advisor: Arc::new(Advisor::new()),
-        reads: Arc::new(Semaphore::new(READS_MAX)),
-        orders: Arc::new(Semaphore::new(ORDERS_MAX)),
-        on_demand_orders: Arc::new(Semaphore::new(ON_DEMAND_ORDERS_MAX)),
-        on_demand: Arc::default(),
-    };
+    let worker = Worker::new(known, records);
     let closing = tasks.closing();
     let work = async move {
         tokio::select! {
@@ -72,7 +64,7 @@ pub(super) fn start(known: &Arc<AcmeState>, tasks: &Arc<dyn BackgroundTasks>) {
 }
 
 #[derive(Clone)]
-struct Worker {
+pub(super) struct Worker {
     known: Arc<AcmeState>,
     records: Arc<dyn Records>,
     advisor: Arc<Advisor>,
@@ -85,6 +77,18 @@ struct Worker {
 }
 
 impl Worker {
+    pub(super) fn new(known: &Arc<AcmeState>, records: &Arc<dyn Records>) -> Self {
+        Worker {
+            known: Arc::clone(known),
+            records: Arc::clone(records),
+            advisor: Arc::new(Advisor::new()),
+            reads: Arc::new(Semaphore::new(READS_MAX)),
+            orders: Arc::new(Semaphore::new(ORDERS_MAX)),
+            on_demand_orders: Arc::new(Semaphore::new(ON_DEMAND_ORDERS_MAX)),
+            on_demand: Arc::default(),
+        }
+    }
+
     async fn work(&self, mut inbox: Inbox) {
         let mut ticks = interval(CHECK_INTERVAL);
         let (mut retries, mut has_list) = (interval(LIST_RETRY), true);
@@ -224,7 +228,7 @@ impl Worker {
 
     /// Loads the name's certificate, and orders a new certificate if that is due. Returns when the name should be
     /// checked again, if that is known.
-    async fn get(&self, name: &str, requester: Requester) -> Option<u64> {
+    pub(super) async fn get(&self, name: &str, requester: Requester) -> Option<u64> {
         let read = {
             let _turn = self.reads.acquire().await;
             self.read(name).await
@@ -310,7 +314,12 @@ impl Worker {
         if self.has_new_ca(name, instance) {
             return Some(0);
         }
-        let (renewal_s, now_s) = (self.renewal_s(name, instance)?, now_s());
+        let now_s = now_s();
+        let after_backoff_s = now_s + instance.backoff.as_secs() + 1;
+        let Some(renewal_s) = self.renewal_s(name, instance) else {
+            // The first order has failed, or another node is placing it. A name on demand waits for its next client.
+            return instance.lists(name).then_some(after_backoff_s);
+        };
         if renewal_s > now_s {
             return Some(
                 self.advice(name)
@@ -318,9 +327,9 @@ impl Worker {
             );
         }
         // The renewal is overdue, so the order has failed or another node is placing it. CAs rate-limit failures, so
-        // the next periodic check is soon enough unless the certificate is about to expire.
-        let left_s = self.certificate(name)?.lifetime.valid.end.checked_sub(now_s)?;
-        (left_s < URGENT_S).then(|| now_s + instance.backoff.as_secs() + 1)
+        // the next periodic check is soon enough unless the certificate is about to expire, or has expired.
+        let left_s = self.certificate(name)?.lifetime.valid.end.saturating_sub(now_s);
+        (left_s < URGENT_S).then_some(after_backoff_s)
     }
 
     /// Whether `on_demand_limit` applies, which it does if the only reason for the order is a client's TLS handshake.
