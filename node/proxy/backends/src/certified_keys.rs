@@ -95,6 +95,13 @@ impl CertifiedKeys {
         self.validity_s.clone()
     }
 
+    /// Whether a certificate has expired at `now_s`, or is not yet valid.
+    pub fn is_out_of_date(&self, now_s: u64) -> bool {
+        self.validity_s
+            .as_ref()
+            .is_some_and(|validity_s| !validity_s.contains(&now_s))
+    }
+
     pub fn is_usable(&self) -> bool {
         self.first.is_some()
     }

@@ -156,20 +156,31 @@ impl Certificates {
         if self.names.is_empty() {
             return None;
         }
-        name.and_then(|name| self.find_name(name))
+        name.and_then(|name| self.find_name(name, |_| true))
             .or_else(|| self.named(ANY))
     }
 
-    fn find_name(&self, name: &str) -> Option<&Arc<CertifiedKeys>> {
+    /// Returns the most specific certificate that covers `name` and is valid at `now_s`. The default certificate is
+    /// left out, because it need not cover the name.
+    pub fn find_valid(&self, name: &str, now_s: u64) -> Option<&Arc<CertifiedKeys>> {
+        self.find_name(name, |keys| keys.is_usable() && !keys.is_out_of_date(now_s))
+    }
+
+    fn find_name(
+        &self,
+        name: &str,
+        is_wanted: impl Fn(&CertifiedKeys) -> bool,
+    ) -> Option<&Arc<CertifiedKeys>> {
+        let named = |name: &str| self.named(name).filter(|keys| is_wanted(keys));
         let by_suffix = || {
             let (_, rest) = name.split_once('.').filter(|(_, rest)| rest.contains('.'))?;
-            self.named(&format!("*.{rest}"))
+            named(&format!("*.{rest}"))
         };
         let by_prefix = || {
             let (front, _) = name.rsplit_once('.')?;
-            self.named(&format!("{front}.*"))
+            named(&format!("{front}.*"))
         };
-        self.named(name).or_else(by_suffix).or_else(by_prefix)
+        named(name).or_else(by_suffix).or_else(by_prefix)
     }
 
     fn named(&self, name: &str) -> Option<&Arc<CertifiedKeys>> {

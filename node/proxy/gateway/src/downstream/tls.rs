@@ -370,14 +370,26 @@ impl ResolvesServerCert for SniResolver {
             let mut sources = self.sources.in_use(config.pending().unwrap_or(&config));
             return sources.find_map(|source| source.challenge(name?));
         }
-        if let Some(certified_keys) = config.certificates.find(name) {
-            return certified_keys.key_for(hello.signature_schemes()).cloned();
+        let schemes = hello.signature_schemes();
+        let of_sources = || {
+            self.sources
+                .in_use(&config)
+                .find_map(|source| source.certificate(name?))
+        };
+        let Some(closest) = config.certificates.find(name) else {
+            return of_sources().or_else(|| self.default.key_for(schemes));
+        };
+        let now_s = troop_stdx::clock::now_s();
+        if closest.is_out_of_date(now_s) {
+            let wider = name.and_then(|name| config.certificates.find_valid(name, now_s));
+            let valid = wider
+                .and_then(|keys| keys.key_for(schemes).cloned())
+                .or_else(of_sources);
+            if valid.is_some() {
+                return valid;
+            }
         }
-        let found = self
-            .sources
-            .in_use(&config)
-            .find_map(|source| source.certificate(name?));
-        found.or_else(|| self.default.key_for(hello.signature_schemes()))
+        closest.key_for(schemes).cloned()
     }
 }
 

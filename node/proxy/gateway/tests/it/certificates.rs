@@ -5,7 +5,7 @@ use crate::{
     origin::Origin,
     phased_plugin::PhasedPlugin,
     raw_client::{RawClient, get, until},
-    tls_client::{TlsClientOptions, connect, pair},
+    tls_client::{TlsClientOptions, connect, expired_pair, pair},
 };
 use rcgen::{PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256};
 use rustls::{ProtocolVersion, SignatureScheme};
@@ -72,6 +72,19 @@ async fn the_certificate_is_selected_by_sni() {
     ] {
         assert!(served_certificate(address, name).await == *wanted, "{name}");
     }
+    harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_expired_certificate_gives_way_only_to_a_valid_one_that_covers_the_name() {
+    let (harness, address) = harness(TlsOptions::default()).await;
+    let expired = expired_pair("a.w");
+    let fields = json!({"cert": expired.certificate, "key": expired.key});
+    sni_for(&harness, "a.w.test", harness.insert("certificates", fields).await).await;
+    certificate(&harness, "default", &["*"]).await;
+    assert!(served_certificate(address, "a.w.test").await == expired.der);
+    let (_, wildcard) = certificate(&harness, "w", &["*.w.test"]).await;
+    assert!(served_certificate(address, "a.w.test").await == wildcard);
     harness.close().await;
 }
 

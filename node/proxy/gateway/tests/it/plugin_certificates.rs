@@ -5,7 +5,7 @@ use crate::{
     phased_plugin::PhasedPlugin,
     proxying::trusting,
     raw_client::RawClient,
-    tls_client::{TlsClientOptions, connect, pair},
+    tls_client::{TlsClientOptions, connect, expired_pair, pair},
 };
 use http::{HeaderName, HeaderValue};
 use rcgen::PKCS_ECDSA_P256_SHA256;
@@ -110,6 +110,12 @@ async fn a_plugin_provides_certificates_for_names_without_one() {
         )
         .await;
     assert!(served("own.test", usual()).await == pair.der);
+
+    // An expired certificate gives way to the plugin's.
+    let expired = expired_pair("own");
+    let replacement = json!({"cert": expired.certificate, "key": expired.key});
+    harness.update("certificates", certificate, replacement).await;
+    assert!(served("own.test", usual()).await == *names.usual.cert[0]);
     harness.close().await;
 }
 

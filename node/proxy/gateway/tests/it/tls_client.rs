@@ -33,8 +33,17 @@ pub struct Pair {
 
 /// A self-signed certificate for `{name}.test`.
 pub fn pair(name: &str, kind: &'static SignatureAlgorithm) -> Pair {
+    pair_until(4096, name, kind)
+}
+
+pub fn expired_pair(name: &str) -> Pair {
+    pair_until(2020, name, &rcgen::PKCS_ECDSA_P256_SHA256)
+}
+
+fn pair_until(year: i32, name: &str, kind: &'static SignatureAlgorithm) -> Pair {
     let key = KeyPair::generate_for(kind).expect("a key");
-    let params = CertificateParams::new(vec![format!("{name}.test")]).expect("a name");
+    let mut params = CertificateParams::new(vec![format!("{name}.test")]).expect("a name");
+    params.not_after = rcgen::date_time_ymd(year, 1, 1);
     let certificate = params.self_signed(&key).expect("a certificate");
     Pair {
         certificate: certificate.pem(),
