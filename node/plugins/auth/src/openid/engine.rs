@@ -143,13 +143,25 @@ impl Engine {
 
     /// Returns the cached authentication result for a token.
     pub fn cached(&self, token: &str) -> Option<Outcome> {
-        let found = self.subjects.get(self.subjects.hash("token", &[token]))?;
+        let found = self.subjects.get(self.token_key(token))?;
         Some(found.value.clone())
+    }
+
+    /// Returns the cache key of a token. It changes when a provider withdraws a key, so that every token is verified
+    /// again.
+    fn token_key(&self, token: &str) -> SecretHash {
+        let generation: u64 = self
+            .providers
+            .iter()
+            .map(|provider| provider.key_generation())
+            .sum();
+        self.subjects
+            .hash_bytes("token", [token.as_bytes(), &generation.to_be_bytes()])
     }
 
     pub async fn by_token(self: &Arc<Self>, token: String) -> Outcome {
         let methods = self.options.methods;
-        let key = self.subjects.hash("token", &[&token]);
+        let key = self.token_key(&token);
         if let Some(found) = self.subjects.get(key) {
             return found.value.clone();
         }

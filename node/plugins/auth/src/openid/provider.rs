@@ -14,7 +14,10 @@ use serde_json::{Map, Value};
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        atomic::{
+            AtomicBool, AtomicU64,
+            Ordering::{Acquire, Relaxed, Release},
+        },
     },
     time::{Duration, Instant},
 };
@@ -157,6 +160,8 @@ pub(crate) struct ProviderSource {
     /// When the last fetch ended, in milliseconds after `started`, or 0 before the first fetch.
     last_attempt_ms: AtomicU64,
     has_failed: AtomicBool,
+    /// How many fetches have found that a key was withdrawn.
+    withdrawals: AtomicU64,
     wants_issuer: [AtomicBool; 3],
 }
 
@@ -213,6 +218,7 @@ impl ProviderSource {
             started: Instant::now(),
             last_attempt_ms: AtomicU64::new(0),
             has_failed: AtomicBool::new(false),
+            withdrawals: AtomicU64::new(0),
             // Keycloak accepts the endpoint URL as the audience for the token and introspection endpoints, so only
             // revocation starts with the issuer.
             wants_issuer: [false, false, true].map(AtomicBool::new),
@@ -266,7 +272,13 @@ impl ProviderSource {
     async fn read_now(&self) -> FetchResult {
         let result = self.fetch().await.map(Arc::new);
         match &result {
-            Ok(metadata) => self.metadata.store(Some(Arc::clone(metadata))),
+            Ok(metadata) => {
+                let former = self.metadata.swap(Some(Arc::clone(metadata)));
+                // The count rises after the swap, so that no result of the former keys gets the new generation.
+                if former.is_some_and(|former| !metadata.has_all_keys_of(&former)) {
+                    self.withdrawals.fetch_add(1, Release);
+                }
+            }
             Err(error) => {
                 let issuer = &*masked_url(&self.options.issuer);
                 troop_telemetry::background::retrying(
@@ -414,6 +426,13 @@ impl Provider {
         &self.source.wants_issuer[endpoint as usize]
     }
 
+    /// Returns a number that rises whenever the provider has withdrawn a key. What was verified before that no longer
+    /// counts.
+    pub fn key_generation(&self) -> u64 {
+        let sources = self.source.more_keys.iter().chain([&self.source]);
+        sources.map(|source| source.withdrawals.load(Acquire)).sum()
+    }
+
     pub fn more_keys(&self) -> &[Arc<Provider>] {
         &self.more_keys
     }
@@ -498,6 +517,18 @@ impl Provider {
             self.interval
         };
         self.source.read(interval)?.result().await?.ok()
+    }
+}
+
+impl ProviderMetadata {
+    fn has_all_keys_of(&self, former: &ProviderMetadata) -> bool {
+        let keys = self.published_keys();
+        former.published_keys().iter().all(|key| keys.contains(key))
+    }
+
+    fn published_keys(&self) -> &[Value] {
+        let keys = self.key_document.as_ref().and_then(|set| set["keys"].as_array());
+        keys.map_or(&[], Vec::as_slice)
     }
 }
 

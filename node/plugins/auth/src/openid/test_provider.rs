@@ -125,6 +125,12 @@ impl TestProvider {
         self.state().keys.push(ProviderKey::new(id, is_published));
     }
 
+    /// Removes all keys except the one that signs new tokens.
+    pub fn withdraw_old_keys(&self) {
+        let keys = &mut self.state().keys;
+        keys.drain(..keys.len() - 1);
+    }
+
     pub fn go_down(&self) {
         self.fail_with(Some(503));
     }

@@ -176,6 +176,19 @@ async fn the_token_does_not_choose_its_algorithm() {
 }
 
 #[tokio::test]
+async fn a_cached_token_is_refused_once_its_key_is_known_to_be_withdrawn() {
+    let provider = TestProvider::start().await;
+    let handler = plugin(&provider, json!({"rediscovery_lifetime": 0}));
+    let old = provider.token(json!({}));
+    check(&with_token(old.clone()).run_waiting(&*handler).await, None);
+    provider.rotate("second", true);
+    provider.withdraw_old_keys();
+    let new = provider.token(json!({}));
+    check(&with_token(new).run_waiting(&*handler).await, None);
+    check(&with_token(old).run_waiting(&*handler).await, Some(401));
+}
+
+#[tokio::test]
 async fn a_new_key_is_found_and_unknown_ones_are_looked_for_once() {
     let provider = TestProvider::start().await;
     let handler = plugin(&provider, json!({"rediscovery_lifetime": 0}));
