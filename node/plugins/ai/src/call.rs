@@ -109,6 +109,16 @@ impl ModelCaller {
         Ok(body.to_string().into())
     }
 
+    /// Takes note of the provider's status, so that credentials which it has refused are not sent again.
+    pub fn note_status(&self, status: u16) {
+        if let Some(google) = &self.google {
+            google.note_status(status);
+        }
+        if let Some((credentials, _)) = &self.aws {
+            credentials.note_status(status);
+        }
+    }
+
     /// Returns whether requests are signed. Signing needs the whole request body.
     pub fn signs(&self) -> bool {
         self.aws.is_some()
@@ -269,6 +279,7 @@ impl TextTransformer {
             permits.settle(spent);
         }
         let response = response.map_err(|error| failed(error.to_string()))?;
+        self.caller.note_status(response.status().as_u16());
         if response.status() != 200 {
             return Err(failed(format!("status code {}", response.status().as_u16())));
         }

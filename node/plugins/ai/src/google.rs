@@ -56,7 +56,7 @@ impl GoogleAccount {
     ) -> Result<Self, &'static str> {
         Ok(GoogleAccount {
             key: key_file.map(Key::read).transpose()?.map(Arc::new),
-            token: RefreshingCache::new(background_tasks),
+            token: RefreshingCache::new("a plugin cannot call Vertex AI", background_tasks),
         })
     }
 
@@ -77,6 +77,13 @@ impl GoogleAccount {
         };
         let found = self.token.get(fetch).await;
         found.unwrap_or_else(|| Err(Arc::new(GoogleError("the node stops".to_owned()))))
+    }
+
+    /// Takes note of the status with which Google has answered a request that had the token.
+    pub fn note_status(&self, status: u16) {
+        if status == 401 {
+            self.token.note_refusal();
+        }
     }
 }
 

@@ -379,6 +379,7 @@ impl Handler for ModelProxy {
             progress.permits.release();
         }
         if progress.ended.is_none() && response.source() == Source::Upstream {
+            self.options.caller.note_status(response.status());
             progress.was_served |= response.status() == 200;
             progress.filter = self.body_filter_for(call, response, &mut progress.meter);
             progress.writer = call.writer().filter(|_| call.streams && response.status() == 200);

@@ -266,6 +266,9 @@ impl BalancingProxy {
             UpstreamFailure::Status(status) => Some(status),
             _ => None,
         };
+        if let Some(status) = status {
+            self.targets[at].proxy.options.caller.note_status(status);
+        }
         // This target does not have the stored object; OpenAI responds to an unknown `previous_response_id` with 400.
         // That counts neither as a failure nor as a retry.
         if attempts.candidates.is_search && matches!(status, Some(400 | 404)) {

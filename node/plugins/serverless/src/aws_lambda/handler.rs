@@ -135,6 +135,7 @@ impl Function {
         let response = self.client.send_over_idle(request).await;
         let response =
             response.map_err(|error| PluginError::caused_by("the function cannot be called", error))?;
+        self.credentials.note_status(response.status().as_u16());
         match response.status().as_u16() {
             400.. => Err(refused(&response).into()),
             _ => Ok(self.reply(response).into()),

@@ -31,7 +31,7 @@ impl CredentialProvider {
                 .map(|(key, secret)| Credentials::new(key, secret, None, None, "configuration")),
             role,
             sources: Arc::new(sources),
-            found: RefreshingCache::new(background_tasks),
+            found: RefreshingCache::new("a plugin gets no AWS credentials", background_tasks),
         }
     }
 
@@ -53,6 +53,14 @@ impl CredentialProvider {
         };
         let found = self.found.get(fetch).await;
         found.unwrap_or_else(|| Err(Arc::new(AwsError::NoCredentials)))
+    }
+
+    /// Takes note of the status with which AWS has answered a signed request. 403 is its answer to credentials that have
+    /// expired or were revoked.
+    pub fn note_status(&self, status: u16) {
+        if status == 403 {
+            self.found.note_refusal();
+        }
     }
 }
 
