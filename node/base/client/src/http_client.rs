@@ -302,7 +302,16 @@ impl HttpClient {
         if reuse != Reuse::Never {
             let (key, _) = self.connection_key(&url).await?;
             if let Some(connection) = self.take_idle(&key) {
-                match self.send_over(key, connection, request.clone()).await {
+                let result = self.send_over(key, connection, request.clone()).await;
+                if matches!(result, Err(HttpError::Protocol(_))) {
+                    // Whatever has ended this connection, such as a firewall, has probably ended the idle ones too.
+                    self.pool
+                        .lock()
+                        .unwrap_or_else(PoisonError::into_inner)
+                        .idle
+                        .clear();
+                }
+                match result {
                     Err(HttpError::Protocol(error))
                         if reuse == Reuse::Repeatable || error.is_canceled() || error.is_closed() => {}
                     result => return result,

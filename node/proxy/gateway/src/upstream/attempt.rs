@@ -179,6 +179,7 @@ impl<'a> Attempt<'a> {
             if !(is_reused && matches!(failed.error, UpstreamError::Closed | UpstreamError::Broken(_))) {
                 break failed;
             }
+            idle.close_unused_since(now_ms);
             if !body.can_replay() || (failed.sent && !is_idempotent(request.method)) {
                 if sent_at.elapsed() < CLOSING_MAX {
                     failed.error = UpstreamError::Stale;

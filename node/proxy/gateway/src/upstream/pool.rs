@@ -315,6 +315,16 @@ impl IdleConnections {
         None
     }
 
+    /// Closes the connections that were already idle at `taken_ms`, when a connection was taken that then proved dead.
+    /// A firewall that has forgotten one has forgotten the older ones too, and each would fail another request.
+    #[cold]
+    pub fn close_unused_since(&self, taken_ms: u64) {
+        // A private connection cannot be replaced without a new login.
+        if !self.is_private {
+            self.list.borrow_mut().retain(|idle| idle.since_ms > taken_ms);
+        }
+    }
+
     fn put(&self, mut connection: Box<UpstreamConnection>, idle_max: Duration, now_ms: u64) {
         let is_used_up = self.options.requests_max > 0 && connection.requests >= self.options.requests_max;
         if is_used_up || self.options.pool_size == 0 || idle_max.is_zero() {

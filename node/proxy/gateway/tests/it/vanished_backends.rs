@@ -2,7 +2,7 @@
 
 use crate::{
     harness::{TestGateway, any_port, options},
-    raw_client::{TIMEOUT, fetch},
+    raw_client::{RawClient, TIMEOUT, fetch},
 };
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -17,8 +17,9 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::json;
 use std::{convert::Infallible, future::pending, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
-    sync::Notify,
+    sync::{Barrier, Notify},
     time::{sleep, timeout},
 };
 use troop_test_kit::name_server::{NameServer, Reply};
@@ -102,6 +103,51 @@ async fn silent_connections_are_replaced_although_every_client_gives_up_first() 
         assert!(failed > 0);
         harness.close().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_connections_that_a_firewall_has_forgotten_fail_one_request_for_each_worker() {
+    const CONNECTIONS: usize = 20;
+    let listener = TcpListener::bind(any_port()).await.unwrap();
+    let harness = gateway_to(listener.local_addr().unwrap().port(), false).await;
+    // The first connections answer two requests each, and all at once, so that each of them gets into the pool.
+    let together = Arc::new(Barrier::new(CONNECTIONS));
+    tokio::spawn(async move {
+        for number in 0.. {
+            let (mut stream, together) = (listener.accept().await.unwrap().0, Arc::clone(&together));
+            tokio::spawn(async move {
+                let mut answered = 0;
+                while stream.read(&mut [0; 4096]).await.is_ok_and(|bytes| bytes > 0) {
+                    match number < CONNECTIONS {
+                        true if answered == 2 => return,
+                        true => _ = together.wait().await,
+                        false => {}
+                    }
+                    let response = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
+                    stream.write_all(response).await.unwrap();
+                    answered += 1;
+                }
+            });
+        }
+    });
+    // A client's connection stays with one worker, and so with one pool.
+    let mut clients = join_all((0..CONNECTIONS).map(|_| RawClient::connect(harness.address()))).await;
+    let send = async |client: &mut RawClient<_>, method: &str| {
+        client
+            .send(format!("{method} / HTTP/1.1\r\nHost: a\r\n\r\n").as_bytes())
+            .await;
+        client.read_response().await.status
+    };
+    for _ in 0..2 {
+        let statuses = join_all(clients.iter_mut().map(|client| send(client, "GET"))).await;
+        assert_eq!(statuses, [200; CONNECTIONS]);
+    }
+    let mut statuses = Vec::new();
+    for _ in 0..3 {
+        statuses.push(send(&mut clients[0], "POST").await);
+    }
+    assert_eq!(statuses, [502, 200, 200]);
+    harness.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
