@@ -223,6 +223,25 @@ fn a_wrong_password_fails_the_call_and_is_not_logged() {
 }
 
 #[test]
+#[ignore = "needs tinyproxy"]
+fn the_error_page_of_a_proxy_is_not_taken_for_the_answer_of_a_model() {
+    let (proxy, provider) = (Tinyproxy::start(), provider());
+    for (password, model) in [("mistyped", provider.address()), (PASSWORD, ports::free())] {
+        let node = node_with(&[("forward_proxy", &proxy.url(password))], "", "");
+        let model = model_at(&format!("http://{model}/"));
+        let response = call(&node, "ai-proxy", &model).expecting(502).text();
+        assert!(!response.to_lowercase().contains("tinyproxy"), "{response}");
+        let response = call(
+            &node,
+            "ai-request-transformer",
+            &json!({"prompt": "p", "llm": model}),
+        )
+        .text();
+        assert!(response.contains("the proxy refused with status"), "{response}");
+    }
+}
+
+#[test]
 fn without_the_setting_calls_stay_direct_and_their_errors_name_it() {
     let (proxy, provider) = (provider(), provider());
     let node = node_with(&[], &format!("http://{}", proxy.address()), "");

@@ -9,7 +9,7 @@ use crate::{
     connect::ServerStream,
     forward_proxy::{PROXY_HINT, ProviderRoute},
     http_connection::{BoxError, HttpConnection, Protocol},
-    http_proxy::Proxies,
+    http_proxy::{HttpProxy, Proxies},
     http_route::{Routing, Server},
     reuse::{Peer, PoolSilence},
     tls::TlsClient,
@@ -292,7 +292,7 @@ impl HttpClient {
         let sending = async {
             let (key, mut connection) = self.open(&url).await?;
             let request = self.for_the_wire(request, &key.server)?;
-            connection.http.send(request).await.map_err(HttpError::Protocol)
+            self.of_server(connection.http.send(request).await, &key.server)
         };
         within(self.settings.timeout, sending).await
     }
@@ -368,7 +368,7 @@ impl HttpClient {
         }
         let request = self.for_the_wire(request.map(Full::new), &key.server)?;
         let response = connection.http.send(request).await;
-        let (head, body) = response.map_err(HttpError::Protocol)?.into_parts();
+        let (head, body) = self.of_server(response, &key.server)?.into_parts();
         let collecting = Limited::new(body, self.settings.response_max_bytes).collect();
         let (trailers, body) = match collecting.await {
             Ok(body) => {
@@ -378,6 +378,20 @@ impl HttpClient {
             Err(error) => (None, Err(self.body_error(error))),
         };
         Ok(Received { head, body, trailers })
+    }
+
+    /// Returns the response unless a proxy has sent it in place of the server.
+    fn of_server(
+        &self,
+        response: hyper::Result<Response<Incoming>>,
+        server: &Server,
+    ) -> Result<Response<Incoming>, HttpError> {
+        let response = response.map_err(HttpError::Protocol)?;
+        if self.settings.routing.relay(server).is_some() {
+            let header = |name: &str| response.headers().get(name).map(HeaderValue::as_bytes);
+            HttpProxy::check_relayed(response.status().as_u16(), header).map_err(HttpError::Connect)?;
+        }
+        Ok(response)
     }
 
     /// Prepares a request for sending. It adds the `Host` and `User-Agent` headers, and converts the URL to the request

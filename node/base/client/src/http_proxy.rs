@@ -3,7 +3,7 @@
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use http::{HeaderValue, Uri};
 use percent_encoding::percent_decode_str;
-use std::io;
+use std::{fmt::Display, io};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -91,12 +91,32 @@ impl HttpProxy {
         if status.first() == Some(&b'2') {
             Ok(())
         } else {
-            let status = String::from_utf8_lossy(&status[..status.len().min(3)]);
-            Err(io::Error::other(format!(
-                "the proxy refused with status {status}"
-            )))
+            Err(refusal(String::from_utf8_lossy(&status[..status.len().min(3)])))
         }
     }
+
+    /// Checks that a response to a request without a tunnel comes from the server. A proxy's error page is no answer of
+    /// that server, and may quote the request with its credentials. `header` returns a header by its lower-case name.
+    ///
+    /// # Errors
+    /// Fails if the proxy has written the response itself.
+    pub fn check_relayed<'a>(status: u16, header: impl Fn(&str) -> Option<&'a [u8]>) -> io::Result<()> {
+        let has = |name: &str, part: &str| {
+            header(name).is_some_and(|value| String::from_utf8_lossy(value).to_lowercase().contains(part))
+        };
+        // RFC 9209 defines `Proxy-Status`. Squid and tinyproxy do not send it.
+        let is_marked = || {
+            has("proxy-status", "error=") || header("x-squid-error").is_some() || has("server", "tinyproxy/")
+        };
+        match status == 407 || (status >= 400 && is_marked()) {
+            true => Err(refusal(status)),
+            false => Ok(()),
+        }
+    }
+}
+
+fn refusal(status: impl Display) -> io::Error {
+    io::Error::other(format!("the proxy refused with status {status}"))
 }
 
 fn basic_authorization(login: &str) -> Option<HeaderValue> {

@@ -34,6 +34,7 @@ use std::{
     time::{Duration, Instant},
 };
 use troop_api_types::routing::ServiceRequest;
+use troop_client::HttpProxy;
 use troop_compiled::{CompiledConfig, Service};
 use troop_http::{ProxyError, location};
 use troop_plugin_api::UpstreamFailure;
@@ -162,6 +163,12 @@ impl<'a> Attempt<'a> {
             );
             let mut failed = match responded.await {
                 Ok(head) => {
+                    if service.proxied.is_some()
+                        && key.tls.is_none()
+                        && let Some(refusal) = refusal_of_proxy(&head)
+                    {
+                        break refusal;
+                    }
                     self.responded(&picker, &mut picked, &head);
                     return Ok(UpstreamResponse {
                         head,
@@ -360,6 +367,17 @@ impl<'a> Attempt<'a> {
         tracing::error!(%service, %request, host, reason, hint = self.service.hint, "no address for the service");
         NoResponse::new(error, Some(UpstreamFailure::Error { was_sent: false }), false)
     }
+}
+
+/// Returns the failure if the forward proxy has written this response itself.
+#[cold]
+fn refusal_of_proxy(head: &ResponseHead) -> Option<FailedAttempt> {
+    let error = HttpProxy::check_relayed(head.status.as_u16(), |name| head.headers.first(name)).err()?;
+    Some(FailedAttempt {
+        error: UpstreamError::Connect(error),
+        // A proxy also answers with 5xx if the server has received the request and then failed.
+        sent: head.status.is_server_error(),
+    })
 }
 
 impl<B> UpstreamResponse<B> {
