@@ -1,5 +1,5 @@
 //! A bounded queue with a background task that collects entries into batches, sends them and retries. If the queue is
-//! full, new entries are dropped and counted, and the node's health status reports the queue.
+//! full, the oldest entries are dropped and counted, and the node's health status reports the queue.
 
 mod catch_up;
 
@@ -12,7 +12,7 @@ use http::response::Parts;
 use std::{
     mem,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, PoisonError, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -222,6 +222,7 @@ impl Losses {
 /// The sending end of a queue. Entries beyond its limits are dropped and counted.
 pub struct BoundedQueue<T> {
     entries: mpsc::Sender<T>,
+    inbox: Weak<Inbox<T>>,
     waiting: Arc<HeldBytes>,
     /// The number of entries that were dropped because the queue was full, and have not been reported in the log yet.
     surplus: Arc<AtomicU64>,
@@ -277,6 +278,7 @@ impl<T: Queued> BoundedQueue<T> {
         };
         let queue = BoundedQueue {
             entries,
+            inbox: Arc::downgrade(&inbox),
             waiting,
             surplus,
             max_bytes,
@@ -289,7 +291,35 @@ impl<T: Queued> BoundedQueue<T> {
 
     pub fn push(&self, entry: T) {
         let bytes = entry.size_bytes();
-        if !self.waiting.add(bytes, self.max_bytes) || self.entries.try_send(entry).is_err() {
+        if !self.waiting.add(bytes, self.max_bytes) {
+            self.replace_oldest(entry, bytes);
+        } else if let Err(full) = self.entries.try_send(entry) {
+            self.replace_oldest(full.into_inner(), bytes);
+        }
+    }
+
+    /// Drops the oldest entries until they have freed as much memory as `entry` takes, so the queue does not grow. Kong
+    /// drops the oldest too. Otherwise a server that returns would miss all entries until the backlog has been sent.
+    #[cold]
+    fn replace_oldest(&self, entry: T, bytes: usize) {
+        let has_room = |freed_bytes: usize| {
+            freed_bytes >= bytes || (freed_bytes > 0 && self.waiting.add(0, self.max_bytes))
+        };
+        let mut freed_bytes = 0;
+        // A worker never waits for the lock. If another thread has it, the new entry is dropped instead.
+        if let Some(inbox) = self.inbox.upgrade()
+            && bytes <= self.max_bytes
+            && !self.entries.is_closed()
+            && let Ok(mut entries) = inbox.entries.try_lock()
+        {
+            while !has_room(freed_bytes)
+                && let Ok(oldest) = entries.try_recv()
+            {
+                freed_bytes += oldest.size_bytes();
+                self.count_dropped(oldest.size_bytes());
+            }
+        }
+        if !has_room(freed_bytes) || self.entries.try_send(entry).is_err() {
             self.count_dropped(bytes);
         }
     }

@@ -2,7 +2,7 @@
 //! batches.
 //! A request only puts a record into the queue. The task adds the full route, service and consumer, combines
 //! records into batches and retries if the collector fails.
-//! If the queue is full, new records are dropped and counted; requests are never delayed.
+//! If the queue is full, the oldest records are dropped and counted; requests are never delayed.
 
 pub(crate) mod connection;
 mod custom;

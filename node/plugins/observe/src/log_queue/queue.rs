@@ -42,8 +42,8 @@ pub(crate) fn queue_field() -> Field {
                 .default(10_000)
                 .between(1, ENTRIES_LIMIT)
                 .describe(
-                    "Maximum number of entries in the queue. New entries are dropped while the queue is \
-                     full.",
+                    "Maximum number of entries in the queue. The oldest entries are dropped while the queue \
+                     is full.",
                 ),
         ),
         (

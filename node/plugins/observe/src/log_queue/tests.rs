@@ -201,7 +201,7 @@ async fn records_beyond_the_queue_limits_are_dropped_and_counted() {
         }
         drop(log_queue);
         tasks.finish().await;
-        assert_eq!(targets(&test_sink), [["/1"], ["/2"]]);
+        assert_eq!(targets(&test_sink), [["/2"], ["/3"]]);
         let mut report = Exposition::default();
         dropped_records.report("test-sink", &mut report);
         let report = report.finish();
