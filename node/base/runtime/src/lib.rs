@@ -47,7 +47,7 @@ pub use disk_space::free_disk_bytes;
 pub use hostname::hostname;
 pub use inherited::{close_unused_sockets, inherit_sockets, inherited_tcp, is_inherited_udp};
 pub use listener::{BoundListener, Listener};
-pub use log_file::open_log_file;
+pub use log_file::{OpenLog, open_log_file};
 pub use memory::{available_memory_bytes, used_memory_bytes};
 pub use port::{PortOptions, bind_port, bind_udp};
 pub use preface::is_http_2;

@@ -2,13 +2,15 @@
 //! that, they are written directly. Any code that ends the process must call [`flush_logs`] first; the panic hook does
 //! so itself.
 
-use crate::{log_writer::LogWriter, write_watch::WriteWatch};
+use crate::{line_output::LineOutput, log_writer::LogWriter, write_watch::WriteWatch};
 use std::{
     backtrace::{Backtrace, BacktraceStatus},
+    fs::File,
     io::{self, Write},
+    os::fd::AsFd,
     panic::{self, PanicHookInfo},
     sync::{
-        OnceLock,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     thread,
@@ -61,17 +63,21 @@ pub(crate) fn start() -> io::Result<()> {
     // writer thread waits for a CPU.
     let max_bytes = memory::max_bytes(Part::LogLines) / 2;
     let watch = WriteWatch::new("standard error".into());
-    let errors = LogWriter::start("log-stderr", watch, max_bytes, |bytes| {
-        write_now(io::stderr(), bytes)
-    })?;
+    let errors = LogWriter::start("log-stderr", watch, max_bytes, writer_of(io::stderr))?;
     let watch = WriteWatch::new("standard output".into());
-    let output = LogWriter::start("log-stdout", watch, max_bytes, |bytes| {
-        write_now(io::stdout(), bytes)
-    })?;
+    let output = LogWriter::start("log-stdout", watch, max_bytes, writer_of(io::stdout))?;
     STDERR.get_or_init(|| errors);
     STDOUT.get_or_init(|| output);
     panic::set_hook(Box::new(print_panic));
     Ok(())
+}
+
+/// Returns a function that writes to a standard stream, in turn with the other logs that lead to the same place.
+fn writer_of<S: Write + AsFd>(stream: fn() -> S) -> impl FnMut(&[u8]) -> io::Result<()> {
+    let descriptor = stream().as_fd().try_clone_to_owned();
+    let file = descriptor.and_then(|descriptor| File::from(descriptor).metadata());
+    let output = file.map_or_else(|_| Arc::default(), |file| LineOutput::of(&file, || false));
+    move |lines| output.write(stream(), lines)
 }
 
 fn write_now(mut stream: impl Write, bytes: &[u8]) -> io::Result<()> {

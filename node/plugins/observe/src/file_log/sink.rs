@@ -8,10 +8,8 @@ use futures_util::{FutureExt, future::BoxFuture};
 use serde::Deserialize;
 use std::{
     collections::BTreeMap,
-    fs::{self, File as Opened},
-    io::{self, Write as _},
-    os::unix::fs::MetadataExt,
-    path::{Path, PathBuf},
+    io,
+    path::PathBuf,
     sync::{Arc, LazyLock, Mutex, PoisonError, Weak},
 };
 use tokio::{
@@ -19,7 +17,7 @@ use tokio::{
     time::sleep,
 };
 use troop_plugin_api::{Misconfigured, Plugin, Setup};
-use troop_runtime::open_log_file;
+use troop_runtime::{OpenLog, open_log_file};
 use troop_telemetry::WriteWatch;
 
 /// The maximum number of lines in one write. Lines queue up while the disk is busy.
@@ -65,7 +63,7 @@ pub(super) struct File {
     reopens: bool,
     /// The open file. It stays open after a blocked write, because the reader of a FIFO would treat a close as end of
     /// file.
-    opened: Arc<Mutex<Option<Opened>>>,
+    opened: Arc<Mutex<Option<OpenLog>>>,
 }
 
 #[derive(Deserialize)]
@@ -92,10 +90,12 @@ impl File {
             let _turn = write_lock;
             let mut opened = opened.lock().unwrap_or_else(PoisonError::into_inner);
             target.watch.during(|| {
-                let still_open = opened.take().filter(|file| !reopens && is_at(file, &target.path));
-                let mut file = still_open.map_or_else(|| open_log_file(&target.path, MODE), Ok)?;
-                // Write all lines in one call, so that lines from several writers are not interleaved.
-                file.write_all(&lines)?;
+                let still_open = opened
+                    .take()
+                    .filter(|file| !reopens && !file.is_rotated(&target.path));
+                let file = still_open.map_or_else(|| open_log_file(&target.path, MODE), Ok)?;
+                // Write all lines in one call, so that other processes do not append between them.
+                file.write(&lines)?;
                 *opened = Some(file);
                 Ok::<_, io::Error>(())
             })
@@ -107,14 +107,6 @@ impl File {
         while !self.target.watch.is_blocked() {
             sleep(WriteWatch::POLL_INTERVAL).await;
         }
-    }
-}
-
-/// Whether `path` still leads to the open file. If that cannot be told, the file stays in use.
-fn is_at(file: &Opened, path: &Path) -> bool {
-    match (file.metadata(), fs::metadata(path)) {
-        (Ok(open), Ok(named)) => (open.dev(), open.ino()) == (named.dev(), named.ino()),
-        (_, named) => !named.is_err_and(|error| error.kind() == io::ErrorKind::NotFound),
     }
 }
 

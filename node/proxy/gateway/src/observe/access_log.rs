@@ -9,9 +9,7 @@ pub(crate) mod loggers;
 use crate::observe::metrics::WorkerMetrics;
 use std::{
     cell::RefCell,
-    fs::File,
-    io::{self, Write},
-    os::unix::fs::MetadataExt,
+    io,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -20,7 +18,7 @@ use std::{
     },
     time::{Duration, Instant},
 };
-use troop_runtime::open_log_file;
+use troop_runtime::{OpenLog, open_log_file};
 use troop_telemetry::{LogWriter, WriteWatch};
 
 /// A line buffer is sent to the writer thread when it reaches this size, and at every timer tick. Each send wakes the
@@ -122,8 +120,7 @@ impl Drop for LineBuffer {
 
 struct LogFile {
     path: PathBuf,
-    file: File,
-    inode: (u64, u64),
+    file: OpenLog,
     checked_at: Instant,
     reopen: Reopen,
     /// Value of the reopen counter when the file was opened.
@@ -134,12 +131,9 @@ struct LogFile {
 
 impl LogFile {
     fn open(path: &Path, reopen: Reopen) -> io::Result<LogFile> {
-        let file = open_log_file(path, 0o666)?;
-        let seen = file.metadata()?;
         Ok(LogFile {
             path: path.to_owned(),
-            inode: (seen.dev(), seen.ino()),
-            file,
+            file: open_log_file(path, 0o666)?,
             checked_at: Instant::now(),
             reopens_seen: reopen.0.load(Relaxed),
             reopen,
@@ -149,7 +143,7 @@ impl LogFile {
 
     fn write(&mut self, lines: &[u8]) -> io::Result<()> {
         self.follow_rotation();
-        self.file.write_all(lines)
+        self.file.write(lines)
     }
 
     fn follow_rotation(&mut self) {
@@ -159,11 +153,7 @@ impl LogFile {
             return;
         }
         self.checked_at = Instant::now();
-        let moved = match std::fs::metadata(&self.path) {
-            Ok(seen) => (seen.dev(), seen.ino()) != self.inode,
-            Err(error) => error.kind() == io::ErrorKind::NotFound,
-        };
-        if !requested && !moved {
+        if !requested && !self.file.is_rotated(&self.path) {
             return;
         }
         match LogFile::open(&self.path, self.reopen.clone()) {
@@ -239,7 +229,7 @@ mod tests {
             reopen.request();
             log_file.follow_rotation();
             assert_eq!(log_file.cannot_reopen, cannot_reopen);
-            log_file.file.write_all(b"line\n").expect("written");
+            log_file.file.write(b"line\n").expect("written");
         };
         write(true);
         assert_eq!(lines(&renamed), 1);
