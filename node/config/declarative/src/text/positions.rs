@@ -3,7 +3,7 @@
 //! A value that comes from an alias or from `<<` has no line of its own, so the line of the alias is returned. JSON is
 //! parsed as YAML here, so JSON that is not valid YAML gets no positions.
 
-use super::yaml;
+use super::{scalar, yaml};
 use crate::{
     diagnostic::Diagnostic,
     path::{Path, PathSegment, Position},
@@ -21,7 +21,20 @@ pub(crate) fn add_positions(diagnostics: &mut [Diagnostic], text: &str) {
     let paths: Vec<_> = lost.iter().map(|diagnostic| diagnostic.path.clone()).collect();
     for (diagnostic, position) in lost.into_iter().zip(locate(text, &paths)) {
         diagnostic.position = position;
+        if diagnostic.text == "expected a string" && position.is_some_and(|at| is_boolean_word(text, at)) {
+            diagnostic.text +=
+                "; YAML reads words such as no and off as booleans, so write the value in quotes";
+        }
     }
+}
+
+/// Whether the list element or the value of the key at this position is a boolean that does not look like one.
+fn is_boolean_word(text: &str, at: Position) -> bool {
+    let line = text.lines().nth(at.line.saturating_sub(1)).unwrap_or_default();
+    let rest = line.chars().skip(at.column.saturating_sub(1));
+    let member = String::from_iter(rest.take_while(|letter| !",]}#".contains(*letter)));
+    let value = member.rsplit(": ").next().unwrap_or_default().trim();
+    scalar::plain(value).is_boolean() && value.to_lowercase().parse::<bool>().is_err()
 }
 
 /// Returns the keys of the top-level mapping with their positions, in order and including duplicates.

@@ -455,6 +455,23 @@ nothing: 1
 }
 
 #[test]
+fn a_word_that_yaml_reads_as_a_boolean_gets_the_advice_to_quote_it() {
+    for (member, has_advice) in [
+        ("username: off # a comment", true),
+        ("{username: NO, custom_id: a}", true),
+        ("{username: a, tags: [DE, NO]}", true),
+        ("username: a\n  tags:\n  - Yes", true),
+        ("username: true", false),
+        ("username: 5", false),
+    ] {
+        let text = format!("_format_version: '3.0'\nconsumers:\n- {member}\n");
+        let lines = load_text(&text, Dialect::Kong).unwrap_err().lines().concat();
+        assert!(lines.contains("expected a string"), "{lines}");
+        assert_eq!(lines.contains("write the value in quotes"), has_advice, "{lines}");
+    }
+}
+
+#[test]
 fn all_errors_of_a_document_are_reported() {
     let error = load(json!({"services": [{}], "consumers": [{}], "x": 1})).unwrap_err();
     assert_eq!(error.lines().len(), 3);
