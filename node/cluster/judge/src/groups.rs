@@ -7,6 +7,7 @@ use crate::{
     measure::{Kind, Measure},
     outcomes::Outcomes,
     risk::{Risk, Risks},
+    statistics::Share,
 };
 use std::{collections::BTreeMap, net::SocketAddr};
 use troop_api_types::{
@@ -20,6 +21,9 @@ use uuid::Uuid;
 /// many standard deviations.
 pub(crate) const SHIFT_MIN: f64 = 3.0;
 
+/// The test statistic above which a fall in the rate of refusals counts as more load. Chance reaches it once in 1,000 tests.
+const LOAD_LEVEL: f64 = 5.0;
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Subject {
     Route(Uuid),
@@ -32,6 +36,9 @@ pub(crate) enum Subject {
     Target(SocketAddr),
     /// A route that depends on no changed entity. It can still suffer, for example from a plugin that keeps the node busy.
     OtherRoute(Uuid),
+    /// The server errors of a route whose service gets more requests because of the change. An overloaded backend fails on both
+    /// sides of a stage, so both count, and are compared with the past.
+    SharedBackend(Uuid),
     /// The client errors and redirects of any other route, compared only with the past. The nil id stands for requests that matched no route.
     ClientErrors(Uuid),
     /// The client errors and redirects of an affected route during a stage, compared only with the past. A client follows a wrong
@@ -102,6 +109,7 @@ pub(crate) fn groups(change: &Change, counts: &Counts) -> (Vec<Group>, Routes) {
     groups.extend(others.filter(|group| !group.risks.is_empty()));
     if change.affects_requests() {
         groups.extend(remote_groups(change, counts));
+        groups.extend(shared_backends(change, counts, &routes));
     }
     (groups, routes)
 }
@@ -160,6 +168,54 @@ fn remote_groups(change: &Change, counts: &Counts) -> Vec<Group> {
         Uuid::nil(),
         Sides::sum([&routed, &unrouted]),
     );
+    groups
+}
+
+/// Builds a group for each route that shares its service with a route on which troop now refuses clearly fewer requests.
+fn shared_backends(change: &Change, counts: &Counts, routes: &Routes) -> Vec<Group> {
+    let refused = |outcomes: &Outcomes| {
+        let is_refusal =
+            |measure: &Measure| measure.is_client_error() && !measure.has_cause(Cause::UpstreamStatus);
+        let refusals = outcomes
+            .measures
+            .iter()
+            .filter(|(measure, _)| is_refusal(measure));
+        Share::of(
+            refusals.map(|(_, count)| count).sum(),
+            outcomes.requests(|status| status > 0),
+        )
+    };
+    let adds_load = |id: &Uuid| {
+        let [changed, past, latest, node_baseline] = routes[id].all().map(refused);
+        // A client that is refused anyway may use only some nodes, or may have stopped.
+        let is_lower =
+            |control: Share| control.value() > changed.value() && control.difference(changed) > LOAD_LEVEL;
+        let mut others = [latest, node_baseline]
+            .into_iter()
+            .filter(|control| control.trials > 0.0);
+        change.affects(*id) && is_lower(past) && (!counts.is_stage() || others.all(is_lower))
+    };
+    let neighbours = change.with_siblings(&routes.keys().copied().filter(adds_load).collect());
+    let mut groups = Vec::new();
+    for (id, mut sides) in routes_of(&counts.all_routes) {
+        if !neighbours.contains(&id) || change.affects(id) || !change.may_name(id) {
+            continue;
+        }
+        let latest = std::mem::take(&mut sides.latest);
+        if counts.is_stage() {
+            sides.changed.add(&latest);
+        }
+        sides
+            .changed
+            .measures
+            .retain(|measure, _| measure.status() >= 500);
+        groups.push(Group::new(
+            Subject::SharedBackend(id),
+            Ids::from([id]),
+            Risks::new(),
+            sides,
+        ));
+    }
     groups
 }
 

@@ -76,6 +76,7 @@ pub(crate) fn subject(change: &Change, comparison: &Comparison<'_>) -> String {
         Subject::Route(id)
         | Subject::NewRoute(id)
         | Subject::OtherRoute(id)
+        | Subject::SharedBackend(id)
         | Subject::ClientErrors(id)
         | Subject::FollowUps(id) => {
             format!("requests of {}{others}", change.route_name(id))

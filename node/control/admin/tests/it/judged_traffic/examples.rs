@@ -7,6 +7,7 @@ use super::{
 };
 use rand::{SeedableRng as _, rngs::SmallRng};
 use serde_json::{Value, json};
+use uuid::Uuid;
 
 const EVEN: [f64; 3] = [1.0; 3];
 /// The follower with the most traffic is the one of the stage.
@@ -367,4 +368,37 @@ async fn a_slow_target_is_asked_about_and_not_served_meanwhile() {
     let rollout = run.change(&new, "rollout=10s").await;
     let guard = check(&mut run, rollout, "pending", "took over").await;
     assert_eq!(guard["rollout"]["stages"], json!([]), "{guard}");
+}
+
+/// Rolls out a higher limit for the route `shop`, whose backend also serves `cart` and bears 60 requests a second.
+async fn lift_limit(clients: Vec<Clients>, reason: &str) -> Value {
+    let limited = |limit: u64| {
+        let mut document = with("small", 0);
+        let plugin =
+            json!({"id": Uuid::from_u128(500), "name": "rate-limiting", "config": {"second": limit}});
+        document["services"][0]["port"] = json!(60);
+        document["services"][0]["routes"][0]["plugins"] = json!([plugin]);
+        document
+    };
+    let traffic = Traffic {
+        seed: 1,
+        clients,
+        incident: None,
+        background: (500, 0.0),
+    };
+    let mut run = Run::start(3, &limited(2), traffic).await;
+    run.shares_backend = true;
+    let rollout = run.change(&limited(10_000), "rollout=10s").await;
+    let guard = run
+        .until(rollout, |guard| guard["rollout"]["needs_confirmation"] == true)
+        .await;
+    assert!(guard["reason"].to_string().contains(reason), "{guard}");
+    assert!(guard["rollout"]["committed_revision"].is_null(), "{guard}");
+    guard
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lifted_limit_that_overloads_a_shared_backend_is_not_committed() {
+    let cart = Clients::steady("/shop/cart/1", 45.0, &[0.0, 0.0, 1.0]);
+    lift_limit(vec![shop(40.0, &STAGED), cart], "route cart got 503").await;
 }

@@ -321,6 +321,11 @@ impl Server<'_> {
 }
 
 impl World {
+    /// Lets the small backend get a request that was sent under another document.
+    pub fn add_load(&mut self) {
+        self.count("small", 1);
+    }
+
     /// Counts a request in a window of so many seconds, and returns how many that window has had.
     fn count(&mut self, counter: &str, window_s: i64) -> u64 {
         let window = (format!("{counter} {window_s}"), self.second.div_euclid(window_s));

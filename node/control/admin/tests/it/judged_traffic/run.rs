@@ -44,6 +44,8 @@ pub struct Run {
     staged: Option<(u64, Vec<u8>)>,
     /// The state of the requests that the original document serves or would serve, and that of all others.
     worlds: [World; 2],
+    /// Whether the requests with a change add to the load that the others meet. The truth is then not exact.
+    pub shares_backend: bool,
     /// What the changes have really done to the requests that they have served.
     pub truth: Truth,
 }
@@ -72,6 +74,7 @@ impl Run {
             served: (0, 0),
             staged: None,
             worlds: Default::default(),
+            shares_backend: false,
             truth: Truth::default(),
         };
         (0..PAST_S).for_each(|_| run.serve_second());
@@ -194,6 +197,9 @@ impl Run {
             let (at, routing) = side(rollout * u64::from(self.random.random_range(0..100) < percent));
             let old = self.documents[0].1.respond(&request, &mut self.worlds[0]);
             let new = (at > 0).then(|| self.documents[at].1.respond(&request, &mut self.worlds[1]));
+            if self.shares_backend && new.as_ref().is_some_and(|new| new.backend.is_some()) {
+                self.worlds[0].add_load();
+            }
             self.truth.add(&old, new.as_ref(), self.second);
             nodes.count(&request, new.as_ref().unwrap_or(&old), routing);
         }
