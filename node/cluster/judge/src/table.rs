@@ -103,7 +103,9 @@ pub(crate) fn table(
                 .filter(|(_, one)| one.groups[0].is_affected_route());
             of_routes.any(|(own, one)| *own >= verdict && one.measure.kind() == Kind::Failure)
         };
-        if has_failures(Verdict::Suspicious) {
+        // One kind of failure can rise while the sum falls, as when a lifted limit overloads the backend.
+        let has_risen = failures.changed.value() > failures.share_without().unwrap_or(0.0);
+        if has_risen && has_failures(Verdict::Suspicious) {
             row.result = match has_failures(Verdict::Unexplained) {
                 true => MeasureResult::Worse,
                 false => MeasureResult::Uncertain,

@@ -402,3 +402,11 @@ async fn a_lifted_limit_that_overloads_a_shared_backend_is_not_committed() {
     let cart = Clients::steady("/shop/cart/1", 45.0, &[0.0, 0.0, 1.0]);
     lift_limit(vec![shop(40.0, &STAGED), cart], "route cart got 503").await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_sum_of_failures_that_falls_is_not_called_worse() {
+    let guard = lift_limit(vec![shop(300.0, &EVEN)], "got 503").await;
+    let mut rows = guard["measures"].as_array().unwrap().iter();
+    let sum = rows.find(|row| row["measure"] == "failed in any way").unwrap();
+    assert_eq!(sum["result"], "not_worse", "{guard}");
+}
