@@ -105,7 +105,7 @@ pub(crate) fn groups(change: &Change, counts: &Counts) -> (Vec<Group>, Routes) {
     let others = others
         .into_iter()
         .chain(handshakes(change, counts))
-        .chain(new_targets(counts));
+        .chain(new_targets(change, counts, &routes));
     groups.extend(others.filter(|group| !group.risks.is_empty()));
     if change.affects_requests() {
         groups.extend(remote_groups(change, counts));
@@ -350,7 +350,7 @@ fn handshakes(change: &Change, counts: &Counts) -> impl Iterator<Item = Group> {
 /// Builds one group for each backend address that gets traffic only with the change. Targets are checked separately
 /// because retries hide their failures from the route's counts. The control is all other addresses of the same
 /// services, including their traffic with the change.
-fn new_targets(counts: &Counts) -> impl Iterator<Item = Group> {
+fn new_targets(change: &Change, counts: &Counts, routes: &Routes) -> impl Iterator<Item = Group> {
     let targets = rows_by(&counts.targets, |row| row.address).into_iter();
     let attempts = |outcomes: &Outcomes| outcomes.requests(|status| status > 0);
     let (new, old): (Vec<_>, Vec<_>) =
@@ -363,6 +363,9 @@ fn new_targets(counts: &Counts) -> impl Iterator<Item = Group> {
     }
     // Requests in progress are not counted per target, so assume that any of them may be at a new target.
     let open = Outcomes::of(&counts.routes.changed.total).open;
+    // The nodes of a stage may have slower requests than the others. They keep their past by route, and not by target.
+    let affected = routes.iter().filter(|(id, _)| change.affects(**id));
+    let own_times = Sides::sum(affected.map(|(_, sides)| sides)).node_baseline.signals;
     new.into_iter().map(move |(address, target)| {
         let is_peer = |other: &SocketAddr| {
             services
@@ -374,6 +377,7 @@ fn new_targets(counts: &Counts) -> impl Iterator<Item = Group> {
         let controls = old.iter().filter(|(other, _)| !has_peers || is_peer(other));
         let mut sides = Sides::sum(controls.map(|(_, sides)| sides));
         sides.latest.add(&sides.changed);
+        sides.node_baseline.signals = own_times.clone();
         sides.changed = Outcomes {
             open,
             ..target.changed

@@ -410,3 +410,10 @@ async fn a_sum_of_failures_that_falls_is_not_called_worse() {
     let sum = rows.find(|row| row["measure"] == "failed in any way").unwrap();
     assert_eq!(sum["result"], "not_worse", "{guard}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_address_is_not_blamed_for_the_slow_requests_that_only_the_staged_node_gets() {
+    let mut exports = Clients::steady("/shop/list/export", 20.0, &STAGED);
+    exports.request.holds_s = 1;
+    roll_out(vec![shop(60.0, &LEADER), exports], &with("twin", 0), "passed", "").await;
+}
