@@ -272,8 +272,10 @@ impl Comparison<'_> {
         };
         let is_rare =
             self.changed.failures < FAILURES_MIN && *self.measure != Measure::Signal(Signal::BusyWorker);
+        // A slow client that follows a wrong link has had time for only one or two errors when a short stage ends.
+        let may_go_on = matches!(self.groups[0].subject, Subject::FollowUps(_)) && self.is_new_follow_up();
         match evidence {
-            _ if is_rare && self.groups[0].is_remote() => Evidence::Nothing,
+            _ if is_rare && self.groups[0].is_remote() && !may_go_on => Evidence::Nothing,
             Evidence::Proof if is_rare => Evidence::Suspicion,
             evidence => evidence,
         }

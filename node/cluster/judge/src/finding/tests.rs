@@ -226,6 +226,7 @@ fn content_counts_if_it_appears_becomes_universal_or_shifts_far() {
 fn new_follow_up_errors_of_an_affected_route_keep_the_stage_going_until_they_are_many() {
     for (with, without, expected) in [
         ((1, 90), (0, 100), None),
+        ((2, 30), (0, 100), Some(Suspicious)),
         ((5, 94), (0, 100), Some(Suspicious)),
         ((12, 200), (0, 100), Some(Unexplained)),
         ((5, 94), (3, 100), None),
