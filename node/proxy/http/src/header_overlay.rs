@@ -124,7 +124,7 @@ impl<'a> HeaderOverlay<'a> {
     /// `known` must be the result of [`KnownHeader::of`] for it.
     #[inline]
     pub fn may_have(&self, known: KnownHeader, name: &str) -> bool {
-        self.original.contains(known) || self.edits.touches(name)
+        self.original.contains(known) || (!self.edits.is_empty() && self.edits.touches(name))
     }
 
     /// Returns the first value of the header `name`, which must be in lower case.

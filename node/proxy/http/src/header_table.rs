@@ -408,10 +408,16 @@ impl HeaderTable {
         self.seen & kinds.iter().fold(0, |bits, known| bits | bit(*known)) != 0
     }
 
-    /// Whether there is exactly one header of this kind, and it has this value.
+    /// Whether there is exactly one header of this kind, and its value is this number without leading zeros.
     #[inline]
-    pub fn has_only(&self, known: KnownHeader, value: &[u8]) -> bool {
-        self.repeated & bit(known) == 0 && self.get(known) == Some(value)
+    pub fn has_only_number(&self, known: KnownHeader, number: u64) -> bool {
+        let Some(digits @ ([b'0'] | [b'1'..=b'9', ..])) = self.get(known) else {
+            return false;
+        };
+        let rest = digits.iter().rev().try_fold(number, |rest, digit| {
+            (u64::from(*digit) == u64::from(b'0') + rest % 10).then_some(rest / 10)
+        });
+        self.repeated & bit(known) == 0 && rest == Some(0)
     }
 
     /// Removes all headers named `name`, ignoring case.

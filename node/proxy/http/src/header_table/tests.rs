@@ -114,3 +114,19 @@ fn a_used_buffer_comes_back_empty() {
     let table = HeaderTable::default();
     assert!(table.bytes.capacity() > 0 && table.len() == 0 && table.bytes.is_empty());
 }
+
+#[test]
+fn a_number_matches_only_its_plain_decimal_form() {
+    let numbers = [0, 1, 9, 10, 19, 100, 1_010, u64::MAX];
+    let odd = ["", "00", "010", "+1", "1, 1", "1 ", ":"].map(String::from);
+    for text in numbers.map(|number| number.to_string()).into_iter().chain(odd) {
+        let mut table = HeaderTable::default();
+        table.push(b"Content-Length", text.as_bytes());
+        for number in numbers {
+            let is_equal = table.has_only_number(KnownHeader::ContentLength, number);
+            assert_eq!(is_equal, text == number.to_string(), "{text:?} {number}");
+        }
+        table.push(b"Content-Length", text.as_bytes());
+        assert!(!table.has_only_number(KnownHeader::ContentLength, text.parse().unwrap_or(0)));
+    }
+}

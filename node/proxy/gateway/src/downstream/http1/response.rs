@@ -72,9 +72,9 @@ pub(crate) fn set_framing(headers: &mut HeaderTable, status: StatusCode, framing
 }
 
 pub(crate) fn set_length(headers: &mut HeaderTable, length: u64) {
-    let mut digits = itoa::Buffer::new();
-    let value = digits.format(length).as_bytes();
-    if !headers.has_only(KnownHeader::ContentLength, value) {
+    if !headers.has_only_number(KnownHeader::ContentLength, length) {
+        let mut digits = itoa::Buffer::new();
+        let value = digits.format(length).as_bytes();
         headers.set_known(KnownHeader::ContentLength, "Content-Length: ", value);
     }
 }
