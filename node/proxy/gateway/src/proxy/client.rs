@@ -402,7 +402,7 @@ impl Client {
     /// Counts what an upload to an HTTP/2 service carries from now on, and returns the bytes that it has carried so far.
     pub fn count_rest_of_upload(self: &Rc<Self>, body: &SharedRequestBody) -> u64 {
         // Until this request is counted, the subject would be that of the connection's previous request.
-        self.exchange.subject.set(None);
+        self.exchange.forget_subject();
         self.exchange.uncounted_upload.set(0);
         body.count_rest(Rc::clone(self) as _);
         body.received()

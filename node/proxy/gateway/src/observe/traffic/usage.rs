@@ -1,6 +1,7 @@
 //! One worker's counts for the ledger. A request is counted when its response begins, and its bytes as they pass. Unlike
 //! the tallies of traffic, these counts are kept until the ledger has taken them.
 
+use foldhash::HashMap;
 use std::{
     cell::{Cell, RefCell},
     sync::Arc,
@@ -13,18 +14,50 @@ use troop_plugin_api::{Identity, ModelUsage, Shared, keys};
 use troop_stdx::clock::now_ms;
 use troop_traffic::{Tally, columns};
 
+/// The columns that [`Rows`] can have. Those of models are kept by the name of the model.
+const REQUEST_COLUMNS: [Column; 6] = [
+    Column::Requests,
+    Column::Refused,
+    Column::ClientErrors,
+    Column::Failed,
+    Column::BytesReceived,
+    Column::BytesSent,
+];
+
 pub(crate) struct UsageTable {
+    rows: RefCell<Rows>,
     counted: RefCell<Counted>,
-    /// The time under which `counted` is reported, which is that of its first count.
+    /// The time under which `rows` and `counted` are reported, which is that of their first count.
     counted_at_ms: Cell<u64>,
     /// The outcomes that became known after their requests were counted, with one entry for each day of these requests.
     late_outcomes: RefCell<Vec<(u64, Counted)>>,
     intake: Arc<Intake>,
 }
 
+/// The number of a subject's row. An exchange remembers it, so that counting its bytes needs no further lookup. Numbers are
+/// never used again, so one that is out of date finds no row.
+#[derive(Clone, Copy)]
+pub(crate) struct RowNumber(u64);
+
+/// The usage of each subject since the last hand-over.
+#[derive(Default)]
+struct Rows {
+    usage: Vec<Usage>,
+    positions: HashMap<Subject, usize>,
+    /// The number of the first row in `usage`.
+    first: u64,
+}
+
+impl Default for RowNumber {
+    fn default() -> Self {
+        RowNumber(u64::MAX)
+    }
+}
+
 impl UsageTable {
     pub fn new(intake: Arc<Intake>) -> Self {
         UsageTable {
+            rows: RefCell::default(),
             counted: RefCell::default(),
             counted_at_ms: Cell::new(0),
             late_outcomes: RefCell::default(),
@@ -37,39 +70,71 @@ impl UsageTable {
     #[inline]
     pub fn count_request(
         &self,
-        subject: Subject,
+        (subject, row): (Subject, &Cell<RowNumber>),
         identity: Option<&Identity>,
         received_bytes: u64,
         names: impl FnOnce() -> [Option<Vec<u8>>; 2],
     ) -> u64 {
-        let counted = &mut *self.counted.borrow_mut();
-        // Nearly every request finds its subject, and `get_mut` needs half of the instructions of `entry`.
-        let usage = match counted.usage.get_mut(&subject) {
-            Some(usage) => usage,
-            None => self.insert(counted, subject),
-        };
+        let rows = &mut *self.rows.borrow_mut();
+        let usage = self.find(rows, subject, row);
         usage.add(Column::Requests, 1);
         usage.add(Column::BytesReceived, received_bytes);
         if usage.get(Column::Requests) == 1 {
-            add_names(counted, subject, identity, names());
+            add_names(&mut self.counted.borrow_mut(), subject, identity, names());
         }
         // A credential without a consumer stands for an external user, and is no entity.
         let credential = identity.and_then(|identity| identity.credential.as_ref());
         if let Some(credential) = credential.filter(|credential| !credential.consumer.is_nil()) {
-            counted.credentials.insert(credential.id.as_u128());
+            self.counted
+                .borrow_mut()
+                .credentials
+                .insert(credential.id.as_u128());
         }
         self.counted_at_ms.get()
     }
 
+    /// Adds to the usage of an exchange's subject, if it has one. `row` comes from [`UsageTable::count_request`].
     #[inline]
-    pub fn add(&self, subject: Subject, column: Column, count: u64) {
-        if count > 0 {
-            let counted = &mut *self.counted.borrow_mut();
-            match counted.usage.get_mut(&subject) {
-                Some(usage) => usage.add(column, count),
-                None => self.insert(counted, subject).add(column, count),
-            }
+    pub fn add(
+        &self,
+        (subject, row): (&Cell<Option<Subject>>, &Cell<RowNumber>),
+        column: Column,
+        count: u64,
+    ) {
+        let rows = &mut *self.rows.borrow_mut();
+        let position = row.get().0.wrapping_sub(rows.first);
+        match usize::try_from(position)
+            .ok()
+            .and_then(|at| rows.usage.get_mut(at))
+        {
+            Some(usage) => usage.add(column, count),
+            None => self.add_to_new_row(rows, (subject.get(), row), column, count),
         }
+    }
+
+    #[cold]
+    fn add_to_new_row(
+        &self,
+        rows: &mut Rows,
+        (subject, row): (Option<Subject>, &Cell<RowNumber>),
+        column: Column,
+        count: u64,
+    ) {
+        if let Some(subject) = subject.filter(|_| count > 0) {
+            self.find(rows, subject, row).add(column, count);
+        }
+    }
+
+    /// Returns the usage of a subject, and stores the number of its row in `row`.
+    #[inline(always)]
+    fn find<'r>(&self, rows: &'r mut Rows, subject: Subject, row: &Cell<RowNumber>) -> &'r mut Usage {
+        // Nearly every request finds its subject, and `get` needs half of the instructions of `entry`.
+        let position = match rows.positions.get(&subject) {
+            Some(position) => *position,
+            None => self.insert(rows, subject),
+        };
+        row.set(RowNumber(rows.first + position as u64));
+        &mut rows.usage[position]
     }
 
     /// Counts the outcome of a request that was first taken for a success. The outcome belongs to the day of its request, so
@@ -97,7 +162,7 @@ impl UsageTable {
     #[cold]
     fn add_model_usage(&self, subject: Subject, usage: &ModelUsage) {
         let counted = &mut *self.counted.borrow_mut();
-        self.begin(counted);
+        self.begin(&self.rows.borrow(), counted);
         for charge in usage.charges().take() {
             let usage = counted.models.entry((subject, charge.model)).or_default();
             usage.add(Column::ModelCalls, 1);
@@ -109,7 +174,7 @@ impl UsageTable {
 
     pub(super) fn count_traffic(&self, tallies: &[Tally]) {
         let counted = &mut *self.counted.borrow_mut();
-        self.begin(counted);
+        self.begin(&self.rows.borrow(), counted);
         let traffic = &mut counted.traffic;
         for tally in tallies.iter().filter(|tally| !tally.routing.route.is_nil()) {
             let mut counts = columns::of(tally).peekable();
@@ -122,6 +187,7 @@ impl UsageTable {
     /// Hands the counts to the ledger, unless another worker is doing that at this moment.
     pub(super) fn offer(&self) {
         let counted = &mut *self.counted.borrow_mut();
+        self.rows.borrow_mut().move_to(counted);
         if !counted.is_empty() {
             self.intake.offer(counted, self.counted_at_ms.get());
         }
@@ -132,23 +198,40 @@ impl UsageTable {
     }
 
     pub(super) fn finish(&self) {
-        self.intake
-            .add(&mut self.counted.borrow_mut(), self.counted_at_ms.get());
+        let counted = &mut *self.counted.borrow_mut();
+        self.rows.borrow_mut().move_to(counted);
+        self.intake.add(counted, self.counted_at_ms.get());
         for (at_ms, mut counted) in self.late_outcomes.take() {
             self.intake.add(&mut counted, at_ms);
         }
     }
 
     #[cold]
-    fn insert<'a>(&self, counted: &'a mut Counted, subject: Subject) -> &'a mut Usage {
-        self.begin(counted);
-        counted.usage.entry(subject).or_default()
+    fn insert(&self, rows: &mut Rows, subject: Subject) -> usize {
+        self.begin(rows, &self.counted.borrow());
+        let position = rows.usage.len();
+        rows.positions.insert(subject, position);
+        rows.usage.push(Usage::default());
+        position
     }
 
-    fn begin(&self, counted: &Counted) {
-        if counted.is_empty() {
+    fn begin(&self, rows: &Rows, counted: &Counted) {
+        if rows.usage.is_empty() && counted.is_empty() {
             self.counted_at_ms.set(now_ms());
         }
+    }
+}
+
+impl Rows {
+    fn move_to(&mut self, counted: &mut Counted) {
+        for (subject, position) in self.positions.drain() {
+            let sum = counted.usage.entry(subject).or_default();
+            for column in REQUEST_COLUMNS {
+                sum.add(column, self.usage[position].get(column));
+            }
+        }
+        self.first += self.usage.len() as u64;
+        self.usage.clear();
     }
 }
 

@@ -1,7 +1,10 @@
 //! How an exchange ends. A status says only how its response began, so this is the one place that counts and logs what
 //! goes wrong later. The access log and `troop tail` get the same value.
 
-use crate::proxy::{client::pauses::Pauses, worker::Worker};
+use crate::{
+    observe::traffic::usage::RowNumber,
+    proxy::{client::pauses::Pauses, worker::Worker},
+};
 use std::{cell::Cell, net::SocketAddr};
 use troop_api_types::signals::Signal;
 use troop_http::{ConnectionState, ConnectionTimer, RequestId};
@@ -38,6 +41,8 @@ pub(crate) struct OpenExchange {
     pub has_deadline: Cell<bool>,
     /// Whose usage the exchange is, if it is counted.
     pub subject: Cell<Option<Subject>>,
+    /// The subject's row in the worker's usage.
+    pub row: Cell<RowNumber>,
     /// The time under which the usage has counted the exchange as a success so far, or 0 if it has not.
     pub succeeded_at_ms: Cell<u64>,
     /// The bytes that were uploaded after the service had begun to respond, but before `subject` was known.
@@ -95,13 +100,20 @@ impl OpenExchange {
 
     #[inline]
     pub fn add_usage(&self, worker: &Worker, column: Column, count: u64) {
-        if let Some((usage, subject)) = worker.usage.as_ref().zip(self.subject.get()) {
-            usage.add(subject, column, count);
+        if let Some(usage) = &worker.usage {
+            usage.add((&self.subject, &self.row), column, count);
         }
     }
 
-    /// Ends the exchange, and counts it if it has failed. Its outcome is `otherwise` unless [`fail`](Self::fail) was called.
+    /// Keeps what the exchange carries from now on out of the usage.
     #[inline]
+    pub fn forget_subject(&self) {
+        self.subject.set(None);
+        self.row.take();
+    }
+
+    /// Ends the exchange, and counts it if it has failed. Its outcome is `otherwise` unless [`fail`](Self::fail) was called.
+    #[inline(always)]
     pub fn end(&self, worker: &Worker, timer: &ConnectionTimer, otherwise: Outcome) -> Outcome {
         let outcome = self.error.take().map_or(otherwise, Outcome::Failed);
         if let Outcome::Failed(error) = &outcome {

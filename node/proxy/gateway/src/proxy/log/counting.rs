@@ -103,7 +103,7 @@ impl RequestState<'_> {
     fn count_usage(&self, consumer: Option<Uuid>, error: Option<Column>) {
         let (worker, exchange) = (&self.client.worker, &self.client.exchange);
         let Some(usage) = worker.usage.as_ref().filter(|_| !self.routing.route.is_nil()) else {
-            return exchange.subject.set(None);
+            return exchange.forget_subject();
         };
         let subject = Subject {
             consumer: consumer.unwrap_or_default(),
@@ -118,13 +118,13 @@ impl RequestState<'_> {
             [service, config.route_name(subject.route)].map(|name| name.map(Vec::from))
         };
         let received = self.received + exchange.uncounted_upload.take();
-        let at_ms = usage.count_request(subject, self.identity.as_ref(), received, names);
+        let at_ms = usage.count_request((subject, &exchange.row), self.identity.as_ref(), received, names);
         exchange
             .succeeded_at_ms
             .set(if error.is_none() { at_ms } else { 0 });
         usage.count_model_calls(subject, &self.shared);
         if let Some(column) = error {
-            usage.add(subject, column, 1);
+            exchange.add_usage(worker, column, 1);
         }
     }
 
