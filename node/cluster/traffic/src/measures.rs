@@ -28,6 +28,31 @@ pub struct Distribution {
     reached: Vec<u32>,
 }
 
+/// Collects values for a [`Distribution`] with one addition each, for a measure that nearly every request has.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Collected {
+    max: u32,
+    /// At index `k`, the number of values from 2^k to just below the next power. The last one also has all greater values.
+    counts: [u32; 20],
+}
+
+impl Collected {
+    /// `value` must not be zero.
+    #[inline]
+    pub fn count(&mut self, value: u32) {
+        self.max = self.max.max(value);
+        self.counts[((value | 1).ilog2() as usize).min(self.counts.len() - 1)] += 1;
+    }
+
+    pub fn distribution(&self) -> Option<Distribution> {
+        let last = self.counts.iter().rposition(|count| *count > 0)?;
+        Some(Distribution {
+            max: self.max.into(),
+            reached: Vec::from_iter((0..=last).map(|at| self.counts[at..].iter().sum())),
+        })
+    }
+}
+
 impl Measures {
     pub fn add(&mut self, other: &Measures) {
         let Measures {
@@ -116,6 +141,17 @@ mod tests {
         (1..=1_000).for_each(|value| sizes.count(value));
         for limit in [0, 1, 2, 255, 256, 600, 999, 1_000, u64::MAX] {
             assert_eq!(sizes.above(limit), 1_000_u64.saturating_sub(limit), "{limit}");
+        }
+    }
+
+    #[test]
+    fn collected_values_give_the_same_distribution_as_counted_ones() {
+        let (mut collected, mut counted) = (Collected::default(), Distribution::default());
+        assert_eq!(collected.distribution(), None);
+        for value in [2, 1, 3, 4, 900, 7, 8, 500_000] {
+            collected.count(value);
+            counted.count(value.into());
+            assert_eq!(collected.distribution().as_ref(), Some(&counted));
         }
     }
 

@@ -6,7 +6,7 @@ use crate::{
     cause::{Cause, ErrorKind},
     counts::{Counts, Errors},
     latency::{CLASSES, Latencies},
-    measures::Measures,
+    measures::{Collected, Measures},
 };
 use std::{collections::BTreeSet, net::SocketAddr};
 use troop_api_types::signals::{MediaClass, Signal, Signals};
@@ -42,6 +42,7 @@ pub struct Tally {
     /// The number of successful responses in each [`MediaClass`], and how many of them set a cookie.
     media: [u32; MediaClass::ALL.len()],
     cookies: u32,
+    concurrency: Collected,
     pub(crate) errors: Errors,
     /// The attempts at this backend that failed. They count only for the backend, because their requests got a response
     /// from elsewhere.
@@ -63,6 +64,7 @@ impl Tally {
             classes: [0; CLASSES],
             media: [0; MediaClass::ALL.len()],
             cookies: 0,
+            concurrency: Collected::default(),
             errors: Errors::default(),
             failed_attempts: Errors::default(),
             copies: 0,
@@ -82,6 +84,14 @@ impl Tally {
     pub fn count_content(&mut self, content: Content) {
         self.media[content.media as usize] += 1;
         self.cookies += u32::from(content.sets_cookie);
+    }
+
+    /// Counts a request for [`Measures::concurrency`].
+    #[inline]
+    pub fn count_concurrency(&mut self, open_requests: u32) {
+        if open_requests > 1 {
+            self.concurrency.count(open_requests);
+        }
     }
 
     /// Counts that an exchange went on after attempts had failed in these ways.
@@ -128,6 +138,9 @@ impl Tally {
     pub(crate) fn of_route(&self) -> Counts {
         let mut counts = self.responses();
         counts.measures.clone_from(&self.measures);
+        if let Some(concurrency) = self.concurrency.distribution() {
+            counts.measures.get_or_insert_default().concurrency = concurrency;
+        }
         for (class, count) in (0..).zip(self.media) {
             counts.signals.add(Signal::Media(class), count.into());
         }

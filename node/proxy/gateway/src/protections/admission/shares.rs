@@ -77,7 +77,7 @@ impl Shares {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn load(&self, id: Uuid, name: &dyn Fn() -> String) -> Rc<Load> {
         let known = self.loads.borrow().get(&id).cloned();
         known.unwrap_or_else(|| self.add(id, name))

@@ -27,11 +27,15 @@ impl RequestState<'_> {
     pub fn count_response(&self, status: StatusCode, content: Option<Content>, took: Duration) {
         let worker = &self.client.worker;
         let class = worker.metrics.response_times.record(took);
+        let share = self.client.share.borrow();
+        let concurrency = share.as_ref().map_or(0, |share| share.concurrency);
+        drop(share);
         if status.as_u16() >= 206 || self.cause.is_some() || !self.attempt_log.failures.is_empty() {
             if status.is_server_error() {
                 worker.metrics.server_errors.increment();
             }
-            return self.count_with_errors(status, content, class);
+            self.count_with_errors(status, content, class);
+            return self.count_measure(|tally| tally.count_concurrency(concurrency));
         }
         let backend = self.attempt_log.current_backend();
         self.begin_response(status, backend);
@@ -39,7 +43,10 @@ impl RequestState<'_> {
         worker.traffic.count_request(
             place,
             callers,
-            |tally| count_success(tally, class, content),
+            |tally| {
+                count_success(tally, class, content);
+                tally.count_concurrency(concurrency);
+            },
             CallerCounts::count_success,
         );
         self.count_usage(self.consumer(), None);
@@ -60,42 +67,32 @@ impl RequestState<'_> {
     #[inline]
     pub fn count_measures(&self, request: &ClientRequest, took: Duration) {
         self.client.exchange.pauses.begin(self.started, took);
-        let concurrency = self
-            .client
-            .share
-            .borrow()
-            .as_ref()
-            .map_or(0, |share| share.concurrency);
-        if concurrency > 1 || self.received > 0 || request.headers.has_seen(&[KnownHeader::ContentLength]) {
-            self.count_size_and_concurrency(request, concurrency);
+        if self.received > 0 || request.headers.has_seen(&[KnownHeader::ContentLength]) {
+            self.count_size(request);
         }
     }
 
     #[inline(never)]
-    fn count_size_and_concurrency(&self, request: &ClientRequest, concurrency: u32) {
-        // A request that was refused, or that has failed, cannot fare worse with a lower limit.
-        let Some(begun) = self.client.exchange.begun.get() else {
-            return;
-        };
-        if self.cause.as_deref().is_some_and(ErrorKind::is_refusal) {
-            return;
-        }
+    fn count_size(&self, request: &ClientRequest) {
         // The response may begin before the whole body has arrived.
         let declared = request.headers.get(KnownHeader::ContentLength);
         let declared = declared.and_then(|text| str::from_utf8(text).ok()?.parse().ok());
         let bytes = self.received.max(declared.unwrap_or(0));
-        self.client
-            .worker
-            .traffic
-            .count(&self.routing, &begun.backend, |tally| {
-                let measures = tally.measures();
-                if bytes > 0 {
-                    measures.body_bytes.count(bytes);
-                }
-                if concurrency > 1 {
-                    measures.concurrency.count(concurrency.into());
-                }
-            });
+        if bytes > 0 {
+            self.count_measure(|tally| tally.measures().body_bytes.count(bytes));
+        }
+    }
+
+    /// Counts a measure unless the request was refused or has failed, because it could then not fare worse with a lower limit.
+    #[inline(never)]
+    fn count_measure(&self, count: impl FnOnce(&mut Tally)) {
+        let is_refused = self.cause.as_deref().is_some_and(ErrorKind::is_refusal);
+        if let Some(begun) = self.client.exchange.begun.get().filter(|_| !is_refused) {
+            self.client
+                .worker
+                .traffic
+                .count(&self.routing, &begun.backend, count);
+        }
     }
 
     /// Counts a request that has a route for the ledger. `error` is the column of its outcome, unless it has succeeded.
