@@ -43,7 +43,7 @@ impl Views {
             targets: report("targets"),
             usage: node
                 .admin()
-                .get("/troop/usage?by=route&size=1000")
+                .get("/troop/usage?by=service&size=1000")
                 .expecting(200)
                 .json(),
             metrics: node.admin().get("/metrics").text(),
@@ -109,7 +109,7 @@ impl Views {
 
             let mut rows = self.usage["data"].as_array().into_iter().flatten();
             let row = rows
-                .find(|row| row["route"]["name"] == plan.name)
+                .find(|row| row["service"]["name"] == plan.name)
                 .unwrap_or(&Value::Null);
             let column = plan.usage_column(record);
             compare(
