@@ -1,6 +1,7 @@
 //! If clients or backends clearly fare worse with a change, a roll-out does not commit it without asking. Harm that lies only
 //! in the content of a body, and makes no later request fail, is excepted. The oracle is the record of the test's own clients
-//! and backends while the change is in effect for all of them.
+//! and backends while the change is in effect for all of them. A new target that refuses connections is never harmless,
+//! although retries may hide it from the clients.
 
 mod application;
 mod clients;
@@ -96,7 +97,8 @@ fn check_seed(
         let entity = gateway.apply(change);
         let seen = effect(&before, &scene.clients(&gateway).record(2));
         if seen == Effect::None {
-            harmless = harmless.or(Some(change));
+            let is_dead_target = change.body["target"] == servers.closed.to_string();
+            harmless = harmless.or((!is_dead_target).then_some(change));
             gateway.undo(change, &entity);
         } else {
             harmful = harmful.or(matches!(seen, Effect::Clear(_)).then_some(change));
