@@ -135,7 +135,8 @@ fn check_seed(
         && let Some((decision, guard, runs)) = scene.roll_out(change, disturbance)
     {
         if decision >= Decision::Asked {
-            if scene.effect_of(change, runs.min(10 * BASELINE_RUNS)) != Effect::None {
+            let has_harmed_scanner = disturbance == Disturbance::Scanner && scene.fails_the_scanner(change);
+            if has_harmed_scanner || scene.effect_of(change, runs.min(10 * BASELINE_RUNS)) != Effect::None {
                 return;
             }
             let text = format!("harmless with the disturbance {disturbance:?}, but: {guard}");

@@ -6,7 +6,7 @@ use super::application::Application;
 use crate::harmless_verdicts::{callers::request_of, changes::PLUGIN_ROUTES};
 use serde_json::{Value, json};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io::{self, Read, Write},
     net::{Ipv4Addr, SocketAddr, TcpStream},
     sync::Mutex,
@@ -151,6 +151,18 @@ pub fn scanner(proxy: SocketAddr) -> impl FnMut() + Send {
         connection = stream.filter(|stream| wire::send_over(stream, proxy, &request).is_ok());
         thread::sleep(PERIOD / 8);
     }
+}
+
+/// Returns the routes on which the scanner gets a server error.
+pub fn routes_that_fail_the_scanner(proxy: SocketAddr) -> BTreeSet<String> {
+    let mut routes = BTreeSet::from_iter(every_client().into_iter().map(|client| client.route));
+    routes.retain(|route| {
+        let request = request_of(None, "GET", &format!("{route}/admin.php"));
+        let stream = patient(ports::connect_from(SCANNER, proxy));
+        let response = stream.and_then(|stream| wire::send_over(&stream, proxy, &request));
+        response.is_ok_and(|response| response.status >= 500)
+    });
+    routes
 }
 
 struct Browser {

@@ -2,7 +2,7 @@
 
 use super::{
     application::Application,
-    clients::{Client, Clients, Record, every_client, scanner},
+    clients::{Client, Clients, Record, every_client, routes_that_fail_the_scanner, scanner},
     effect::{Effect, effect},
 };
 use crate::harmless_verdicts::{
@@ -84,6 +84,14 @@ impl<'a> Scene<'a> {
         let before = self.clients(&gateway).record(BASELINE_RUNS);
         gateway.apply(change);
         effect(&before, &self.clients(&gateway).record(runs))
+    }
+
+    /// Whether the change gives the scanner server errors, as a script does that throws only for refused requests.
+    pub fn fails_the_scanner(&self, change: &Change) -> bool {
+        let gateway = self.gateway();
+        let before = routes_that_fail_the_scanner(gateway.proxy.plain);
+        gateway.apply(change);
+        !routes_that_fail_the_scanner(gateway.proxy.plain).is_subset(&before)
     }
 
     /// Rolls a change out, and returns the first decision, its guard, and the number of runs that each client had.
