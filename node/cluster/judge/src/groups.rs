@@ -197,6 +197,10 @@ fn shared_backends(change: &Change, counts: &Counts, routes: &Routes) -> Vec<Gro
     };
     let neighbours = change.with_siblings(&routes.keys().copied().filter(adds_load).collect());
     let mut groups = Vec::new();
+    // Few changes add load, and reading the counts of all routes is the largest part of a judgement.
+    if neighbours.is_empty() {
+        return groups;
+    }
     for (id, mut sides) in routes_of(&counts.all_routes) {
         if !neighbours.contains(&id) || change.affects(id) || !change.may_name(id) {
             continue;
