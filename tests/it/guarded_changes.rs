@@ -79,7 +79,8 @@ fn guard_of(response: &Response) -> String {
 
 /// The guard when it has ended.
 fn ended(node: &Node, revision: &str) -> Value {
-    eventually(DEADLINE, "the guard ends", || {
+    // The leader judges all guards in each round. With a hundred of them, a debug build on a busy machine needs minutes.
+    eventually(DEADLINE + Duration::from_secs(300), "the guard ends", || {
         let request = Request::get(&format!("/troop/guards/{revision}"));
         let response = node
             .admin()
