@@ -117,7 +117,7 @@ impl Database {
         let since = *unusable_since.get_or_insert(now);
         let keeps_copy = self.loaded.load().is_ok() && now < since + STALE_MAX;
         let effect = match keeps_copy {
-            true => "the last good copy stays in use until the node restarts",
+            true => "the last good copy stays for up to 30 days, or until a restart",
             false => "its routes fail",
         };
         tracing::error!(
