@@ -21,7 +21,7 @@ use uuid::Uuid;
 /// many standard deviations.
 pub(crate) const SHIFT_MIN: f64 = 3.0;
 
-/// The test statistic above which a fall in the rate of refusals counts as more load. Chance reaches it once in 1,000 tests.
+/// The test statistic above which a fall in the rate of refusals counts as more load.
 const LOAD_LEVEL: f64 = 5.0;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -197,7 +197,7 @@ fn shared_backends(change: &Change, counts: &Counts, routes: &Routes) -> Vec<Gro
     };
     let neighbours = change.with_siblings(&routes.keys().copied().filter(adds_load).collect());
     let mut groups = Vec::new();
-    // Few changes add load, and reading the counts of all routes is the largest part of a judgement.
+    // Few changes add load, so most judgements can skip the pass over all routes.
     if neighbours.is_empty() {
         return groups;
     }

@@ -23,8 +23,8 @@ const SIZE_MAX_BYTES: u64 = 256 << 20;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A file must have a country among its first so many networks. An ASN database has none, and would deny nobody.
 const PROBED_NETWORKS: usize = 10_000;
-/// How long the last good copy is used while the file is unusable. Networks move between countries, and MaxMind's
-/// licence allows an outdated copy for as long.
+/// How long the last good copy is used while the file is unusable. It is limited because networks move between countries,
+/// so that an old copy can admit the wrong clients.
 const STALE_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
 /// Where a record may have its country code. MaxMind and DB-IP use the first place, ip-location-db and IPinfo Lite the
 /// second, and IPinfo's other files the third.
