@@ -104,7 +104,7 @@ impl HttpProxy {
         let has = |name: &str, part: &str| {
             header(name).is_some_and(|value| String::from_utf8_lossy(value).to_lowercase().contains(part))
         };
-        // RFC 9209 defines `Proxy-Status`. Squid and tinyproxy do not send it.
+        // A proxy should mark its errors with `Proxy-Status` (RFC 9209). Squid and tinyproxy use other headers instead.
         let is_marked = || {
             has("proxy-status", "error=") || header("x-squid-error").is_some() || has("server", "tinyproxy/")
         };

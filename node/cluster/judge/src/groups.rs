@@ -187,7 +187,7 @@ fn shared_backends(change: &Change, counts: &Counts, routes: &Routes) -> Vec<Gro
     };
     let adds_load = |id: &Uuid| {
         let [changed, past, latest, node_baseline] = routes[id].all().map(refused);
-        // A client that is refused anyway may use only some nodes, or may have stopped.
+        // Refusals also fall if a rejected client stops or uses other nodes, so the rate must be below every control.
         let is_lower =
             |control: Share| control.value() > changed.value() && control.difference(changed) > LOAD_LEVEL;
         let mut others = [latest, node_baseline]
@@ -367,7 +367,8 @@ fn new_targets(change: &Change, counts: &Counts, routes: &Routes) -> impl Iterat
     }
     // Requests in progress are not counted per target, so assume that any of them may be at a new target.
     let open = Outcomes::of(&counts.routes.changed.total).open;
-    // The nodes of a stage may have slower requests than the others. They keep their past by route, and not by target.
+    // The nodes of a stage may always get slower requests than other nodes. Their baseline is recorded only per route, so
+    // the times of the affected routes stand in for those of the targets.
     let affected = routes.iter().filter(|(id, _)| change.affects(**id));
     let own_times = Sides::sum(affected.map(|(_, sides)| sides)).node_baseline.signals;
     new.into_iter().map(move |(address, target)| {

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use troop_stdx::clock::{now_ms, now_s};
 use troop_telemetry::incident::{self, IncidentKind};
 
-/// The status names a jump of the clock for as long. Usage reports name the gap until it is acknowledged.
+/// How long `troop status` warns of usage under a wrong date. Usage reports warn until the gap is acknowledged.
 const MISDATED_NAMED_FOR: Duration = Duration::from_secs(300);
 
 impl Ledger {
@@ -63,7 +63,7 @@ impl Ledger {
         }
     }
 
-    /// Names misdated usage in the status for some minutes after it was found.
+    /// Makes `troop status` warn, for [`MISDATED_NAMED_FOR`], that usage was counted under a wrong date.
     pub(crate) fn report_misdated(&self) {
         let misdated = *locked(&self.misdated);
         if let Some((day, _)) = misdated.filter(|(_, found_at)| found_at.elapsed() < MISDATED_NAMED_FOR) {

@@ -32,7 +32,7 @@ pub struct Distribution {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Collected {
     max: u32,
-    /// At index `k`, the number of values from 2^k to just below the next power. The last one also has all greater values.
+    /// Bucket `k` counts the values in `2^k..2^(k+1)`. The last bucket also counts all greater values.
     counts: [u32; 20],
 }
 

@@ -109,7 +109,7 @@ impl ModelCaller {
         Ok(body.to_string().into())
     }
 
-    /// Takes note of the provider's status, so that credentials which it has refused are not sent again.
+    /// Drops the cached Google token or AWS credentials if the provider's HTTP status says that it has rejected them.
     pub fn note_status(&self, status: u16) {
         if let Some(google) = &self.google {
             google.note_status(status);

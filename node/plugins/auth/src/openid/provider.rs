@@ -274,7 +274,7 @@ impl ProviderSource {
         match &result {
             Ok(metadata) => {
                 let former = self.metadata.swap(Some(Arc::clone(metadata)));
-                // The count rises after the swap, so that no result of the former keys gets the new generation.
+                // Increment after the swap, so that no token verified with the old keys is cached under the new generation.
                 if former.is_some_and(|former| !metadata.has_all_keys_of(&former)) {
                     self.withdrawals.fetch_add(1, Release);
                 }

@@ -317,7 +317,8 @@ impl Worker {
         let now_s = now_s();
         let after_backoff_s = now_s + instance.backoff.as_secs() + 1;
         let Some(renewal_s) = self.renewal_s(name, instance) else {
-            // The first order has failed, or another node is placing it. A name on demand waits for its next client.
+            // The name has no certificate, because its order has failed or another node is placing it. A name in `domains` is
+            // checked again after the backoff, and any other name at its next TLS handshake.
             return instance.lists(name).then_some(after_backoff_s);
         };
         if renewal_s > now_s {

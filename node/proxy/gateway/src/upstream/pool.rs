@@ -319,7 +319,7 @@ impl IdleConnections {
     /// A firewall that has forgotten one has forgotten the older ones too, and each would fail another request.
     #[cold]
     pub fn close_unused_since(&self, taken_ms: u64) {
-        // A private connection cannot be replaced without a new login.
+        // Connections that NTLM or Kerberos has authenticated stay, because a new one would need a new login.
         if !self.is_private {
             self.list.borrow_mut().retain(|idle| idle.since_ms > taken_ms);
         }

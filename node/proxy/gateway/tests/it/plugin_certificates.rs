@@ -111,7 +111,7 @@ async fn a_plugin_provides_certificates_for_names_without_one() {
         .await;
     assert!(served("own.test", usual()).await == pair.der);
 
-    // An expired certificate gives way to the plugin's.
+    // Once the configured certificate has expired, the plugin's certificate is served instead.
     let expired = expired_pair("own");
     let replacement = json!({"cert": expired.certificate, "key": expired.key});
     harness.update("certificates", certificate, replacement).await;

@@ -110,7 +110,8 @@ async fn idle_connections_that_a_firewall_has_forgotten_fail_one_request_for_eac
     const CONNECTIONS: usize = 20;
     let listener = TcpListener::bind(any_port()).await.unwrap();
     let harness = gateway_to(listener.local_addr().unwrap().port(), false).await;
-    // The first connections answer two requests each, and all at once, so that each of them gets into the pool.
+    // The backend holds its responses until all requests have arrived, which fills the pool with 20 connections. Each of
+    // them serves two requests, and is closed without a response at the third.
     let together = Arc::new(Barrier::new(CONNECTIONS));
     tokio::spawn(async move {
         for number in 0.. {

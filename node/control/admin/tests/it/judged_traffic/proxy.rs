@@ -321,7 +321,7 @@ impl Server<'_> {
 }
 
 impl World {
-    /// Lets the small backend get a request that was sent under another document.
+    /// Counts one request against the capacity of the backend `small`, without serving it.
     pub fn add_load(&mut self) {
         self.count("small", 1);
     }

@@ -44,7 +44,8 @@ pub struct Run {
     staged: Option<(u64, Vec<u8>)>,
     /// The state of the requests that the original document serves or would serve, and that of all others.
     worlds: [World; 2],
-    /// Whether the requests with a change add to the load that the others meet. The truth is then not exact.
+    /// Whether requests served with the change also load the backend of those served without it. If so, `truth` is only
+    /// approximate.
     pub shares_backend: bool,
     /// What the changes have really done to the requests that they have served.
     pub truth: Truth,

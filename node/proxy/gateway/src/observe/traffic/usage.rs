@@ -93,7 +93,8 @@ impl UsageTable {
         self.counted_at_ms.get()
     }
 
-    /// Adds to the usage of an exchange's subject, if it has one. `row` comes from [`UsageTable::count_request`].
+    /// Adds `count` to the usage of the consumer and route in `subject`, or does nothing if that is `None`. `row` caches the
+    /// position of that usage, and is set by [`UsageTable::count_request`].
     #[inline]
     pub fn add(
         &self,

@@ -105,7 +105,7 @@ impl OpenExchange {
         }
     }
 
-    /// Keeps what the exchange carries from now on out of the usage.
+    /// Stops adding the bytes of this exchange to any consumer's or route's usage, until a request is counted again.
     #[inline]
     pub fn forget_subject(&self) {
         self.subject.set(None);
