@@ -4,7 +4,7 @@
 //! `what` identifies a failure, and is a clause such as `the audit log cannot be written`. Neither `what` nor the cause
 //! may contain a secret. Beyond [`FAILURES_MAX`], further failures appear only in the log.
 
-use crate::incident::HOLD;
+use crate::{attempts, incident::HOLD};
 use std::{
     collections::BTreeMap,
     fmt::Display,
@@ -14,7 +14,7 @@ use std::{
 
 /// How long retries must keep failing before they are reported. It is longer than a Raft election or a server restart,
 /// which retries are meant to bridge.
-const REPORT_DELAY: Duration = Duration::from_secs(5);
+pub(crate) const REPORT_DELAY: Duration = Duration::from_secs(5);
 /// The maximum number of tracked failures. It is enough for a large site on which the certificate of every host name
 /// fails.
 const FAILURES_MAX: usize = 1_024;
@@ -50,9 +50,32 @@ pub fn succeeded(what: &str) {
     failures().0.remove(what);
 }
 
-/// Returns a line of text for each current failure, newest first.
+/// Returns a line of text for each current failure. Those of [`Attempts`](crate::Attempts) come first, and then the others,
+/// newest first.
 pub fn current() -> Vec<String> {
-    failures().current(Instant::now())
+    let mut lasting = attempts::lasting_failures();
+    lasting.extend(failures().lasting(Instant::now()));
+    described(&lasting)
+}
+
+fn described(lasting: &[(String, String)]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (what, cause) in lasting.iter().take(NAMED_MAX) {
+        lines.push(troop_stdx::escaped(&format!("{what}: {cause}")).into_owned());
+    }
+    if lasting.len() > NAMED_MAX {
+        lines.push(format!("{} more, which the log names", lasting.len() - NAMED_MAX));
+    }
+    lines
+}
+
+/// Returns a cause as one short line, without the credentials in its URLs.
+pub(crate) fn shortened(cause: &dyn Display) -> String {
+    let cause: String = troop_stdx::with_masked_urls(&cause.to_string())
+        .chars()
+        .take(CAUSE_MAX_CHARS)
+        .collect();
+    cause.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 fn failures() -> MutexGuard<'static, Failures> {
@@ -85,13 +108,8 @@ impl Failures {
         if self.0.len() >= FAILURES_MAX {
             return;
         }
-        let cause = cause.to_string();
-        let cause: String = troop_stdx::with_masked_urls(&cause)
-            .chars()
-            .take(CAUSE_MAX_CHARS)
-            .collect();
         let failure = Failure {
-            cause: cause.split_whitespace().collect::<Vec<_>>().join(" "),
+            cause: shortened(cause),
             first_at: known.map_or(now, |known| known.first_at),
             last_at: now,
             lasts,
@@ -99,25 +117,27 @@ impl Failures {
         self.0.insert(what.to_owned(), failure);
     }
 
-    fn current(&mut self, now: Instant) -> Vec<String> {
+    fn lasting(&mut self, now: Instant) -> Vec<(String, String)> {
         self.0.retain(|_, failure| failure.is_current(now));
         let mut lasting: Vec<_> = self.0.iter().collect();
         lasting.retain(|(_, entry)| entry.lasts.is_some() || entry.last_at >= entry.first_at + REPORT_DELAY);
         lasting.sort_by_key(|(_, entry)| now.duration_since(entry.first_at));
-        let mut lines = Vec::new();
-        for (what, failure) in lasting.iter().take(NAMED_MAX) {
-            lines.push(troop_stdx::escaped(&format!("{what}: {}", failure.cause)).into_owned());
-        }
-        if lasting.len() > NAMED_MAX {
-            lines.push(format!("{} more, which the log names", lasting.len() - NAMED_MAX));
-        }
-        lines
+        let named = lasting.into_iter();
+        named
+            .map(|(what, failure)| (what.clone(), failure.cause.clone()))
+            .collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl Failures {
+        fn current(&mut self, now: Instant) -> Vec<String> {
+            described(&self.lasting(now))
+        }
+    }
 
     #[test]
     fn retried_work_is_named_only_while_it_keeps_failing() {

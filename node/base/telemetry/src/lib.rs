@@ -1,10 +1,11 @@
 //! Names of metrics and log fields (defined only here), log output, access and audit log lines, trace contexts, and
 //! Prometheus's text format. Above `debug`, a request logs only failures and its access log line, which a pure function
 //! ([`LineFormat`]) writes into the caller's buffer. The crate opens no files and takes the time as an argument. Only
-//! [`incident`], [`background`] and logging read the clock, and only logging has threads ([`LogWriter`],
-//! [`WriteWatch`]) and writes to the standard streams ([`init_logging`]).
+//! [`incident`], [`background`], [`Attempts`] and logging read the clock, and only logging has threads
+//! ([`LogWriter`], [`WriteWatch`]) and writes to the standard streams ([`init_logging`]).
 
 mod access;
+mod attempts;
 mod audit;
 pub mod background;
 mod calendar;
@@ -28,6 +29,7 @@ pub use access::{
     AccessLine, FormatError, LineFormat, SessionFormat, SessionLine, masked_target, request_variables,
     session_variables,
 };
+pub use attempts::{Attempt, Attempts};
 pub use audit::{AuditChain, AuditEntry, AuditError};
 pub use calendar::{read_iso, write_iso, write_time_local};
 pub use exposition::{Exposition, Labels};

@@ -2,6 +2,7 @@
 //! cannot be written are dropped and counted. When the last clone is dropped, the thread writes the remaining lines and
 //! ends.
 
+use crate::Attempts;
 use crate::write_watch::WriteWatch;
 use std::{
     io,
@@ -36,6 +37,7 @@ pub struct LogWriter {
 #[derive(Debug)]
 struct State {
     watch: Arc<WriteWatch>,
+    writes: Attempts,
     max_bytes: u64,
     /// The total bytes queued since the writer started. `done_bytes` is the total that has been written or has failed.
     queued_bytes: AtomicU64,
@@ -61,6 +63,7 @@ impl LogWriter {
     ) -> io::Result<Self> {
         let (queue, entries) = mpsc::channel();
         let state = Arc::new(State {
+            writes: Attempts::of(format!("{} cannot be written", watch.name)),
             watch,
             max_bytes: max_bytes as u64,
             queued_bytes: AtomicU64::new(0),
@@ -115,6 +118,7 @@ impl State {
         loop {
             let written = self.watch.during(|| write(&lines));
             if !lines.is_empty() {
+                self.writes.record(&written);
                 self.settle(&lines, written.is_ok());
             }
             lines = match entries.recv_timeout(IDLE_INTERVAL) {

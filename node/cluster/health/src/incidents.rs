@@ -110,7 +110,7 @@ const TEXTS: &[(Code, &str, &str)] = &[
     ),
     (
         Code::BackgroundFailing,
-        "work in the background fails",
+        "a dependency or work in the background fails",
         "Correct the cause; the log of the node has more",
     ),
     (

@@ -1,0 +1,204 @@
+//! Tracks the attempts to use one dependency, such as a server or a file, so that the node's status names a failure that
+//! lasts. Calls that hang count too, before their timeout has passed.
+//!
+//! Nothing here blocks after [`Attempts::of`], so a worker may record attempts. Neither a clause nor a cause may contain a
+//! secret.
+
+use crate::{
+    background::{self, REPORT_DELAY},
+    incident::HOLD,
+};
+use std::{
+    collections::BTreeMap,
+    fmt::Display,
+    sync::{
+        Arc, Mutex, PoisonError, Weak,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+use troop_stdx::clock::monotonic_ms;
+
+const REPORT_DELAY_MS: u64 = REPORT_DELAY.as_millis() as u64;
+const HOLD_MS: u64 = HOLD.as_millis() as u64;
+
+/// The dependencies in use, by their clause. The configuration bounds their number.
+static ALL: Mutex<BTreeMap<String, Weak<State>>> = Mutex::new(BTreeMap::new());
+
+#[derive(Clone, Debug)]
+pub struct Attempts(Arc<State>);
+
+/// Times are those of [`monotonic_ms`], and 0 means never.
+#[derive(Debug, Default)]
+struct State {
+    /// When the first attempt since the last success began.
+    unsuccessful_since_ms: AtomicU64,
+    /// When an attempt last failed or was given up.
+    ended_ms: AtomicU64,
+    running: AtomicU64,
+    /// When an attempt last failed, if none has succeeded since.
+    failed_ms: AtomicU64,
+    cause: Mutex<String>,
+}
+
+/// An attempt that is in progress.
+pub struct Attempt<'a>(&'a State);
+
+impl Attempts {
+    /// `clause` says what fails, as in `Redis at cache:6379 fails`. All callers with the same clause share their attempts.
+    /// A failure ends when the last of them is dropped.
+    pub fn of(clause: String) -> Self {
+        let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(state) = all.get(&clause).and_then(Weak::upgrade) {
+            return Attempts(state);
+        }
+        let state = Arc::default();
+        all.insert(clause, Arc::downgrade(&state));
+        Attempts(state)
+    }
+
+    /// Runs a call and records its result.
+    ///
+    /// # Errors
+    /// Returns the error of the call.
+    pub async fn watch<T, E: Display>(&self, call: impl Future<Output = Result<T, E>>) -> Result<T, E> {
+        let _attempt = self.begin();
+        let result = call.await;
+        self.record(&result);
+        result
+    }
+
+    /// Marks the start of a call that a working server answers within seconds. The caller records its result.
+    pub fn begin(&self) -> Attempt<'_> {
+        self.0.begin(monotonic_ms());
+        Attempt(&self.0)
+    }
+
+    pub fn record<T, E: Display>(&self, result: &Result<T, E>) {
+        match result {
+            Ok(_) => self.succeeded(),
+            Err(error) => self.failed(error),
+        }
+    }
+
+    pub fn succeeded(&self) {
+        self.0.succeed();
+    }
+
+    #[cold]
+    pub fn failed(&self, cause: &dyn Display) {
+        self.0.fail(cause, monotonic_ms());
+    }
+}
+
+impl Drop for Attempt<'_> {
+    fn drop(&mut self) {
+        self.0.end(monotonic_ms());
+    }
+}
+
+/// Returns the clause and the cause of each lasting failure.
+pub(crate) fn lasting_failures() -> Vec<(String, String)> {
+    let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
+    all.retain(|_, state| state.strong_count() > 0);
+    let now_ms = monotonic_ms();
+    all.iter()
+        .filter_map(|(clause, state)| {
+            let cause = state.upgrade()?.lasting_failure(now_ms)?;
+            Some((clause.clone(), cause))
+        })
+        .collect()
+}
+
+impl State {
+    fn begin(&self, now_ms: u64) {
+        let was_idle = self.running.fetch_add(1, Relaxed) == 0;
+        // A call that its client gave up long ago says nothing about the server.
+        let is_outdated = was_idle
+            && self.failed_ms.load(Relaxed) == 0
+            && now_ms >= self.ended_ms.load(Relaxed) + REPORT_DELAY_MS;
+        if is_outdated || self.unsuccessful_since_ms.load(Relaxed) == 0 {
+            self.unsuccessful_since_ms.store(now_ms, Relaxed);
+        }
+    }
+
+    fn end(&self, now_ms: u64) {
+        self.running.fetch_sub(1, Relaxed);
+        self.ended_ms.store(now_ms, Relaxed);
+    }
+
+    fn succeed(&self) {
+        if self.unsuccessful_since_ms.load(Relaxed) != 0 {
+            self.unsuccessful_since_ms.store(0, Relaxed);
+            self.failed_ms.store(0, Relaxed);
+        }
+    }
+
+    fn fail(&self, cause: &dyn Display, now_ms: u64) {
+        _ = self
+            .unsuccessful_since_ms
+            .compare_exchange(0, now_ms, Relaxed, Relaxed);
+        self.ended_ms.store(now_ms, Relaxed);
+        // A node under load sees thousands of failures each second, and one text for each of those seconds is enough.
+        let before_ms = self.failed_ms.swap(now_ms, Relaxed);
+        if (before_ms == 0 || before_ms / 1_000 != now_ms / 1_000)
+            && let Ok(mut text) = self.cause.try_lock()
+        {
+            *text = background::shortened(cause);
+        }
+    }
+
+    /// A failure lasts if attempts have had no success for [`REPORT_DELAY`]. It is forgotten [`HOLD`] after the last attempt.
+    fn lasting_failure(&self, now_ms: u64) -> Option<String> {
+        let since_ms = self.unsuccessful_since_ms.load(Relaxed);
+        let last_ms = match self.running.load(Relaxed) {
+            0 => self.ended_ms.load(Relaxed),
+            _ => now_ms,
+        };
+        let is_lasting = since_ms != 0 && last_ms >= since_ms + REPORT_DELAY_MS && now_ms < last_ms + HOLD_MS;
+        is_lasting.then(|| match self.failed_ms.load(Relaxed) {
+            0 => "it does not respond".to_owned(),
+            _ => self.cause.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_failure_that_lasts_is_named() {
+        let silent = Some("it does not respond");
+        // Each step is an event and its second: an attempt (b)egins, (e)nds, (f)ails or (s)ucceeds.
+        for (steps, at_s, expected) in [
+            ("f1", 9, None),
+            ("f1 f5", 5, None),
+            ("f1 f6", 6, Some("down")),
+            ("f1 f6", 25, Some("down")),
+            ("f1 f6", 26, None),
+            ("f1 f600", 600, Some("down")),
+            ("f1 f6 s7", 7, None),
+            ("f1 s3 f6", 6, None),
+            ("b1", 5, None),
+            ("b1", 6, silent),
+            ("b1 s8 e8", 8, None),
+            ("b1 b2 s2 e2", 9, None),
+            ("b1 e3 b3 e5 b5", 6, silent),
+            ("b1 e3 b600", 600, None),
+            ("b1 f1 e1 b600 f600 e600", 600, Some("down")),
+        ] {
+            let state = State::default();
+            for (event, second) in steps.split(' ').map(|step| step.split_at(1)) {
+                let now_ms = second.parse::<u64>().unwrap() * 1_000;
+                match event {
+                    "b" => state.begin(now_ms),
+                    "e" => state.end(now_ms),
+                    "f" => state.fail(&"down", now_ms),
+                    _ => state.succeed(),
+                }
+            }
+            let found = state.lasting_failure(at_s * 1_000);
+            assert_eq!(found.as_deref(), expected, "{steps} at {at_s}");
+        }
+    }
+}
