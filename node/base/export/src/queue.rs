@@ -25,7 +25,7 @@ use tokio::{
 use troop_client::{HttpError, retry_after};
 use troop_stdx::Backoff;
 use troop_telemetry::{
-    Exposition,
+    Attempts, Exposition,
     incident::{self, IncidentKind},
     metric::LOG_ENTRIES_LOST_TOTAL,
 };
@@ -38,6 +38,10 @@ const LOSS_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a closed queue with retries disabled keeps sending while the server accepts nothing. It equals the default
 /// of `max_retry_time`.
 const LAST_RETRY_TIME: Duration = Duration::from_secs(60);
+
+/// The longest pause between two attempts, unless `retry_delay_first` or the server asks for more. Kong: the pause grows to
+/// `max_retry_delay`, so a server that has returned gets nothing for up to a minute.
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(8);
 
 /// The longest `Retry-After` that is obeyed, so that a wrong value cannot stop a queue for days.
 pub(crate) const THROTTLE_MAX: Duration = Duration::from_secs(300);
@@ -251,6 +255,15 @@ impl<T: Queued> BoundedQueue<T> {
             is_closing: AtomicBool::new(false),
             dropped: Mutex::default(),
             undelivered: Mutex::default(),
+            attempts: Attempts::of(match options.instance.is_nil() {
+                true => format!("{} cannot deliver {}", delivery.name(), options.what),
+                false => format!(
+                    "{} {} cannot deliver {}",
+                    delivery.name(),
+                    options.instance,
+                    options.what
+                ),
+            }),
         });
         let (plugin, closing) = (delivery.name(), closing.shared());
         let mut deliveries: Vec<_> = (1..options.senders).map_while(|_| delivery.another()).collect();
@@ -351,6 +364,7 @@ struct Inbox<T> {
     is_closing: AtomicBool,
     dropped: Mutex<Losses>,
     undelivered: Mutex<Losses>,
+    attempts: Attempts,
 }
 
 impl<T> Inbox<T> {
@@ -468,9 +482,13 @@ impl<D: Delivery> BatchSender<D> {
     /// Sends a batch with retries, and returns whether it was accepted at the first attempt.
     async fn deliver(&mut self, batch: &D::Batch, entries: u64) -> bool {
         let started = Instant::now();
-        let mut backoff = Backoff::new(self.options.retry_delay_first, self.options.retry_delay_max);
+        let first = self.options.retry_delay_first;
+        let mut backoff = Backoff::new(
+            first,
+            self.options.retry_delay_max.min(RETRY_DELAY_MAX.max(first)),
+        );
         for attempt in 1.. {
-            let delivered = self.delivery.deliver(batch).await;
+            let delivered = self.inbox.attempts.watch(self.delivery.deliver(batch)).await;
             let error = match delivered {
                 Ok(()) => {
                     self.finish(entries, 0, None);
