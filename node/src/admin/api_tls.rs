@@ -14,7 +14,7 @@ use troop_stdx::PemSource;
 
 /// How often certificate files are checked for changes. Polling is needed because the tools that renew certificates in
 /// Kubernetes cannot send a signal.
-const POLL_INTERVAL: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// TLS configurations of the APIs that have a listener with TLS.
 pub struct ApiTls {

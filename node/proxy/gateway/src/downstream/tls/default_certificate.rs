@@ -64,7 +64,7 @@ impl NodeCertificates {
         is_for_upstreams: bool,
     ) -> Result<Arc<Self>, CertificateError> {
         // Take the fingerprint before reading the files, so that a change in between is detected by a later check.
-        let found = fingerprint(files).unwrap_or_default();
+        let found = fingerprint(files);
         Ok(Arc::new(NodeCertificates {
             files: files.to_vec(),
             provider: Arc::clone(provider),
@@ -106,9 +106,7 @@ impl NodeCertificates {
         if self.files.is_empty() {
             return;
         }
-        if let Some(found) = fingerprint(&self.files) {
-            self.read.store(found, Relaxed);
-        }
+        self.read.store(fingerprint(&self.files), Relaxed);
         let what = format!(
             "the certificate in {} cannot be read again",
             self.files[0].certificate
@@ -133,9 +131,7 @@ impl NodeCertificates {
     /// Reloads the files if they have changed since they were loaded. A change counts only once two consecutive calls
     /// see the same content, because a file may still be being written.
     pub fn read_if_replaced(&self) {
-        let Some(found) = fingerprint(&self.files) else {
-            return;
-        };
+        let found = fingerprint(&self.files);
         let is_complete = self.seen.swap(found, Relaxed) == found;
         if is_complete && self.read.load(Relaxed) != found {
             self.read_again();
@@ -143,14 +139,13 @@ impl NodeCertificates {
     }
 }
 
-/// Returns a hash of the contents of the files. Returns `None` if a file cannot be read, which can happen while it is
-/// being replaced.
-fn fingerprint(files: &[KeyFiles]) -> Option<u64> {
+/// Returns a hash of the contents of the files. A file that cannot be read counts as changed, so that it gets named.
+fn fingerprint(files: &[KeyFiles]) -> u64 {
     let mut hasher = DefaultHasher::new();
     for source in files.iter().flat_map(|pair| [&pair.certificate, &pair.key]) {
-        read(source).ok()?.hash(&mut hasher);
+        read(source).ok().hash(&mut hasher);
     }
-    Some(hasher.finish())
+    hasher.finish()
 }
 
 fn default_certified_keys(
