@@ -13,7 +13,7 @@ use thiserror::Error;
 use troop_client::{HttpClient, Trust};
 use troop_jose::SigningKey;
 use troop_plugin_api::BackgroundTasks;
-use troop_plugins_shared::renewed::{Expiring, RefreshingCache};
+use troop_plugins_shared::outside_copy::{Expiring, OutsideCopy, RETRY_INTERVAL, Source};
 
 const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
 const TOKEN_PATH: &str = "/computeMetadata/v1/instance/service-accounts/default/token";
@@ -34,10 +34,10 @@ fn client() -> HttpClient {
 #[error("cannot get an access token of Google Cloud: {0}")]
 pub(crate) struct GoogleError(String);
 
-pub(crate) struct GoogleAccount {
-    key: Option<Arc<Key>>,
-    token: RefreshingCache<String, GoogleError>,
-}
+pub(crate) struct GoogleAccount(OutsideCopy<TokenSource>);
+
+/// The key of a service account, or `None` for the account of the machine.
+struct TokenSource(Option<Key>);
 
 struct Key {
     email: String,
@@ -54,36 +54,41 @@ impl GoogleAccount {
         key_file: Option<&str>,
         background_tasks: &Arc<dyn BackgroundTasks>,
     ) -> Result<Self, &'static str> {
-        Ok(GoogleAccount {
-            key: key_file.map(Key::read).transpose()?.map(Arc::new),
-            token: RefreshingCache::new("a plugin cannot call Vertex AI", background_tasks),
-        })
+        let key = key_file.map(Key::read).transpose()?;
+        let account = key.as_ref().map_or("this machine", |key| &key.email);
+        let failure = format!("a plugin cannot call Vertex AI as {account}");
+        Ok(GoogleAccount(OutsideCopy::new(
+            TokenSource(key),
+            failure,
+            background_tasks,
+        )))
     }
 
     pub async fn token(&self) -> Result<String, Arc<GoogleError>> {
-        let fetch = || {
-            let key = self.key.clone();
-            async move {
-                let (client, request) = match &key {
-                    Some(key) => (&TOKEN_CLIENT, key.token_request(troop_stdx::clock::now())),
-                    None => (&METADATA_CLIENT, machine_request()),
-                };
-                fetch_token(
-                    client,
-                    request.ok_or_else(|| GoogleError("invalid request".to_owned()))?,
-                )
-                .await
-            }
-        };
-        let found = self.token.get(fetch).await;
-        found.unwrap_or_else(|| Err(Arc::new(GoogleError("the node stops".to_owned()))))
+        let found = self.0.get(Expiring::freshness, RETRY_INTERVAL).await;
+        let found = found.ok_or_else(|| GoogleError("the node stops".to_owned()))??;
+        Ok(found.value.clone())
     }
 
     /// Takes note of the status with which Google has answered a request that had the token.
     pub fn note_status(&self, status: u16) {
         if status == 401 {
-            self.token.note_refusal();
+            self.0.note_refusal();
         }
+    }
+}
+
+impl Source for TokenSource {
+    type Value = Expiring<String>;
+    type Error = GoogleError;
+
+    async fn fetch(&self) -> Result<Self::Value, GoogleError> {
+        let (client, request) = match &self.0 {
+            Some(key) => (&TOKEN_CLIENT, key.token_request(troop_stdx::clock::now())),
+            None => (&METADATA_CLIENT, machine_request()),
+        };
+        let request = request.ok_or_else(|| GoogleError("invalid request".to_owned()))?;
+        fetch_token(client, request).await
     }
 }
 
@@ -133,10 +138,10 @@ async fn fetch_token(client: &HttpClient, request: Request<Bytes>) -> Result<Exp
     let token = document["access_token"].as_str().filter(|_| status == 200);
     let token = token.ok_or_else(|| GoogleError(format!("status {status}, no token")))?;
     let lifetime = Duration::from_secs(document["expires_in"].as_u64().unwrap_or_default());
-    Ok(Expiring {
-        value: token.to_owned(),
-        ends: Some(troop_stdx::clock::now() + lifetime),
-    })
+    Ok(Expiring::new(
+        token.to_owned(),
+        Some(troop_stdx::clock::now() + lifetime),
+    ))
 }
 
 #[cfg(test)]

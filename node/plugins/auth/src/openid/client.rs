@@ -113,6 +113,31 @@ pub(crate) struct ProviderCalls<'a> {
 impl ProviderCalls<'_> {
     /// Requests tokens from the token endpoint. `grant` holds the grant type and its parameters.
     pub async fn tokens(&self, grant: Form<'_>) -> Result<Tokens, CallError> {
+        // With this grant, the client's credentials are those of the caller, who may have got them wrong.
+        let is_own_client = !grant.contains(&("grant_type", "client_credentials"));
+        self.watched(is_own_client, self.request_tokens(grant)).await
+    }
+
+    /// Runs a call, and records whether the provider works. A provider that refuses a user does.
+    async fn watched<T>(
+        &self,
+        is_own_client: bool,
+        call: impl Future<Output = Result<T, CallError>>,
+    ) -> Result<T, CallError> {
+        let attempts = self.provider.calls();
+        let _attempt = attempts.begin();
+        let result = call.await;
+        match &result {
+            Err(error @ CallError::Failed(_)) => attempts.failed(error),
+            Err(error @ (CallError::Client | CallError::Rejected { status: 401, .. })) if is_own_client => {
+                attempts.failed(error);
+            }
+            _ => attempts.succeeded(),
+        }
+        result
+    }
+
+    async fn request_tokens(&self, grant: Form<'_>) -> Result<Tokens, CallError> {
         let mut form: Form<'_> = grant;
         let more = self.provider.token_arguments().iter();
         form.extend(more.map(|(name, value)| (name.as_str(), value.as_str())));
@@ -161,8 +186,8 @@ impl ProviderCalls<'_> {
             client: &client,
         };
         let form = vec![("token", token), ("token_type_hint", "access_token")];
-        let response = calls.post(ClientEndpoint::Introspection, form);
-        let claims = object(&response.await?)?;
+        let asking = async { object(&calls.post(ClientEndpoint::Introspection, form).await?) };
+        let claims = self.watched(true, asking).await?;
         let is_active = claims.get("active").and_then(Value::as_bool) == Some(true);
         if checks_active && !is_active {
             return Err(CallError::Refused("the token is not active".to_owned()));
@@ -172,6 +197,10 @@ impl ProviderCalls<'_> {
 
     /// The claims of the user to whom an access token belongs.
     pub async fn user_info(&self, access: &str) -> Result<ClaimMap, CallError> {
+        self.watched(false, self.request_user_info(access)).await
+    }
+
+    async fn request_user_info(&self, access: &str) -> Result<ClaimMap, CallError> {
         let url = needed(&self.metadata.endpoints.user_info, "user info")?;
         let request = self
             .provider

@@ -1,9 +1,8 @@
 //! Fetches and caches an identity provider's discovery document and keys.
-//! Requests use the cached metadata. Stale metadata is refreshed in the background, and stays in use if that fails.
-//! Plugin instances with the same settings share the cache, so together they call the provider at most once per
+//! Requests use the cached metadata. Stale metadata is refreshed in the background, and stays in use for [`STALE_MAX`] if
+//! that fails. Plugin instances with the same settings share the cache, so together they call the provider at most once per
 //! interval.
 
-use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use http::{
     Method, Request, Version,
@@ -12,28 +11,21 @@ use http::{
 };
 use serde_json::{Map, Value};
 use std::{
-    sync::{
-        Arc,
-        atomic::{
-            AtomicBool, AtomicU64,
-            Ordering::{Acquire, Relaxed, Release},
-        },
-    },
+    sync::{Arc, atomic::AtomicBool},
     time::{Duration, Instant},
 };
 use thiserror::Error;
 use troop_client::HttpClient;
 use troop_jose::KeySet;
 use troop_plugin_api::BackgroundTasks;
-use troop_plugins_shared::{
-    secret_cache::{SecretCache, SecretHash},
-    shared_calls::{Call, SharedCalls},
-};
+use troop_plugins_shared::outside_copy::{Freshness, OutsideCopy, Source};
 use troop_stdx::clock::now_s;
 use troop_stdx::masked_url;
+use troop_telemetry::Attempts;
 
-/// The minimum time between a failed fetch and the next attempt.
-const RETRY_AFTER: Duration = Duration::from_secs(5);
+/// How long metadata stays in use after its lifetime while the provider fails. It is limited because an old key may have
+/// been withdrawn, and long enough for an outage over a weekend.
+const STALE_MAX: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 /// The minimum time between two key set fetches that are caused by an unknown key in a token that the provider itself
 /// has just returned.
@@ -134,8 +126,6 @@ pub(crate) struct ProviderError {
     reason: String,
 }
 
-type FetchResult = Result<Arc<ProviderMetadata>, ProviderError>;
-
 /// One plugin instance's handle to a provider: the shared metadata source, with the instance's refresh intervals.
 pub(crate) struct Provider {
     source: Arc<ProviderSource>,
@@ -147,22 +137,19 @@ pub(crate) struct Provider {
 
 /// The cached metadata of a provider, which all plugin instances with the same settings share.
 pub(crate) struct ProviderSource {
+    metadata: OutsideCopy<Discovery>,
+    more_keys: Vec<Arc<ProviderSource>>,
+    /// The calls to the endpoints for tokens, introspection and user info.
+    calls: Attempts,
+    wants_issuer: [AtomicBool; 3],
+}
+
+/// Fetches a provider's metadata.
+struct Discovery {
     options: ProviderOptions,
     /// The URL of the JWK set, if it is configured instead of being taken from the discovery document.
     key_url: Option<String>,
-    more_keys: Vec<Arc<ProviderSource>>,
     http: Arc<HttpClient>,
-    metadata: ArcSwapOption<ProviderMetadata>,
-    calls: SharedCalls<FetchResult>,
-    /// The key of the metadata fetch in [`SharedCalls`], which has no other call.
-    call_key: SecretHash,
-    started: Instant,
-    /// When the last fetch ended, in milliseconds after `started`, or 0 before the first fetch.
-    last_attempt_ms: AtomicU64,
-    has_failed: AtomicBool,
-    /// How many fetches have found that a key was withdrawn.
-    withdrawals: AtomicU64,
-    wants_issuer: [AtomicBool; 3],
 }
 
 /// The endpoints at which a client authenticates.
@@ -194,45 +181,61 @@ impl ProviderSource {
                 has_document: false,
                 ..options.clone()
             };
-            Arc::new(ProviderSource {
-                key_url: Some(url.clone()),
-                ..ProviderSource::alone(options, Arc::clone(&http), tasks)
-            })
+            Arc::new(ProviderSource::alone(
+                options,
+                Some(url.clone()),
+                Arc::clone(&http),
+                tasks,
+            ))
         };
         let more_keys = options.key_urls.iter().map(of_keys).collect();
         Arc::new(ProviderSource {
             more_keys,
-            ..ProviderSource::alone(options, http, tasks)
+            ..ProviderSource::alone(options, None, http, tasks)
         })
     }
 
-    fn alone(options: ProviderOptions, http: Arc<HttpClient>, tasks: &Arc<dyn BackgroundTasks>) -> Self {
+    fn alone(
+        options: ProviderOptions,
+        key_url: Option<String>,
+        http: Arc<HttpClient>,
+        tasks: &Arc<dyn BackgroundTasks>,
+    ) -> Self {
+        let issuer = masked_url(&options.issuer).into_owned();
+        let failure = match &key_url {
+            Some(url) => format!("the keys at {} cannot be read", masked_url(url)),
+            None => format!("the identity provider {issuer} fails"),
+        };
         ProviderSource {
-            options,
-            key_url: None,
+            metadata: OutsideCopy::new(
+                Discovery {
+                    options,
+                    key_url,
+                    http,
+                },
+                failure,
+                tasks,
+            ),
             more_keys: Vec::new(),
-            http,
-            metadata: ArcSwapOption::empty(),
-            calls: SharedCalls::new(tasks),
-            call_key: SecretCache::<()>::new(1).hash("provider", &[]),
-            started: Instant::now(),
-            last_attempt_ms: AtomicU64::new(0),
-            has_failed: AtomicBool::new(false),
-            withdrawals: AtomicU64::new(0),
+            calls: Attempts::of(format!("calls to the identity provider {issuer} fail")),
             // Keycloak accepts the endpoint URL as the audience for the token and introspection endpoints, so only
             // revocation starts with the issuer.
             wants_issuer: [false, false, true].map(AtomicBool::new),
         }
     }
 
+    fn options(&self) -> &ProviderOptions {
+        &self.metadata.source().options
+    }
+
     /// The issuer in the configuration.
     pub fn issuer(&self) -> &str {
-        &self.options.issuer
+        &self.options().issuer
     }
 
     /// Returns the most recently fetched metadata, if any.
     pub fn known(&self) -> Option<Arc<ProviderMetadata>> {
-        self.metadata.load_full()
+        self.metadata.last()
     }
 
     /// Returns the most recently fetched version of each JWK set.
@@ -246,61 +249,29 @@ impl ProviderSource {
     /// Starts a refresh of the discovery document and the keys immediately. The old metadata stays in use until the
     /// refresh completes.
     pub fn refresh(self: &Arc<Self>) {
-        self.last_attempt_ms.store(0, Relaxed);
-        _ = self.read(Duration::ZERO);
+        _ = self.metadata.renew(Duration::ZERO);
         self.more_keys.iter().for_each(ProviderSource::refresh);
     }
+}
 
-    /// Joins the running fetch or starts a new fetch. Returns `None` if the last fetch ended less than `interval` ago.
-    fn read(self: &Arc<Self>, interval: Duration) -> Option<Call<FetchResult>> {
-        self.calls.join("identity provider", self.call_key, || {
-            let pause = if self.has_failed.load(Relaxed) {
-                RETRY_AFTER.min(interval)
-            } else {
-                interval
-            };
-            let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
-            let last_ms = self.last_attempt_ms.load(Relaxed);
-            if last_ms > 0 && self.elapsed_ms() < last_ms.saturating_add(pause_ms) {
-                return None;
-            }
-            let source = Arc::clone(self);
-            Some(async move { source.read_now().await })
+impl Source for Discovery {
+    type Value = ProviderMetadata;
+    type Error = ProviderError;
+
+    async fn fetch(&self) -> Result<ProviderMetadata, ProviderError> {
+        self.read().await.inspect_err(|error| {
+            let issuer = &*masked_url(&self.options.issuer);
+            tracing::warn!(issuer, %error, "an identity provider cannot be used");
         })
     }
 
-    async fn read_now(&self) -> FetchResult {
-        let result = self.fetch().await.map(Arc::new);
-        match &result {
-            Ok(metadata) => {
-                let former = self.metadata.swap(Some(Arc::clone(metadata)));
-                // Increment after the swap, so that no token verified with the old keys is cached under the new generation.
-                if former.is_some_and(|former| !metadata.has_all_keys_of(&former)) {
-                    self.withdrawals.fetch_add(1, Release);
-                }
-            }
-            Err(error) => {
-                let issuer = &*masked_url(&self.options.issuer);
-                troop_telemetry::background::retrying(
-                    &format!("the identity provider {issuer} fails"),
-                    error,
-                );
-                tracing::warn!(issuer, %error, "an identity provider cannot be used");
-            }
-        }
-        self.has_failed.store(result.is_err(), Relaxed);
-        self.last_attempt_ms.store(self.elapsed_ms(), Relaxed);
-        result
+    fn withdraws(former: &ProviderMetadata, new: &ProviderMetadata) -> bool {
+        !new.has_all_keys_of(former)
     }
+}
 
-    /// Returns the milliseconds since `started`, but at least 1, because 0 in `last_attempt_ms` means "never".
-    fn elapsed_ms(&self) -> u64 {
-        u64::try_from(self.started.elapsed().as_millis())
-            .unwrap_or(u64::MAX)
-            .max(1)
-    }
-
-    async fn fetch(&self) -> Result<ProviderMetadata, ProviderError> {
+impl Discovery {
+    async fn read(&self) -> Result<ProviderMetadata, ProviderError> {
         let what = "discovery document";
         let options = &self.options;
         // `issuer` may be the full URL of a discovery document, possibly with a custom name or a query, so everything
@@ -404,7 +375,7 @@ impl Provider {
 
     /// Whether `issuer` is an accepted `iss` value for this provider's tokens.
     pub fn issues(&self, metadata: &ProviderMetadata, issuer: &str) -> bool {
-        let more = &self.source.options.more_issuers;
+        let more = &self.source.options().more_issuers;
         // Google uses its issuer both with and without `https://`.
         let is_google = metadata.issuer == "https://accounts.google.com" && issuer == "accounts.google.com";
         metadata.issuer == issuer || is_google || more.iter().any(|configured| allows(configured, issuer))
@@ -412,7 +383,7 @@ impl Provider {
 
     /// Whether this issuer is listed in the configuration, as opposed to only in the discovery document.
     pub fn is_configured_with(&self, issuer: &str) -> bool {
-        let options = &self.source.options;
+        let options = self.source.options();
         options.issuer == issuer
             || options
                 .more_issuers
@@ -430,7 +401,7 @@ impl Provider {
     /// counts.
     pub fn key_generation(&self) -> u64 {
         let sources = self.source.more_keys.iter().chain([&self.source]);
-        sources.map(|source| source.withdrawals.load(Acquire)).sum()
+        sources.map(|source| source.metadata.generation()).sum()
     }
 
     pub fn more_keys(&self) -> &[Arc<Provider>] {
@@ -444,34 +415,43 @@ impl Provider {
 
     /// Returns the additional form fields for token requests.
     pub fn token_arguments(&self) -> &[(String, String)] {
-        &self.source.options.token_arguments
+        &self.source.options().token_arguments
     }
 
     /// Starts building a request to the provider, with the configured HTTP version and keep-alive setting.
     pub fn request(&self, method: Method, url: &str) -> Builder {
-        self.source.request(method, url)
+        self.source.metadata.source().request(method, url)
     }
 
     pub fn http(&self) -> &Arc<HttpClient> {
-        &self.source.http
+        &self.source.metadata.source().http
+    }
+
+    pub fn calls(&self) -> &Attempts {
+        &self.source.calls
     }
 
     /// Starts fetching the provider's metadata in the background, so that the first request does not have to wait for
     /// it.
     pub fn prepare(&self) {
         if self.source.known().is_none() {
-            _ = self.source.read(self.interval);
+            _ = self.source.metadata.renew(self.interval);
         }
         self.more_keys.iter().for_each(|keys| keys.prepare());
     }
 
     /// Returns the cached metadata, if any, and starts a background refresh if it is stale.
     pub fn known(&self) -> Option<Arc<ProviderMetadata>> {
-        let metadata = self.source.known()?;
-        if metadata.read_at.elapsed() > self.lifetime {
-            _ = self.source.read(self.interval);
+        let copy = &self.source.metadata;
+        copy.current(|metadata| self.freshness(metadata), self.interval)
+    }
+
+    fn freshness(&self, metadata: &ProviderMetadata) -> Freshness {
+        match metadata.read_at.elapsed().checked_sub(self.lifetime) {
+            None => Freshness::Fresh,
+            Some(stale) if stale < STALE_MAX => Freshness::Due,
+            Some(_) => Freshness::Ended,
         }
-        Some(metadata)
     }
 
     /// Returns the cached metadata, or fetches it from the provider if none is cached.
@@ -479,21 +459,10 @@ impl Provider {
     /// # Errors
     /// The provider does not respond, or its response is invalid.
     pub async fn metadata(&self) -> Result<Arc<ProviderMetadata>, ProviderError> {
-        if let Some(metadata) = self.known() {
-            return Ok(metadata);
-        }
-        let what = "identity provider";
-        match self.source.read(self.interval) {
-            Some(call) => call
-                .result()
-                .await
-                .unwrap_or_else(|| Err(error(what, "this node stops"))),
-            // Another request may have fetched the metadata in the meantime.
-            None => self
-                .source
-                .known()
-                .ok_or_else(|| error(what, "it did not respond some seconds ago")),
-        }
+        let copy = &self.source.metadata;
+        let found = copy.get(|metadata| self.freshness(metadata), self.interval).await;
+        let found = found.ok_or_else(|| error("identity provider", "this node stops"))?;
+        found.map_err(Arc::unwrap_or_clone)
     }
 
     /// Returns metadata that is newer than `than`, to look for an unknown key. Returns `None` if the provider was
@@ -516,7 +485,7 @@ impl Provider {
         } else {
             self.interval
         };
-        self.source.read(interval)?.result().await?.ok()
+        self.source.metadata.renew(interval)?.result().await?.ok()
     }
 }
 

@@ -1,7 +1,7 @@
 //! The AWS credentials of a plugin instance. They come from its configuration or from the node's environment, and can
 //! be used to assume an IAM role.
 
-use crate::renewed::{Expiring, RefreshingCache};
+use crate::outside_copy::{Expiring, OutsideCopy, RETRY_INTERVAL, Source};
 use aws_credential_types::Credentials;
 use std::sync::Arc;
 use troop_aws::{
@@ -10,12 +10,13 @@ use troop_aws::{
 };
 use troop_plugin_api::BackgroundTasks;
 
-pub struct CredentialProvider {
+pub struct CredentialProvider(OutsideCopy<Search>);
+
+struct Search {
     /// The access key from the plugin's configuration, if it has one.
     configured: Option<Credentials>,
     role: Option<Role>,
-    sources: Arc<Sources>,
-    found: RefreshingCache<Credentials, AwsError>,
+    sources: Sources,
 }
 
 impl CredentialProvider {
@@ -26,55 +27,52 @@ impl CredentialProvider {
         sources: Sources,
         background_tasks: &Arc<dyn BackgroundTasks>,
     ) -> Self {
-        CredentialProvider {
+        let failure = match &role {
+            Some(role) => format!("a plugin cannot assume the AWS role {}", role.arn),
+            None => "a plugin gets no AWS credentials".to_owned(),
+        };
+        let search = Search {
             configured: configured
                 .map(|(key, secret)| Credentials::new(key, secret, None, None, "configuration")),
             role,
-            sources: Arc::new(sources),
-            found: RefreshingCache::new("a plugin gets no AWS credentials", background_tasks),
-        }
+            sources,
+        };
+        CredentialProvider(OutsideCopy::new(search, failure, background_tasks))
     }
 
     pub async fn get(&self) -> Result<Credentials, Arc<AwsError>> {
-        if let (Some(configured), None) = (&self.configured, &self.role) {
+        let search = self.0.source();
+        if let (Some(configured), None) = (&search.configured, &search.role) {
             return Ok(configured.clone());
         }
-        let fetch = || {
-            let (configured, role, sources) = (
-                self.configured.clone(),
-                self.role.clone(),
-                Arc::clone(&self.sources),
-            );
-            async move {
-                let value = find(configured, role, &sources).await?;
-                let ends = value.expiry();
-                Ok(Expiring { value, ends })
-            }
-        };
-        let found = self.found.get(fetch).await;
-        found.unwrap_or_else(|| Err(Arc::new(AwsError::NoCredentials)))
+        let found = self.0.get(Expiring::freshness, RETRY_INTERVAL).await;
+        let found = found.ok_or(AwsError::NoCredentials)??;
+        Ok(found.value.clone())
     }
 
     /// Takes note of the status with which AWS has answered a signed request. 403 is its answer to credentials that have
     /// expired or were revoked.
     pub fn note_status(&self, status: u16) {
         if status == 403 {
-            self.found.note_refusal();
+            self.0.note_refusal();
         }
     }
 }
 
-async fn find(
-    configured: Option<Credentials>,
-    role: Option<Role>,
-    sources: &Sources,
-) -> Result<Credentials, AwsError> {
-    let found = match configured {
-        Some(configured) => configured,
-        None => sources.find().await?,
-    };
-    match role {
-        Some(role) => sources.assume(&role, &found).await,
-        None => Ok(found),
+impl Source for Search {
+    type Value = Expiring<Credentials>;
+    type Error = AwsError;
+
+    async fn fetch(&self) -> Result<Self::Value, AwsError> {
+        let found = match &self.configured {
+            Some(configured) => configured.clone(),
+            None => self.sources.find().await?,
+        };
+        let found = match &self.role {
+            Some(role) => self.sources.assume(role, &found).await?,
+            None => found,
+        };
+        let end = found.expiry();
+        Ok(Expiring::new(found, end))
     }
 }
