@@ -11,7 +11,7 @@ use super::{
     tokens::{Meter, estimated_prompt_tokens},
 };
 use bytes::Bytes;
-use http::{HeaderValue, Method, Request, header};
+use http::{HeaderValue, Method, Request, Response, header};
 use serde::Deserialize;
 use std::{
     env,
@@ -26,6 +26,7 @@ use troop_plugins_shared::{
     pattern::{HEADER_STEPS_MAX, Pattern},
     stop::Stop,
 };
+use troop_telemetry::Attempts;
 
 /// The maximum size of a model's response. Typical responses have a few kilobytes.
 const RESPONSE_MAX_BYTES: usize = 16 * 1024 * 1024;
@@ -183,6 +184,7 @@ struct TransformerOptions {
 pub(crate) struct TextTransformer {
     caller: ModelCaller,
     client: HttpClient,
+    attempts: Attempts,
     prompt: String,
     pattern: Option<Pattern>,
 }
@@ -210,6 +212,7 @@ impl TextTransformer {
                     http: config.http_proxy_host.zip(config.http_proxy_port).map(proxy),
                     https: config.https_proxy_host.zip(config.https_proxy_port).map(proxy),
                 }),
+            attempts: Attempts::of(format!("{} {} cannot call its model", plugin.name(), setup.id)),
             prompt: config.prompt.unwrap_or_default(),
             pattern: pattern
                 .transpose()
@@ -250,6 +253,25 @@ impl TextTransformer {
         transformed
     }
 
+    /// Returns the JSON of a successful response, and records whether the provider works.
+    fn document_in(&self, response: Result<Response<Bytes>, HttpError>) -> Result<Json, String> {
+        let response = response.inspect_err(|error| self.attempts.failed(error));
+        let response = response.map_err(|error| error.to_string())?;
+        let status = response.status().as_u16();
+        self.caller.note_status(status);
+        let document = Json::parse(response.body()).unwrap_or_default();
+        match status {
+            200 if document.is_null() => self.attempts.failed(&"its response is not JSON"),
+            // The provider refuses a text that is too long or not allowed with these statuses, which a client can cause.
+            200 | 400 | 413 | 422 => self.attempts.succeeded(),
+            _ => self.attempts.failed(&format_args!("it responds with {status}")),
+        }
+        match status {
+            200 => Ok(document),
+            _ => Err(format!("status code {status}")),
+        }
+    }
+
     async fn ask(&self, text: &str, permits: &mut Permits) -> Result<(String, ModelCall), String> {
         let (model, started) = (&self.caller.model, Instant::now());
         let name = model.name.as_deref().unwrap_or_default();
@@ -278,12 +300,7 @@ impl TextTransformer {
             // The provider keeps generating after troop has stopped waiting.
             permits.settle(spent);
         }
-        let response = response.map_err(|error| failed(error.to_string()))?;
-        self.caller.note_status(response.status().as_u16());
-        if response.status() != 200 {
-            return Err(failed(format!("status code {}", response.status().as_u16())));
-        }
-        let response = Json::parse(response.body()).unwrap_or_default();
+        let response = self.document_in(response).map_err(failed)?;
         meter.read(&response);
         if let Some(status) = meter.rejection() {
             return Err(failed(format!(

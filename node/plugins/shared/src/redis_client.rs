@@ -33,6 +33,7 @@ use tasks::Tasks;
 use topology::Topology;
 use troop_plugin_api::BackgroundTasks;
 use troop_stdx::clock::now_s;
+use troop_telemetry::Attempts;
 
 /// The minimum interval between two log messages about refused commands, because a server may refuse every command.
 const REPORT_INTERVAL_S: u64 = 60;
@@ -72,6 +73,7 @@ pub struct RedisClient {
     needs_single_key_commands: AtomicBool,
     /// When a refused command was last logged, in seconds since 1970.
     reported_s: AtomicU64,
+    commands: Attempts,
     tasks: Tasks,
 }
 
@@ -102,6 +104,7 @@ impl RedisClient {
             }
         };
         RedisClient {
+            commands: Attempts::of(format!("Redis at {name} refuses commands")),
             name: name.into(),
             needs_single_key_commands: AtomicBool::new(
                 server.is_proxied || matches!(servers, Servers::Cluster(_)),
@@ -163,12 +166,17 @@ impl RedisClient {
             cause: Cause::Other,
         };
         let reply = reply.and_then(|reply| redis::from_redis_value(reply).map_err(unreadable));
+        if reply.is_ok() {
+            self.commands.succeeded();
+        }
+        // The connection reports the other kinds of failure.
         if let Err(RedisFailure::Command {
             server,
             reason,
             cause,
         }) = &reply
         {
+            self.commands.failed(reason);
             if *cause == Cause::CrossSlot {
                 // From now on, callers send one key per command.
                 self.needs_single_key_commands.store(true, Relaxed);

@@ -23,6 +23,8 @@ use troop_plugins_shared::{
     response_headers::is_about_content,
     stop::{Stop, finish},
 };
+use troop_stdx::masked_url;
+use troop_telemetry::Attempts;
 use troop_web::query;
 
 #[derive(Deserialize)]
@@ -54,6 +56,7 @@ enum Refusal {
 
 pub(super) struct Authorizer {
     client: HttpClient,
+    attempts: Attempts,
     url: UrlTemplate,
     /// The method of the request to the authorizer. `None` uses the client's method.
     method: Option<Method>,
@@ -105,6 +108,7 @@ impl Authorizer {
             .map(|url| Signin::configure(&url, config.signin_redirect_param));
         Ok(Authorizer {
             client,
+            attempts: Attempts::of(format!("the authorizer at {} fails", masked_url(&config.url))),
             url: UrlTemplate::of_authorizer(&config.url).map_err(|reason| wrong("url", &reason))?,
             method: (!config.preserve_method).then_some(method),
             trusts_forwarded: config.trust_forward_header == Some(true),
@@ -125,7 +129,16 @@ impl Authorizer {
         let body = self.body(exchange).await?;
         let original = OriginalRequest::of(exchange, self.trusts_forwarded);
         let call = self.call(exchange, &original, body)?;
-        let Received { head, body, .. } = self.ask(call).await.map_err(failed)?;
+        let attempt = self.attempts.begin();
+        let answer = self.ask(call).await;
+        drop(attempt);
+        match answer.as_ref().map(|answer| answer.head.status) {
+            Ok(status) if status.is_server_error() => {
+                self.attempts.failed(&format_args!("it responded with {status}"));
+            }
+            result => self.attempts.record(&result),
+        }
+        let Received { head, body, .. } = answer.map_err(failed)?;
         if head.status.is_success() {
             // The body of a 2xx response is ignored, but a response that ends prematurely does not count as an
             // approval.

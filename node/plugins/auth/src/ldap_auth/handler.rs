@@ -23,6 +23,7 @@ use tokio::time::timeout;
 use troop_client::Egress;
 use troop_plugin_api::{Exchange, Misconfigured, PluginError};
 use troop_plugins_shared::config::{Milliseconds, wrong};
+use troop_telemetry::Attempts;
 
 #[derive(Deserialize)]
 pub(super) struct Config {
@@ -42,6 +43,7 @@ pub(super) struct Config {
 
 pub(super) struct PasswordCheck {
     directory: Directory,
+    attempts: Attempts,
     results: Arc<ResultCache>,
     /// How long a bind result is cached.
     ttl: Duration,
@@ -90,6 +92,10 @@ impl PasswordCheck {
                 keepalive: Milliseconds::or(config.keepalive, 60_000),
                 idle: Mutex::default(),
             },
+            attempts: Attempts::of(format!(
+                "the LDAP server at {}:{} fails",
+                config.ldap_host, config.ldap_port
+            )),
             results: Arc::clone(results),
             ttl: Duration::try_from_secs_f64(config.cache_ttl.max(0.0))
                 .map_err(|_| wrong("cache_ttl", "out of range"))?,
@@ -123,11 +129,12 @@ impl PasswordCheck {
         // reused by an instance that requires it.
         let tls = [directory.encryption as u8, u8::from(directory.verify)];
         let key_parts = [host, &port, &tls, dn.as_bytes(), password.as_bytes()];
-        let asking = directory.accepts(&dn, password);
+        let asking = self.attempts.watch(directory.accepts(&dn, password));
         // The timeout includes the time spent waiting for another request's bind with the same credentials. If that
         // bind fails, the next waiting request binds.
         let result = timeout(directory.timeout, self.results.get(&key_parts, self.ttl, asking));
-        result.await.map_err(|_| LdapError::Timeout(directory.timeout))?
+        let result = result.await.map_err(|_| LdapError::Timeout(directory.timeout));
+        result.inspect_err(|error| self.attempts.failed(error))?
     }
 
     fn admit(&self, exchange: &mut Exchange<'_>, username: &str) {

@@ -14,6 +14,8 @@ use troop_plugins_shared::{
     config::wrong,
     stop::{Stop, finish},
 };
+use troop_stdx::masked_url;
+use troop_telemetry::Attempts;
 
 #[derive(Deserialize)]
 pub(super) struct Config {
@@ -26,6 +28,7 @@ pub(super) struct Config {
 
 pub(super) struct Policy {
     client: HttpClient,
+    attempts: Attempts,
     url: Uri,
     contents: Contents,
     headers: AuthorizerHeaders,
@@ -43,6 +46,7 @@ impl Policy {
         );
         Ok(Policy {
             client,
+            attempts: Attempts::of(format!("OPA at {} fails", masked_url(&url))),
             url: url.parse().map_err(|_| wrong("opa_path", "makes no URL"))?,
             contents,
             headers: AuthorizerHeaders::new(parse_names("identity_headers", &config.identity_headers)?, &[]),
@@ -54,11 +58,14 @@ impl Policy {
         (*call.method_mut(), *call.uri_mut()) = (Method::POST, self.url.clone());
         call.headers_mut()
             .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        let response = self.client.send_repeatable(call).await.map_err(failed)?;
-        if response.status() != StatusCode::OK {
-            return Err(failed(format!("it responded with {}", response.status())).into());
-        }
-        Ok(match decision::read(response.body()).map_err(failed)? {
+        let asking = async {
+            let response = self.client.send_repeatable(call).await.map_err(failed)?;
+            if response.status() != StatusCode::OK {
+                return Err(failed(format!("it responded with {}", response.status())));
+            }
+            decision::read(response.body()).map_err(failed)
+        };
+        Ok(match self.attempts.watch(asking).await? {
             Decision::Allow(headers) => {
                 self.headers.admit("opa", exchange, &headers);
                 Action::Continue

@@ -25,6 +25,7 @@ use troop_plugins_shared::{
     response_headers::is_about_content,
     stop::{Stop, finish},
 };
+use troop_telemetry::Attempts;
 use troop_web::query::encoded;
 
 /// The maximum size of Lambda's response. AWS limits a result to 6 MiB, and adds the tail of the function's log.
@@ -37,6 +38,7 @@ pub(super) struct Function {
     event: EventOptions,
     credentials: CredentialProvider,
     client: HttpClient,
+    attempts: Attempts,
 }
 
 #[derive(Deserialize)]
@@ -108,6 +110,10 @@ impl Function {
         let client = client.map(|client| keeping_idle(client, access.keepalive));
         Ok(Function {
             url: url(&access, &host)?,
+            attempts: Attempts::of(format!(
+                "the Lambda function {} at {host} cannot be called",
+                access.function_name
+            )),
             credentials: CredentialProvider::new(static_keys, role, sources, setup.background_tasks),
             region,
             options: setup.read(plugin)?,
@@ -133,6 +139,12 @@ impl Function {
         sign(&mut request, &credentials, &self.region, "lambda")
             .map_err(|error| PluginError::caused_by("aws-lambda", error))?;
         let response = self.client.send_over_idle(request).await;
+        match response.as_ref().map(|response| response.status().as_u16()) {
+            // Lambda refuses an event that is too large or malformed with these statuses, which a client can cause.
+            Ok(400 | 413 | 415) => {}
+            Ok(status @ 400..) => self.attempts.failed(&format_args!("AWS responds with {status}")),
+            result => self.attempts.record(&result),
+        }
         let response =
             response.map_err(|error| PluginError::caused_by("the function cannot be called", error))?;
         self.credentials.note_status(response.status().as_u16());

@@ -15,6 +15,7 @@ use troop_plugins_shared::{
     response_headers::is_about_content,
     stop::{Stop, finish},
 };
+use troop_telemetry::Attempts;
 
 /// The maximum size of a function's response, which is buffered in memory. Few responses exceed some kilobytes.
 const RESPONSE_MAX_BYTES: usize = 16 * 1024 * 1024;
@@ -34,6 +35,7 @@ pub(super) struct Function {
     url: String,
     keys: Vec<(HeaderName, HeaderValue)>,
     client: HttpClient,
+    attempts: Attempts,
 }
 
 #[derive(Deserialize)]
@@ -78,6 +80,9 @@ impl Function {
         let client = client.map(|client| keeping_idle(client, options.keepalive));
         Ok(Function {
             url: format!("{scheme}://{app}.{domain}{prefix}/{function}"),
+            attempts: Attempts::of(format!(
+                "the Azure function {function} at {app}.{domain} cannot be called"
+            )),
             keys,
             client: client
                 .map_err(|reason| wrong("https_verify", reason))?
@@ -118,7 +123,10 @@ impl Function {
         for (name, value) in &self.keys {
             headers.insert(name.clone(), value.clone());
         }
-        match self.client.send_over_idle(request).await {
+        let response = self.client.send_over_idle(request).await;
+        // Any status may be the function's own answer.
+        self.attempts.record(&response);
+        match response {
             Ok(response) => {
                 let (head, body) = response.into_parts();
                 // Keep `Content-Length` in a response to `HEAD`, because there is no body from which to compute it.

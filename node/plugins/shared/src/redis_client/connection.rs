@@ -18,6 +18,7 @@ use tokio::{
 };
 use troop_client::{Peer, TrustGeneration};
 use troop_stdx::Backoff;
+use troop_telemetry::Attempts;
 
 /// The longest delay between connection attempts, so a restarted server is reconnected within this time.
 const RETRY_MAX: Duration = Duration::from_secs(1);
@@ -77,9 +78,10 @@ impl Connection {
     async fn connect_repeatedly(mut self) {
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
         let mut has_failed = false;
+        let attempts = Attempts::of(format!("Redis at {} fails", self.name));
         for number in 1_u64.. {
             let generation = TrustGeneration::current();
-            match self.connect().await {
+            match attempts.watch(self.connect()).await {
                 Ok((connection, driver, peer)) => {
                     if std::mem::take(&mut has_failed) {
                         tracing::info!(server = &*self.name, "connected to Redis again");
@@ -90,10 +92,7 @@ impl Connection {
                         None => State::Connecting,
                         Some(Fault::Silent) => {
                             has_failed = true;
-                            troop_telemetry::background::retrying(
-                                &format!("Redis at {} fails", self.name),
-                                &"it does not respond",
-                            );
+                            attempts.failed(&"it does not respond");
                             tracing::warn!(server = &*self.name, "Redis does not respond");
                             State::Failed("it does not respond".into())
                         }
@@ -107,7 +106,6 @@ impl Connection {
                     }
                 }
                 Err(error) => {
-                    troop_telemetry::background::retrying(&format!("Redis at {} fails", self.name), &error);
                     if !std::mem::replace(&mut has_failed, true) {
                         tracing::warn!(server = &*self.name, %error, "cannot connect to Redis; retrying");
                     }
