@@ -241,6 +241,37 @@ fn whatever_says_that_a_refresh_token_is_over_leads_to_a_new_login() {
 }
 
 #[test]
+fn two_nodes_renew_a_session_once_just_after_the_leader_has_vanished() {
+    troop_tests::cluster::with_cluster_and(3, &[("raft_election_timeout", "2s")], |cluster| {
+        let (provider, leader) = (IdentityProvider::start(2), cluster.leader());
+        protect(cluster.node(leader), "page", &provider, json!({}));
+        let others = cluster.others(leader);
+        cluster.wait_same_state();
+        let mut user = User::of(cluster.node(others[0]));
+        user.log_in("/page");
+        let tokens = json!({"access_token": "new", "refresh_token": "next", "expires_in": 600});
+        provider.answer("/token", Some((200, &tokens.to_string())));
+        cluster.node(leader).pause();
+        std::thread::scope(|scope| {
+            for n in others {
+                let (mut cookies, proxy) = (user.1.clone(), cluster.node(n).addresses().proxy);
+                let provider = &provider;
+                scope.spawn(move || {
+                    loop {
+                        let page = cookies.send(proxy, Request::get("/page")).expecting(200);
+                        if page.header("Set-Cookie").is_some() && provider.requests("/token").len() > 1 {
+                            break;
+                        }
+                    }
+                });
+            }
+        });
+        cluster.node(leader).resume();
+        assert_eq!(provider.requests("/token").len(), 2);
+    });
+}
+
+#[test]
 fn a_credential_that_the_provider_refuses_in_its_own_words_gets_a_401() {
     let (provider, node) = (IdentityProvider::start(300), Node::single(&[]));
     protect(

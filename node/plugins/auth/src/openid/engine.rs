@@ -56,7 +56,7 @@ pub(crate) struct Engine {
     /// have no tokens to renew.
     pub lease_storage: Option<ClusterStorage>,
     /// After coordination with the other nodes has failed, this node renews tokens on its own until this time, in
-    /// seconds since 1970.
+    /// seconds since 1970. It is 0 if the last coordination has succeeded.
     pub uncoordinated_until_s: AtomicU64,
     pub used_proofs: UsedProofs,
     pub tasks: Arc<dyn BackgroundTasks>,

@@ -22,9 +22,13 @@ use troop_stdx::clock::now_s;
 
 /// Renewed tokens are remembered for requests that a browser sent before it had the new cookie.
 const RENEWED_S: u64 = 60;
-/// How long a node waits to acquire the renewal lease, which normally takes milliseconds. After this time, for example
-/// without a quorum, the node renews the tokens without a lease.
-const LEASE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long one call to the store may take. It normally takes milliseconds.
+const STORE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a node tries to acquire the renewal lease, or to publish the tokens. It covers the election after the leader's
+/// machine has died. After this time, the cluster has no quorum, and the node renews the tokens without a lease.
+const ELECTION_MAX: Duration = Duration::from_secs(8);
+/// The value of a lease starts with this character, which sealed tokens do not contain. In 0.5.0, a lease is empty.
+const LEASE_MARK: char = '!';
 /// After the renewal lease could not be acquired, the node renews tokens without a lease for this many seconds.
 const UNCOORDINATED_S: u64 = 10;
 /// How often a node polls the store for tokens that another node is renewing.
@@ -98,17 +102,10 @@ impl Engine {
         let key = URL_SAFE_NO_PAD.encode(hash);
         let (provider, _) = self.provider().await?;
         let lease = provider.http().timeout() + LEASE_MARGIN;
-        let deadline = Instant::now() + lease;
+        let deadline = Instant::now() + ELECTION_MAX + lease;
+        let holder = format!("{LEASE_MARK}{:032x}", rand::random::<u128>());
         while Instant::now() < deadline {
-            let leased = timeout(LEASE_TIMEOUT, storage.create(&key, "", lease.as_secs())).await;
-            if !matches!(leased, Ok(Ok(false))) {
-                if !matches!(leased, Ok(Ok(true))) {
-                    tracing::warn!(
-                        "the cluster does not agree on who renews tokens; this node does it alone"
-                    );
-                    self.uncoordinated_until_s
-                        .store(now_s() + UNCOORDINATED_S, Relaxed);
-                }
+            if self.may_renew(&storage, &key, &holder, lease).await {
                 let result = self.renew(session, refresh).await;
                 self.publish_in_background(storage, key, &result);
                 return result;
@@ -123,6 +120,27 @@ impl Engine {
         ))
     }
 
+    /// Returns whether this node has acquired the lease, or has to do without one. A write whose outcome is unknown may have
+    /// acquired it, which `holder` shows.
+    async fn may_renew(&self, storage: &ClusterStorage, key: &str, holder: &str, lease: Duration) -> bool {
+        let acquire = || async move {
+            let is_new = storage.create(key, holder, lease.as_secs()).await.ok()?;
+            Some(is_new || storage.get(key).await.ok()?? == holder)
+        };
+        // A node that has found no quorum does not make its clients wait for another election.
+        let within = match self.uncoordinated_until_s.load(Relaxed) {
+            0 => ELECTION_MAX,
+            _ => STORE_TIMEOUT,
+        };
+        let acquired = repeated(within, acquire).await;
+        if acquired.is_none() {
+            tracing::warn!("the cluster does not agree on who renews tokens; this node does it alone");
+        }
+        let until_s = acquired.map_or_else(|| now_s() + UNCOORDINATED_S, |_| 0);
+        self.uncoordinated_until_s.store(until_s, Relaxed);
+        acquired.unwrap_or(true)
+    }
+
     /// Waits for the tokens that another node is renewing. Returns `None` if that node failed or the deadline passed.
     async fn tokens_of_other(
         &self,
@@ -131,8 +149,8 @@ impl Engine {
         deadline: Instant,
     ) -> Option<Tokens> {
         while Instant::now() < deadline {
-            let value = timeout(LEASE_TIMEOUT, storage.get(key)).await.ok()?.ok()??;
-            if !value.is_empty() {
+            let value = timeout(STORE_TIMEOUT, storage.get(key)).await.ok()?.ok()??;
+            if !value.is_empty() && !value.starts_with(LEASE_MARK) {
                 let data = self.cookie_keys.open(&self.purpose("renewed"), &value)?;
                 return serde_json::from_slice(&data).ok();
             }
@@ -154,13 +172,15 @@ impl Engine {
             self.cookie_keys.seal(&self.purpose("renewed"), &data).ok()
         });
         let work = async move {
-            let published = match sealed {
-                Some(value) => storage.put(&key, &value, RENEWED_S).await,
-                // The renewal failed, so the lease is released for another node to try.
-                None => storage.remove(&key).await,
+            let publish = || async {
+                match &sealed {
+                    Some(value) => storage.put(&key, value, RENEWED_S).await.ok(),
+                    // The renewal failed, so the lease is released for another node to try.
+                    None => storage.remove(&key).await.ok(),
+                }
             };
-            if let Err(error) = published {
-                tracing::warn!(%error, "other nodes do not know of renewed tokens");
+            if repeated(ELECTION_MAX, publish).await.is_none() {
+                tracing::warn!("other nodes do not know of renewed tokens");
             }
         };
         self.tasks.spawn("share renewed tokens", Box::pin(work));
@@ -199,6 +219,19 @@ impl Engine {
         tokens.id = tokens.id.or_else(|| session.tokens.id.clone());
         Ok(tokens)
     }
+}
+
+/// Repeats a call to the store until it has a result, or until `within` has passed.
+async fn repeated<T, F: Future<Output = Option<T>>>(within: Duration, call: impl Fn() -> F) -> Option<T> {
+    let repeating = async {
+        loop {
+            if let Some(result) = call().await {
+                return result;
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    };
+    timeout(within, repeating).await.ok()
 }
 
 /// Returns a string that uniquely identifies the renewal of these tokens on all nodes. The refresh token alone is
