@@ -438,3 +438,29 @@ fn a_call_and_its_request_are_one_trace() {
         );
     });
 }
+
+#[test]
+fn a_call_is_one_trace_if_its_tool_is_on_another_route() {
+    let origin = Origin::start("origin");
+    for mode in ["conversion-listener", "listener"] {
+        crate::client_spans::with_each_exporter_of("all", |traced| {
+            traced.node.admin().publish("api", origin.address(), "/api");
+            create(&traced.node, "/routes", json!({"name": "r", "paths": ["/r"]}));
+            let tool = json!({"description": "d", "path": "/api/x", "annotations": {"title": "tool"}});
+            let plugin = json!({"name": PLUGIN, "config": {"mode": mode, "tools": [tool]}});
+            let path = if mode == "listener" {
+                "/routes/r/plugins"
+            } else {
+                "/plugins"
+            };
+            create(&traced.node, path, plugin);
+            result(&traced.node, &call("/r", "tool", json!({})));
+            let mut spans = traced.requests(2);
+            spans.sort_by_key(|span| span.parent_span_id.len());
+            assert_eq!(
+                (&spans[0].trace_id, &spans[0].span_id),
+                (&spans[1].trace_id, &spans[1].parent_span_id)
+            );
+        });
+    }
+}

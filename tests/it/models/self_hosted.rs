@@ -80,3 +80,15 @@ fn the_span_of_a_call_has_the_model_and_its_tokens() {
         );
     });
 }
+
+#[test]
+fn the_span_of_a_refused_call_names_the_model() {
+    let server = HttpServer::start(|_| (429, Vec::new(), String::new()));
+    with_each_exporter_of("all", |traced| {
+        let config = target(&format!("http://{}", server.address()));
+        route(&traced.node, "chat", &[("ai-proxy", config)]);
+        traced.node.proxy(&chat("chat", json!({}))).expecting(429);
+        let model = attribute(&traced.requests(1)[0], "gen_ai.request.model");
+        assert_eq!(model.as_deref(), Some("small"));
+    });
+}

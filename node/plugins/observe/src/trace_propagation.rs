@@ -146,8 +146,8 @@ impl Propagation {
         let read = |name: &str| String::from_utf8(request.header(name)?).ok().map(Cow::Owned);
         let (found, context) = self.extract(&read);
         let mut trace = begin(found, context, exchange.trace.as_deref(), new);
-        // An envelope has no attempt, so its subrequests are children of its own span.
-        if exchange.shared.has(keys::ENVELOPE) {
+        // Such a request has no attempt, so its subrequests are children of its own span.
+        if sends_subrequests(&exchange.shared) {
             trace.upstream_span = trace.request_span;
         }
         if let Some(node_trace) = &mut exchange.trace {
@@ -208,6 +208,10 @@ impl Propagation {
             log_fields::set(&mut exchange.shared, &path, written.trace_text.into());
         }
     }
+}
+
+pub(crate) fn sends_subrequests(shared: &troop_plugin_api::Shared) -> bool {
+    shared.has(keys::SENDS_SUBREQUESTS) || shared.has(keys::ENVELOPE)
 }
 
 fn begin(

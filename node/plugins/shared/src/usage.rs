@@ -71,22 +71,12 @@ pub fn record(shared: &Shared, call: ModelCall, instance: Option<(&str, Uuid)>) 
 
 /// Adds the call that has answered the request to the request's span. Prompts and answers stay out of traces.
 pub fn trace(shared: &Shared, call: &ModelCall, operation: Option<&str>) {
-    let provider = match &*call.provider {
-        "azure" => "azure.ai.openai",
-        "bedrock" => "aws.bedrock",
-        "gemini" => "gcp.gen_ai",
-        "mistral" => "mistral_ai",
-        "xai" => "x_ai",
-        other => other,
-    };
     let count = |tokens: u64| AttributeValue::Number(tokens.try_into().unwrap_or(i64::MAX));
-    let mut attributes = vec![
-        ("gen_ai.provider.name", provider.into()),
-        ("gen_ai.request.model", call.request_model.as_str().into()),
+    let mut attributes = request_attributes(&call.provider, &call.request_model, operation);
+    attributes.extend([
         ("gen_ai.usage.input_tokens", count(call.prompt_tokens)),
         ("gen_ai.usage.output_tokens", count(call.completion_tokens)),
-    ];
-    attributes.extend(operation.map(|name| ("gen_ai.operation.name", name.into())));
+    ]);
     attributes.extend(
         call.response_model
             .as_deref()
@@ -95,6 +85,34 @@ pub fn trace(shared: &Shared, call: &ModelCall, operation: Option<&str>) {
     if let Some(usage) = shared.value(keys::MODEL_USAGE) {
         usage.describe(attributes);
     }
+}
+
+/// Names the model in the span of a request whose call was refused or has failed.
+pub fn trace_unanswered(shared: &Shared, provider: &str, model: &str, operation: Option<&str>) {
+    if let Some(usage) = shared.value(keys::MODEL_USAGE) {
+        usage.describe(request_attributes(provider, model, operation));
+    }
+}
+
+fn request_attributes(
+    provider: &str,
+    model: &str,
+    operation: Option<&str>,
+) -> Vec<(&'static str, AttributeValue)> {
+    let provider = match provider {
+        "azure" => "azure.ai.openai",
+        "bedrock" => "aws.bedrock",
+        "gemini" => "gcp.gen_ai",
+        "mistral" => "mistral_ai",
+        "xai" => "x_ai",
+        other => other,
+    };
+    let mut attributes = vec![
+        ("gen_ai.provider.name", provider.into()),
+        ("gen_ai.request.model", model.into()),
+    ];
+    attributes.extend(operation.map(|name| ("gen_ai.operation.name", name.into())));
+    attributes
 }
 
 /// Returns the model calls that were recorded for a request.

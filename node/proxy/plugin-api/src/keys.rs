@@ -72,6 +72,9 @@ pub const LACKS_CERTIFICATE: Key<()> = Key::new("lacks a certificate");
 /// wrapped call as a subrequest through the same route. Limits, validators and response transformers then run only for
 /// the subrequest.
 pub const ENVELOPE: Key<()> = Key::new("envelope");
+/// A handler sets this in `before_access` if it will respond itself and may send subrequests. They belong to the trace of
+/// the request, so a tracing plugin must begin that trace before its turn.
+pub const SENDS_SUBREQUESTS: Key<()> = Key::new("sends subrequests");
 /// A handler sets this in `before_access` if its clients discover their identity provider through protected resource
 /// metadata (RFC 9728).
 pub const PROTECTED_RESOURCE: Key<()> = Key::new("protected resource");

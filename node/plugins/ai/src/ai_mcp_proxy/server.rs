@@ -89,8 +89,12 @@ impl Handler for Server {
 
     fn before_access(&self, exchange: &mut Exchange<'_>) {
         exchange.shared.set(keys::PROTECTED_RESOURCE, ());
+        let is_announced = announces_mcp(&exchange.request);
+        if self.mode == Mode::Listener || (self.mode == Mode::ConversionListener && is_announced) {
+            exchange.shared.set(keys::SENDS_SUBREQUESTS, ());
+        }
         if self.mode == Mode::ConversionListener
-            && announces_mcp(&exchange.request)
+            && is_announced
             && self.calls_own_route(exchange)
             && gateway::current().is_some_and(|gateway| gateway.sender_of(&exchange.info.client).is_none())
         {

@@ -156,10 +156,19 @@ impl ModelProxy {
             prices: model.options.costs(),
             demand: prepared.demand,
         };
-        let mut permits = match prepared.estimated_prompt_tokens {
-            Some(_) => call_limits::admit(&exchange.shared, &planned, &mut exchange.response_headers).await?,
-            None => Permits::default(),
+        let admitted = match prepared.estimated_prompt_tokens {
+            Some(_) => call_limits::admit(&exchange.shared, &planned, &mut exchange.response_headers).await,
+            None => Ok(Permits::default()),
         };
+        let mut permits = admitted.inspect_err(|_| {
+            usage::expect_calls(&mut exchange.shared);
+            usage::trace_unanswered(
+                &exchange.shared,
+                planned.provider,
+                planned.model,
+                model.route_type.operation(),
+            );
+        })?;
         send_instead(exchange, prepared.request, prepared.keeps_body, model)?;
         if let Some((name, _)) = &model.auth.query {
             exchange.shared.hide(name);
@@ -248,6 +257,12 @@ impl ModelProxy {
         let is_whole = progress.ended.is_some();
         self.settle(call, progress, is_whole);
         if !progress.was_served || progress.meter.rejection().is_some() {
+            usage::trace_unanswered(
+                record.shared,
+                &model.provider,
+                &call.name,
+                model.route_type.operation(),
+            );
             return None;
         }
         let took = progress.ended.unwrap_or_else(Instant::now) - call.started;

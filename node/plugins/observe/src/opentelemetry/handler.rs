@@ -4,7 +4,7 @@
 use super::export::{LogSink, Options, SPAN_FIELD};
 use crate::{
     log_queue::{BoundedQueue, CustomFields, DroppedRecords, LogQueue, queue_options, start_queue},
-    trace_propagation::{NewTraces, Propagation, RequestTrace, random_id},
+    trace_propagation::{NewTraces, Propagation, RequestTrace, random_id, sends_subrequests},
 };
 use http::{HeaderValue, Version};
 use serde_json::json;
@@ -197,9 +197,9 @@ impl Handler for Tracer {
         self.spans.is_some()
     }
 
-    /// An envelope is answered before this plugin's turn, and its subrequests need its trace.
+    /// A request with subrequests is answered before this plugin's turn, and they need its trace.
     fn before_access(&self, exchange: &mut Exchange<'_>) {
-        if exchange.shared.has(keys::ENVELOPE) {
+        if sends_subrequests(&exchange.shared) {
             self.begin(exchange);
         }
     }
