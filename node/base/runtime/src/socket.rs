@@ -5,6 +5,7 @@ use rustix::{
     event::{PollFd, PollFlags, Timespec},
     net::{RecvFlags, SendFlags, Shutdown},
 };
+use std::time::Duration;
 use std::{
     io,
     net::SocketAddr,
@@ -44,6 +45,22 @@ impl Socket {
             // An error is ignored, because it only keeps some kernel memory in use for a while.
             let _ = stream.set_zero_linger();
         }
+    }
+
+    /// Makes the kernel close a TCP connection whose peer has acknowledged nothing for `timeout`. By default it retransmits
+    /// for a quarter of an hour.
+    pub fn close_if_unacknowledged_for(&self, timeout: Duration) {
+        let Socket::Tcp(stream) = self else { return };
+        // The timeout also replaces the number of keepalive probes. So several of them must fit into it, or one lost probe
+        // would close an idle connection.
+        let part = |parts: u32| (timeout / parts).clamp(Duration::from_secs(1), Duration::from_secs(180));
+        let probes = socket2::TcpKeepalive::new()
+            .with_time(part(2))
+            .with_interval(part(8));
+        let socket = socket2::SockRef::from(stream);
+        // Errors are ignored, because the connection then only takes longer to close.
+        _ = socket.set_tcp_keepalive(&probes);
+        _ = socket.set_tcp_user_timeout(Some(timeout));
     }
 
     /// Waits for data and reads it without consuming it.

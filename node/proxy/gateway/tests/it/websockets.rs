@@ -183,3 +183,24 @@ async fn a_page_instead_of_a_websocket_is_an_error_over_http2() {
     drop(client);
     harness.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_has_vanished_is_noticed_although_the_service_keeps_sending() {
+    let limits = Limits {
+        send_timeout: Duration::from_secs(1),
+        ..Limits::default()
+    };
+    let harness = TestGateway::build(GatewayOptions { limits, ..options() }, Vec::new()).await;
+    let origin = Origin::start("a");
+    harness.route_to("/x", &origin, json!({})).await;
+    let mut client = open(&harness).await;
+    // This filter drops every packet, so the echo of the service is never acknowledged.
+    let drop_all = [socket2::SockFilter::new(0x06, 0, 0, 0)];
+    socket2::SockRef::from(&client.stream)
+        .attach_filter(&drop_all)
+        .unwrap();
+    client.send(b"ping").await;
+    let open = || harness.gateway.status().counters().connections_active;
+    until("the connection is closed", async || open() == 0).await;
+    harness.close().await;
+}

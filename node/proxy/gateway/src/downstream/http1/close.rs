@@ -40,6 +40,9 @@ pub(super) fn close(connection: Rc<Http1Connection>, reason: CloseReason) -> Loc
     };
     if let Some(tunnel) = client.tunnel.take() {
         if let CloseReason::Done = reason {
+            // The service's pings keep the tunnel from being idle, and fit into the kernel's buffer for hours.
+            let send_timeout = client.worker.options.limits.send_timeout;
+            io.stream.socket().close_if_unacknowledged_for(send_timeout);
             return Box::pin(tunnel::run(client, io.stream, io.input.freeze(), tunnel));
         }
         tunnel.give_up(&client);
