@@ -144,6 +144,21 @@ impl MultiplexedConnection {
         (self.client.requests.get() > 0).then(|| Duration::from_millis(since_ms))
     }
 
+    /// Whether no stream is open, and a slow client may need more than `time` for what it has been sent.
+    #[inline]
+    pub fn may_be_unread_for(&self, time: Duration) -> bool {
+        self.open.get() == 0 && self.read_at_ms.get() > self.client.timer.now_ms() + time.as_millis() as u64
+    }
+
+    /// Corrects [`unread_time`](Self::unread_time), because the client has shown that it has read all but `bytes`.
+    pub fn limit_unread(&self, bytes: u64) {
+        let read_at_ms = self.client.timer.now_ms() + bytes / SLOWEST_BYTES_PER_MS;
+        self.read_at_ms.update(|estimate_ms| estimate_ms.min(read_at_ms));
+        if self.closing.get() {
+            self.set_idle_timeout();
+        }
+    }
+
     fn count_sent(&self, bytes: u64) {
         let now_ms = self.client.timer.now_ms();
         let read_at_ms = self.read_at_ms.get().max(now_ms) + bytes / SLOWEST_BYTES_PER_MS;

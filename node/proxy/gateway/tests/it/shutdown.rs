@@ -12,7 +12,7 @@ use crate::{
 use serde_json::json;
 use std::{os::fd::AsRawFd, sync::Arc, time::Duration};
 use tokio::{
-    io::AsyncWriteExt,
+    io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream, UdpSocket},
 };
 use troop_gateway::{AccessLog, Gateway, GatewayOptions, Limits, ListenOptions, Plugins, StartError};
@@ -316,4 +316,41 @@ async fn begin_event_stream(listener: &TcpListener) -> TcpStream {
     let (mut origin, _) = http1::accept_request(listener).await;
     origin.write_all(head).await.expect("a gateway");
     origin
+}
+
+/// The client has large windows, and reads only while it waits for a response, as Python's httpx does.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_client_of_http2_that_has_read_a_large_response_does_not_delay_shutdown() {
+    let frame = |kind: u8, flags: u8, stream: u8, payload: &[u8]| {
+        [
+            &[0, 0, payload.len() as u8, kind, flags, 0, 0, 0, stream],
+            payload,
+        ]
+        .concat()
+    };
+    let (harness, _origin) = crate::http2::harness(Limits::default()).await;
+    let mut client = TcpStream::connect(harness.address()).await.unwrap();
+    let start = [
+        b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(),
+        frame(4, 0, 0, &[0, 4, 1, 0, 0, 0]),
+        frame(8, 0, 0, &[1, 0, 0, 0]),
+        frame(1, 5, 1, b"\x82\x86\x04\x06/x/big\x01\x01a"),
+    ];
+    client.write_all(&start.concat()).await.unwrap();
+    let (mut head, mut body_bytes) = ([0; 9], 0);
+    while head[3..5] != [0, 1] {
+        client.read_exact(&mut head).await.unwrap();
+        let mut payload = vec![0; u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize];
+        client.read_exact(&mut payload).await.unwrap();
+        match head[3..5] {
+            [0, _] => body_bytes += payload.len(),
+            [4, 0] => client.write_all(&frame(4, 1, 0, &[])).await.unwrap(),
+            [6, 0] => client.write_all(&frame(6, 1, 0, &payload)).await.unwrap(),
+            _ => {}
+        }
+    }
+    assert_eq!(body_bytes, 1 << 20);
+    // A line of 16 KB/s would need a minute for the response.
+    let drained = harness.gateway.join(Duration::from_secs(20)).await;
+    assert_eq!(drained.connections_cut, 0);
 }

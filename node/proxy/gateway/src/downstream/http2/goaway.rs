@@ -36,7 +36,8 @@ impl GoAway {
         let Some(deadline) = &mut self.deadline else {
             return streams.begins_to_close() && !self.pause(streams, cx);
         };
-        if !self.has_pinged && !io.is_blocked() {
+        // An earlier PING was sent ahead of some responses, so its acknowledgement would come too soon.
+        if !self.has_pinged && !io.is_blocked() && !keep_alive.awaits_pong() {
             self.has_pinged = true;
             keep_alive.ping_now(streams);
         }

@@ -46,6 +46,7 @@ struct Http2Socket {
     needs_flush: bool,
     has_written: bool,
     last_read_ms: u64,
+    written_bytes: Cell<u64>,
 }
 
 impl Http2Io {
@@ -59,6 +60,7 @@ impl Http2Io {
             gathered: BytesMut::new(),
             needs_flush: false,
             has_written: false,
+            written_bytes: Cell::new(0),
         })))
     }
 
@@ -71,6 +73,11 @@ impl Http2Io {
     /// Returns the time of the last read from the client, on the clock of the connection's timer.
     pub fn last_read_ms(&self) -> u64 {
         self.0.borrow().last_read_ms
+    }
+
+    /// Returns how many bytes the socket has accepted.
+    pub fn written_bytes(&self) -> u64 {
+        self.0.borrow().written_bytes.get()
     }
 
     pub fn is_blocked(&self) -> bool {
@@ -160,7 +167,10 @@ impl Http2Socket {
         self.flushed.record_write(written.is_pending());
         match &written {
             Poll::Pending => self.client.write_blocked(),
-            Poll::Ready(Ok(count)) => self.client.record_write(*count),
+            Poll::Ready(Ok(count)) => {
+                self.written_bytes.update(|sum| sum + *count as u64);
+                self.client.record_write(*count);
+            }
             Poll::Ready(Err(_)) => {}
         }
         written

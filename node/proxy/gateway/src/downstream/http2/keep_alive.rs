@@ -10,11 +10,17 @@ use h2::{Ping, PingPong};
 use std::{pin::Pin, task::Context, time::Duration};
 use tokio::time::{Instant, Sleep, sleep};
 
+/// If a slow client might need longer than this for its last responses, a PING asks how far it has read. Otherwise a stop
+/// would wait for every idle client as if it were slow.
+const UNREAD_UNASKED_MAX: Duration = Duration::from_secs(5);
+
 pub(super) struct KeepAlive {
     /// The codec's handle for sending PINGs. It becomes `None` once the client has failed to acknowledge a PING.
     pings: Option<PingPong>,
     timer: Pin<Box<Sleep>>,
     awaits_pong: bool,
+    /// The number of requests and of written bytes when the last PING was sent between two requests.
+    asked_at: Option<(u64, u64)>,
 }
 
 impl KeepAlive {
@@ -23,6 +29,7 @@ impl KeepAlive {
             pings,
             timer: Box::pin(sleep(client.worker.options.limits.http2_ping_interval)),
             awaits_pong: false,
+            asked_at: None,
         }
     }
 
@@ -37,6 +44,25 @@ impl KeepAlive {
             _ = pings.send_ping(Ping::opaque());
             self.awaits_pong = true;
             self.wait_for_pong(streams);
+        }
+    }
+
+    /// Sends the PING ahead of the frames that the codec still holds, so that a client which stops reading at the end of its
+    /// response has seen it.
+    #[cold]
+    fn ask_for_progress(&mut self, streams: &MultiplexedConnection, io: &Http2Io) {
+        self.asked_at = Some((streams.client.requests.get(), io.written_bytes()));
+        self.ping_now(streams);
+    }
+
+    /// The client has read all that was written before the PING. Later responses may still be in the codec, so nothing is
+    /// concluded if there are any.
+    fn note_progress(&mut self, streams: &MultiplexedConnection, io: &Http2Io) {
+        if let Some((requests, written_bytes)) = self.asked_at.take()
+            && requests == streams.client.requests.get()
+            && !io.is_blocked()
+        {
+            streams.limit_unread(io.written_bytes() - written_bytes);
         }
     }
 
@@ -64,6 +90,9 @@ impl KeepAlive {
                 self.timer
                     .as_mut()
                     .reset(Instant::now() + limits.http2_ping_interval);
+                self.note_progress(streams, io);
+            } else if !self.awaits_pong && streams.may_be_unread_for(UNREAD_UNASKED_MAX) {
+                self.ask_for_progress(streams, io);
             } else if self.timer.as_mut().poll(cx).is_pending() {
                 break;
             } else if !self.awaits_pong {
