@@ -284,3 +284,24 @@ async fn a_mistake_on_a_unidirectional_stream_ends_the_connection_with_its_code(
     }
     harness.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_that_has_ended_is_granted_again_while_most_others_stay_open() {
+    let limits = Limits {
+        http2_streams_max: 32,
+        ..Limits::default()
+    };
+    let (harness, _origin) = gateway(1, limits).await;
+    let client = client(harness.address()).await;
+    let mut hanging = Vec::new();
+    for _ in 0..31 {
+        let mut stream = client.open(&Request::get("/hang")).await.unwrap();
+        stream.finish().await.unwrap();
+        hanging.push(stream);
+    }
+    for _ in 0..5 {
+        let served = timeout(TIMEOUT, status(&client, &Request::get("/"))).await;
+        assert_eq!(served, Ok(200));
+    }
+    harness.close().await;
+}

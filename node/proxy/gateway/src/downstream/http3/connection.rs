@@ -22,7 +22,7 @@ use crate::{
 };
 use futures_util::FutureExt;
 use http::Version;
-use quinn::{RecvStream, SendStream, VarInt};
+use quinn::{RecvStream, SendStream};
 use std::{future::poll_fn, pin::pin, rc::Rc, task::Poll, time::Duration};
 use tokio::{
     task::spawn_local,
@@ -36,8 +36,11 @@ const QUEUED_MAX: u32 = 3_000;
 const QUEUED_STREAMS_BYTES: usize = 192 * 1024;
 /// The time that a client is given to act on a frame, in addition to the time of its way.
 const REACTION_TIME: Duration = Duration::from_millis(50);
+/// How often a client that has used up most of its streams is granted those that have ended.
+const GRANT_INTERVAL: Duration = Duration::from_millis(50);
 
 enum Event {
+    Grant,
     Accepted(SendStream, RecvStream),
     Close,
     End,
@@ -88,8 +91,15 @@ async fn serve_streams(
     let mut port_closed = pin!(port_closed.map(|()| client.cache.requests_max.set(0)).fuse());
     let (mut rejected_from, mut is_limit_raised, mut is_concurrent) = (u64::MAX, false, false);
     let mut queued_streams = Http3Memory::new(&client.worker.body_budget);
+    let mut streams_max = client.worker.options.limits.http2_streams_max;
     loop {
-        match next_event(&connection, transport, &mut port_closed).await {
+        match next_event(&connection, transport, streams_max, &mut port_closed).await {
+            Event::Grant => {
+                // quinn announces ended streams only once they exceed an eighth of the limit. With a limit of 0, one does.
+                for count in [0, streams_max] {
+                    transport.connection.set_max_concurrent_bi_streams(count.into());
+                }
+            }
             Event::Accepted(mut send, mut receive)
                 if send.id().index() >= rejected_from || client.is_port_closed() =>
             {
@@ -128,8 +138,10 @@ async fn serve_streams(
                 let is_busy = connection.open_streams() > 0 || was_blocked(transport);
                 if is_busy && queued_streams.resize_required(QUEUED_STREAMS_BYTES) {
                     // This reaches the client ahead of the `GOAWAY`, and turns its queued requests into streams.
-                    let count = VarInt::from_u32(limits.http2_streams_max.saturating_add(QUEUED_MAX));
-                    transport.connection.set_max_concurrent_bi_streams(count);
+                    streams_max = limits.http2_streams_max.saturating_add(QUEUED_MAX);
+                    transport
+                        .connection
+                        .set_max_concurrent_bi_streams(streams_max.into());
                 }
                 let sent = timeout(limits.send_timeout, control.send_goaway(rejected_from)).await;
                 if !matches!(sent, Ok(Some(()))) {
@@ -165,9 +177,12 @@ fn was_blocked(transport: &Transport) -> bool {
 async fn next_event(
     connection: &MultiplexedConnection,
     transport: &Transport,
+    streams_max: u32,
     port_closed: &mut (impl Future<Output = ()> + Unpin),
 ) -> Event {
     let (client, mut accepting) = (&connection.client, pin!(transport.connection.accept_bi()));
+    let is_nearly_full = connection.open_streams() * 4 >= u64::from(streams_max) * 3;
+    let mut granting = is_nearly_full.then(|| Box::pin(sleep(GRANT_INTERVAL)));
     poll_fn(|cx| {
         client.timer.register_waker(cx);
         _ = port_closed.poll_unpin(cx);
@@ -182,6 +197,9 @@ async fn next_event(
             || (connection.has_waited_for_close() && has_had_time_to_read(connection))
         {
             return Poll::Ready(Event::End);
+        }
+        if granting.as_mut().is_some_and(|due| due.poll_unpin(cx).is_ready()) {
+            return Poll::Ready(Event::Grant);
         }
         let accepted = accepting.as_mut().poll(cx);
         accepted.map(|streams| streams.map_or(Event::End, |(send, receive)| Event::Accepted(send, receive)))
