@@ -44,6 +44,7 @@ mod dead_nodes;
 mod debian_package;
 mod declarative_config;
 mod declarative_start;
+mod dependencies;
 mod distant_members;
 mod documentation;
 mod edge_autoscaling;
