@@ -98,6 +98,12 @@ pub trait Gateway {
         None
     }
 
+    /// Returns whether an operator has blocked the consumer. Only a plugin that acts for a consumer without authenticating
+    /// it needs to ask.
+    fn is_blocked(&self, _consumer: Uuid) -> bool {
+        false
+    }
+
     /// Returns whether the named upstream has enough healthy targets to serve requests, or `None` if there is no such
     /// upstream.
     fn is_upstream_healthy(&self, _name: &str) -> Option<bool> {

@@ -1,6 +1,7 @@
 //! The consumer and the credential of an authenticated client.
 //! Ids and names are stored as header values, so that a cache hit costs a reference count and no formatting.
 
+use crate::grant::{Grant, Origin};
 use http::{HeaderName, HeaderValue};
 use serde_json::Value;
 use std::{
@@ -43,6 +44,7 @@ pub struct Credential {
     /// Id of the consumer that owns the credential.
     pub consumer: Uuid,
     record: Record,
+    origin: Option<Origin>,
     derived: OnceLock<Derived>,
 }
 
@@ -57,8 +59,40 @@ impl Credential {
             id_text: id_text.expect("invariant: an id is hexadecimal digits and hyphens"),
             consumer,
             record,
+            origin: None,
             derived: OnceLock::new(),
         }
+    }
+
+    /// Creates the credential for a stored record of the type `entity`.
+    pub fn stored(entity: &'static str, id: Uuid, consumer: Uuid, record: Record) -> Self {
+        Credential {
+            origin: Some(Origin::of(entity, &record)),
+            ..Credential::new(id, consumer, record)
+        }
+    }
+
+    /// Returns the same credential without its fields, for a client that has not shown its secret in this request.
+    pub fn without_record(&self) -> Self {
+        Credential {
+            origin: self.origin,
+            ..Credential::new(self.id, self.consumer, Record::new())
+        }
+    }
+
+    /// Returns where the credential is stored, or `None` if a plugin has made it up.
+    pub fn origin(&self) -> Option<&Origin> {
+        self.origin.as_ref()
+    }
+
+    /// Returns what must be kept with anything that outlasts the request, if the credential is stored.
+    pub fn grant(&self) -> Option<Grant> {
+        self.origin.map(|origin| Grant {
+            entity: origin.entity.into(),
+            id: self.id,
+            consumer: self.consumer,
+            fingerprint: origin.fingerprint,
+        })
     }
 
     /// Returns the value of a string field of the credential.

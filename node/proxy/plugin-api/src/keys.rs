@@ -4,6 +4,7 @@
 use crate::{
     consumer_groups::ConsumerGroups,
     edit::Edits,
+    grant::Grant,
     identity::{Groups, Identity},
     model_usage::ModelUsage,
     refused::Refused,
@@ -68,6 +69,8 @@ pub const AUTHORIZER_GROUPS: Key<Groups> = Key::new("authorizer groups");
 /// A handler sets this when the client sent no certificate. If the handshake did not request one because the connection
 /// predates the plugin instance, the rejected client is made to open a new connection.
 pub const LACKS_CERTIFICATE: Key<()> = Key::new("lacks a certificate");
+/// The stored OAuth 2.0 token that has authenticated the client, directly or through a session.
+pub const ACCESS_TOKEN: Key<Grant> = Key::new("access token");
 /// Marks the request as an envelope: a handler sets this in `before_access` if it will respond itself and send the
 /// wrapped call as a subrequest through the same route. Limits, validators and response transformers then run only for
 /// the subrequest.

@@ -6,6 +6,7 @@
 
 use crate::{
     consumer_groups::{ConsumerGroup, ConsumerGroups},
+    grant::Grant,
     identity::{Consumer, Credential, Groups},
 };
 use futures_util::future::LocalBoxFuture;
@@ -72,10 +73,27 @@ impl<T> Future for LookupFuture<T> {
     }
 }
 
+impl Grant {
+    /// Returns the credential if it still exists, has not expired, and has the same secret and the same consumer. The gateway
+    /// itself refuses a consumer that is blocked.
+    ///
+    /// # Errors
+    /// The store could not be read.
+    pub async fn credential(&self, lookup: &dyn Lookup) -> Result<Option<Arc<Credential>>, LookupError> {
+        let found = lookup.stored_credential(&self.entity, self.id).await?;
+        Ok(found.filter(|credential| credential.grant().as_ref() == Some(self)))
+    }
+}
+
 /// Looks up consumers and credentials.
 pub trait Lookup {
     /// Looks up the unexpired credential of type `entity` whose unique `field` has this value.
     fn credential(&self, entity: &'static str, field: &'static str, value: &str) -> LookupFuture<Credential>;
+
+    /// Looks up the unexpired credential or token of type `entity` with this id.
+    fn stored_credential(&self, _entity: &str, _id: Uuid) -> LookupFuture<Credential> {
+        LookupFuture::now(Ok(None))
+    }
 
     /// Returns the consumer of a credential for which [`Lookup::credential`] has just found nothing, if the reason is that
     /// the credential expired in the last days.
