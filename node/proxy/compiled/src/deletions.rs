@@ -1,4 +1,5 @@
-//! Remembers which consumers, credentials and services were deleted recently, so that workers can end their streams.
+//! Remembers which consumers, credentials and services were deleted or changed recently, so that workers can
+//! end their streams.
 //!
 //! A file without ids replaces entities by equal ones with new ids. An entity that the same change creates with the same
 //! unique name or key is therefore recorded as the successor of the deleted one.
@@ -7,7 +8,8 @@ use arc_swap::ArcSwap;
 use imbl::{HashMap, Vector};
 use std::sync::Arc;
 use troop_catalog::UniqueKey;
-use troop_schema::{Entity, Record, Registry};
+use troop_plugin_api::token_family;
+use troop_schema::{Entity, Record, Registry, ttl::expires_at_ms};
 use troop_store::{Event, EventBody, Key};
 use uuid::Uuid;
 
@@ -19,6 +21,8 @@ const KEPT_MAX: usize = 100_000;
 /// Workers look at the deletions every second.
 const SEEN_MS: u64 = 10_000;
 
+const TOKENS: &str = "oauth2_tokens";
+
 #[derive(Default)]
 pub struct Deletions {
     served: ArcSwap<RecentDeletions>,
@@ -29,7 +33,9 @@ pub struct Deletions {
 #[derive(Clone, Default)]
 pub struct RecentDeletions {
     successors: HashMap<Uuid, Deletion>,
-    /// The deleted ids with the times of their deletions, oldest first.
+    /// When credentials were last changed, or took the place of a deleted one.
+    changed: HashMap<Uuid, u64>,
+    /// The deleted and changed ids with their times, oldest first.
     order: Vector<(u64, Uuid)>,
     /// How often the state was loaded without its events, so that deletions may be missing here.
     pub gaps: u64,
@@ -68,8 +74,16 @@ impl Deletions {
 
     /// Records the events of whole revisions. Only the watcher calls this.
     pub(crate) fn record(&self, registry: &Registry, events: &[Event], now_ms: u64) {
-        let is_deletion = |event: &Event| matches!(event.body, EventBody::Crud { entity: None, .. });
-        if self.served.load().is_empty() && !events.iter().any(is_deletion) {
+        let replaces = |event: &Event| {
+            matches!(
+                event.body,
+                EventBody::Crud {
+                    old_entity: Some(_),
+                    ..
+                }
+            )
+        };
+        if self.served.load().is_empty() && !events.iter().any(replaces) {
             return;
         }
         let mut recent = RecentDeletions::clone(&self.served.load());
@@ -104,6 +118,41 @@ impl RecentDeletions {
         Some(id)
     }
 
+    /// Whether the credential may have another secret or expiry than when a stream began.
+    pub fn has_changed(&self, credential: Uuid) -> bool {
+        self.changed.contains_key(&credential)
+    }
+
+    /// Whether the last token of this token's family was deleted before it expired. A refresh does that too, for a moment.
+    pub fn lacks_token(&self, token: Uuid) -> bool {
+        self.successors.contains_key(&token_family(token))
+    }
+
+    fn record_token(&mut self, id: Uuid, (old, new): (Option<&[u8]>, Option<&[u8]>), at_ms: u64) {
+        let family = token_family(id);
+        let has_expired = |json: &[u8]| {
+            let record: Record = serde_json::from_slice(json).unwrap_or_default();
+            expires_at_ms(&record).is_some_and(|end_ms| end_ms <= troop_stdx::clock::now_ms())
+        };
+        if new.is_some() {
+            self.successors.remove(&family);
+        } else if !old.is_some_and(has_expired) {
+            self.successors.insert(
+                family,
+                Deletion {
+                    at_ms,
+                    successor: None,
+                },
+            );
+            self.order.push_back((at_ms, family));
+        }
+    }
+
+    fn record_change(&mut self, id: Uuid, at_ms: u64) {
+        self.changed.insert(id, at_ms);
+        self.order.push_back((at_ms, id));
+    }
+
     fn record(&mut self, registry: &Registry, events: &[Event], at_ms: u64) {
         let (mut deleted, mut written) = (Vec::new(), Vec::new());
         for event in events {
@@ -117,6 +166,13 @@ impl RecentDeletions {
                 && let Some(table) = registry.entity(schema).filter(|table| permits_streams(table))
                 && let Ok(id) = Uuid::from_slice(id)
             {
+                if schema == TOKENS {
+                    self.record_token(id, (old_entity.as_deref(), entity.as_deref()), at_ms);
+                    continue;
+                }
+                if entity.is_some() && old_entity.is_some() && is_credential(table) {
+                    self.record_change(id, at_ms);
+                }
                 match (entity, old_entity) {
                     (Some(new), _) => written.push((table, id, new)),
                     (None, old) => deleted.extend(old.iter().map(|old| (table, id, old))),
@@ -136,9 +192,15 @@ impl RecentDeletions {
             let successor = names.iter().find_map(|name| holders.get(name).copied());
             self.successors.insert(id, Deletion { at_ms, successor });
             self.order.push_back((at_ms, id));
+            if let Some(successor) = successor.filter(|_| is_credential(table)) {
+                self.record_change(successor, at_ms);
+            }
         }
-        for (_, id, _) in written {
-            self.successors.remove(&id);
+        for (table, id, _) in written {
+            // A credential that was deleted and created again may have another secret.
+            if self.successors.remove(&id).is_some() && is_credential(table) {
+                self.record_change(id, at_ms);
+            }
         }
     }
 
@@ -153,6 +215,9 @@ impl RecentDeletions {
                 break;
             }
             self.order.pop_front();
+            if self.changed.get(&id) == Some(&at_ms) {
+                self.changed.remove(&id);
+            }
             // The entity may have been created and deleted again since.
             if self
                 .successors
@@ -166,7 +231,7 @@ impl RecentDeletions {
 }
 
 fn permits_streams(entity: &Entity) -> bool {
-    matches!(entity.name(), "consumers" | "services") || is_credential(entity)
+    matches!(entity.name(), "consumers" | "services" | TOKENS) || is_credential(entity)
 }
 
 /// Whether a plugin may authenticate clients with entities of this type. That includes the types of custom plugins.

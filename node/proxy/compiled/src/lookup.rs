@@ -11,7 +11,6 @@ pub mod record_writer;
 mod withheld;
 
 use crate::{
-    deletions::is_credential,
     lookup::{
         cache::{
             CACHED_RECORDS, CERTIFICATE_NAMES, CachedEntity, Expiry, GROUPS, LookupCache, LookupKey, Withheld,
@@ -144,24 +143,6 @@ impl ConsumerLookup {
         }
     }
 
-    /// Returns whether the store has a credential of any type with this id.
-    pub async fn has_credential(&self, id: Uuid) -> Result<bool, String> {
-        StoreReader::run(Arc::clone(&self.store_reader), move |reader| {
-            for entity in reader
-                .catalog
-                .registry()
-                .entities()
-                .filter(|entity| is_credential(entity))
-            {
-                if reader.find(entity.name(), &Selector::Id(id))?.is_some() {
-                    return Ok(true);
-                }
-            }
-            Ok(false)
-        })
-        .await
-    }
-
     fn consumer_by(&self, key: LookupKey<'_>, selector: impl FnOnce() -> Selector) -> LookupFuture<Consumer> {
         self.get(key, pick_consumer, "a consumer", || {
             let selector = selector();
@@ -242,7 +223,7 @@ impl StoreReader {
     }
 
     /// Reads a credential from the store. This also covers tokens and sessions, whose records have no consumer.
-    fn credential(&self, schema: &str, selector: &Selector) -> Result<CachedEntity, String> {
+    fn credential(&self, schema: &'static str, selector: &Selector) -> Result<CachedEntity, String> {
         // An expired credential is found too. It is cached with its expiry time, and hidden when it is picked.
         let found = self.read(|view| self.catalog.find_stored(view, schema, selector));
         let Some((id, record)) = found.map_err(|e| e.to_string())? else {
@@ -250,7 +231,7 @@ impl StoreReader {
         };
         let ends: Expiry = record.get("expires_at_ms").and_then(Value::as_u64);
         Ok(CachedEntity::Credential(
-            credential(id, record).map(Arc::new),
+            credential(schema, id, record).map(Arc::new),
             ends,
         ))
     }
@@ -369,12 +350,12 @@ fn consumer(record: &Record) -> Option<Consumer> {
     })
 }
 
-fn credential(id: Uuid, record: Record) -> Option<Credential> {
+fn credential(entity: &'static str, id: Uuid, record: Record) -> Option<Credential> {
     let consumer = match record.get("consumer") {
         Some(consumer) => consumer.get("id")?.as_str()?.parse().ok()?,
         None => Uuid::nil(),
     };
-    Some(Credential::new(id, consumer, record))
+    Some(Credential::stored(entity, id, consumer, record))
 }
 
 impl Lookup for ConsumerLookup {
@@ -396,6 +377,17 @@ impl Lookup for ConsumerLookup {
                     .inspect(|found| reader.cache_owner(found, &cache))
             }
         })
+    }
+
+    fn stored_credential(&self, entity: &str, id: Uuid) -> LookupFuture<Credential> {
+        match self.store_reader.catalog.registry().entity(entity) {
+            Some(entity) => self.credential(
+                entity.name(),
+                "id",
+                id.hyphenated().encode_lower(&mut Uuid::encode_buffer()),
+            ),
+            None => LookupFuture::now(Ok(None)),
+        }
     }
 
     fn owner_of_expired(&self, schema: &'static str, field: &'static str, value: &str) -> Option<Uuid> {
@@ -487,7 +479,8 @@ impl Lookup for ConsumerLookup {
                         .find_together(view, CERTIFICATE_NAMES, &values, now_ms())
                 });
                 let found = found.map_err(|e| e.to_string())?;
-                let credential = found.and_then(|found| credential(found.id, found.record));
+                let credential =
+                    found.and_then(|found| credential(CERTIFICATE_NAMES, found.id, found.record));
                 Ok(CachedEntity::Credential(credential.map(Arc::new), None))
             }
         })

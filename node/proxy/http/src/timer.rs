@@ -63,17 +63,31 @@ pub struct ConnectionTimer {
 }
 
 /// The client of an exchange that may last forever, and the entities that permit the exchange.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Default)]
 pub struct OpenCaller {
     pub address: Option<IpAddr>,
     pub consumer: Option<Uuid>,
     pub credential: Option<Uuid>,
-    /// Whether the credential is an entity, as opposed to one that a plugin has made up.
-    pub is_credential_stored: bool,
+    /// The entity type and the fingerprint of the credential, unless a plugin has made it up.
+    pub stored_as: Option<(&'static str, u64)>,
+    /// When the credential expires, in milliseconds since 1970.
+    pub expires_at_ms: Option<u64>,
+    /// The id of the OAuth 2.0 token that the client has shown.
+    pub token: Option<Uuid>,
+    /// For how many reviews that token has been missing.
+    pub reviews_without_token: u8,
     /// The id of the service, or nil if the route has none.
     pub service: Uuid,
     /// When the worker noticed that the service had been deleted, on the clock of the timers.
     pub service_deleted_ms: Option<u64>,
+}
+
+impl std::fmt::Debug for OpenCaller {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("OpenCaller")
+            .field("consumer", &self.consumer)
+            .finish_non_exhaustive()
+    }
 }
 
 /// How the gateway ends a tunnel, session or stream.

@@ -362,7 +362,7 @@ fn each_lookup_key(schema: &str, bytes: &[u8], mut visit: impl FnMut(LookupKey<'
         let authority = record
             .get("ca_certificate")
             .and_then(|authority| authority.get("id")?.as_str()?.parse().ok());
-        return visit(LookupKey::CertificateName(name.unwrap_or_default(), authority));
+        visit(LookupKey::CertificateName(name.unwrap_or_default(), authority));
     }
     for (field, value) in &record {
         if let Some(value) = value.as_str() {

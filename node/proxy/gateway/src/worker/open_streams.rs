@@ -1,76 +1,109 @@
-//! Ends the tunnels, sessions and streams that have lost their permission. A block and the deletion of a credential or a
-//! consumer end them within a second, and the deletion of a service ends them after `drain_timeout`.
+//! Ends the tunnels, sessions and streams that have lost their permission. A block, the deletion of a consumer and any
+//! revocation of a credential end them within a second, and the deletion of a service ends them after `drain_timeout`.
 
 use crate::proxy::worker::Worker;
-use std::{collections::HashSet, rc::Rc, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    rc::Rc,
+    time::Duration,
+};
 use troop_compiled::{CompiledConfig, RecentDeletions};
 use troop_http::timer::{Ending, OpenCaller};
-use uuid::Uuid;
+use troop_plugin_api::Grant;
+use troop_stdx::clock;
 
 /// The time between two reviews, each of which costs a few lookups per open stream.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// A refresh deletes an OAuth 2.0 token just before it creates the next one. A token that is missing for more reviews than
+/// this has been revoked.
+const REFRESH_REVIEWS_MAX: u8 = 2;
 
 pub(super) async fn review(worker: Rc<Worker>) {
-    let (mut gaps, mut has_deleted_services) = (0, false);
+    let mut gaps = 0;
     loop {
         tokio::time::sleep(INTERVAL).await;
         let deletions = worker.deletions.recent();
-        let mut missing = None;
-        if deletions.gaps != gaps {
-            missing = missing_credentials(&worker).await;
-            gaps = if missing.is_some() { deletions.gaps } else { gaps };
-        }
-        let config = worker.config();
-        if config.blocks.is_empty() && deletions.is_empty() && missing.is_none() && !has_deleted_services {
-            continue;
-        }
-        let review = Review {
+        let doubted = Review {
             worker: &worker,
-            config: &config,
+            config: &worker.config(),
             deletions: &deletions,
-            missing,
-        };
-        has_deleted_services = false;
-        worker.timers.review_callers(|caller| {
-            let ending = review.ending_of(caller);
-            has_deleted_services |= caller.service_deleted_ms.is_some();
-            ending
-        });
+        }
+        // A snapshot comes without events, so any credential may have changed with it.
+        .run(deletions.gaps != gaps);
+        if doubted.is_empty() || check_grants(&worker, doubted).await {
+            gaps = deletions.gaps;
+        }
     }
 }
 
-/// Returns the credentials of open streams that the store no longer has, or `None` if it cannot be read. This is needed
-/// after the node has loaded a snapshot, which comes without events.
-async fn missing_credentials(worker: &Worker) -> Option<HashSet<Uuid>> {
-    let (mut used, mut missing) = (HashSet::new(), HashSet::new());
-    worker.timers.review_callers(|caller| {
-        used.extend(caller.credential.filter(|_| caller.is_credential_stored));
-        None
-    });
-    for id in used {
-        if !worker.lookup.has_credential(id).await.ok()? {
-            missing.insert(id);
+/// Ends the streams of the grants whose credentials no longer count. Returns false if the store could not be read.
+async fn check_grants(worker: &Worker, grants: HashSet<Grant>) -> bool {
+    let (count, mut origins) = (grants.len(), HashMap::new());
+    for grant in grants {
+        if let Ok(credential) = grant.credential(&worker.lookup).await {
+            origins.insert(
+                grant,
+                credential.and_then(|credential| credential.origin().copied()),
+            );
         }
     }
-    Some(missing)
+    worker.timers.review_callers(|caller| {
+        let Some(origin) = origins.get(&grant_of(caller)?)? else {
+            return Some(Ending::Abort);
+        };
+        caller.expires_at_ms = origin.expires_at_ms;
+        None
+    });
+    origins.len() == count
+}
+
+fn grant_of(caller: &OpenCaller) -> Option<Grant> {
+    let (entity, fingerprint) = caller.stored_as?;
+    Some(Grant {
+        entity: entity.into(),
+        id: caller.credential?,
+        consumer: caller.consumer?,
+        fingerprint,
+    })
 }
 
 struct Review<'a> {
     worker: &'a Worker,
     config: &'a CompiledConfig,
     deletions: &'a RecentDeletions,
-    missing: Option<HashSet<Uuid>>,
 }
 
 impl Review<'_> {
+    /// Ends the streams that the configuration no longer permits, and returns the grants that may have ended too.
+    fn run(&self, doubts_all: bool) -> HashSet<Grant> {
+        let (mut doubted, now_ms) = (HashSet::new(), clock::now_ms());
+        self.worker.timers.review_callers(|caller| {
+            let ending = self.ending_of(caller);
+            if doubts_all
+                || caller.expires_at_ms.is_some_and(|end_ms| end_ms <= now_ms)
+                || caller.credential.is_some_and(|id| self.deletions.has_changed(id))
+            {
+                doubted.extend(grant_of(caller));
+            }
+            ending
+        });
+        doubted
+    }
+
     /// Decides whether the caller's stream must end. Entities that were replaced get the ids of their successors.
     fn ending_of(&self, caller: &mut OpenCaller) -> Option<Ending> {
         for id in caller.consumer.iter_mut().chain(&mut caller.credential) {
-            let is_present = |id: &Uuid| self.missing.as_ref().is_none_or(|missing| !missing.contains(id));
-            match self.deletions.current_id(*id).filter(is_present) {
+            match self.deletions.current_id(*id) {
                 Some(current) => *id = current,
                 None => return Some(Ending::Abort),
             }
+        }
+        caller.reviews_without_token = match caller.token {
+            Some(token) if self.deletions.lacks_token(token) => caller.reviews_without_token + 1,
+            _ => 0,
+        };
+        if caller.reviews_without_token > REFRESH_REVIEWS_MAX {
+            return Some(Ending::Abort);
         }
         let blocks = &self.config.blocks;
         let of_address = caller.address.and_then(|address| blocks.of_address(address));

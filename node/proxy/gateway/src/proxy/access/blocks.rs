@@ -9,6 +9,7 @@ use crate::proxy::{
 use std::rc::Rc;
 use troop_compiled::Blocks;
 use troop_http::{ClientRequest, ProxyError, timer::OpenCaller};
+use troop_plugin_api::{Credential, keys};
 
 impl RequestState<'_> {
     #[inline(never)]
@@ -54,12 +55,17 @@ impl RequestState<'_> {
             .identity
             .as_ref()
             .and_then(|identity| identity.credential.as_deref());
+        let origin = credential.and_then(Credential::origin);
         self.client.timer.set_caller(Some(OpenCaller {
             address: self.address.ip(),
             consumer: self.consumer(),
             credential: credential.map(|credential| credential.id),
-            is_credential_stored: credential
-                .is_some_and(|credential| credential.record().contains_key("consumer")),
+            stored_as: origin.map(|origin| (origin.entity, origin.fingerprint)),
+            expires_at_ms: origin.and_then(|origin| origin.expires_at_ms),
+            token: origin
+                .and_then(|_| self.shared.value(keys::ACCESS_TOKEN))
+                .map(|token| token.id),
+            reviews_without_token: 0,
             service: self.routing.service,
             service_deleted_ms: None,
         }));
