@@ -1,6 +1,7 @@
 //! `session`: keeps clients logged in after another plugin has authenticated them.
 
 mod cookie;
+mod credential;
 mod handler;
 mod ticket;
 

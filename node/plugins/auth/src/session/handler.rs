@@ -4,6 +4,7 @@
 
 use super::{
     cookie::{Attributes, CookieFormat},
+    credential,
     ticket::{Login, Stale, StoredLogin, Ticket, Timeouts},
 };
 use crate::{
@@ -24,8 +25,8 @@ use tokio::{
     time::{sleep, timeout},
 };
 use troop_plugin_api::{
-    AccessResult, Action, BackgroundTasks, Credential, Exchange, Groups, Handler, Identity, Misconfigured,
-    Phases, Plugin, PluginError, Reply, Response, ScriptValue, Setup, Shared, Subject, keys,
+    AccessResult, Action, BackgroundTasks, Exchange, Groups, Handler, Identity, Misconfigured, Phases,
+    Plugin, PluginError, Reply, Response, ScriptValue, Setup, Shared, Subject, keys,
 };
 use troop_plugins_shared::{
     body::Unreadable,
@@ -203,7 +204,7 @@ impl SessionHandler {
         is_new: bool,
         now_s: u64,
     ) -> Result<Action, PluginError> {
-        let Some((login, is_store_behind)) = self.login(exchange, &ticket, now_s).await? else {
+        let Some((mut login, is_store_behind)) = self.login(exchange, &ticket, now_s).await? else {
             return Ok(Action::Continue);
         };
         exchange.shared.hide(COOKIE.as_str());
@@ -226,7 +227,15 @@ impl SessionHandler {
             // through that group.
             return Ok(Action::Continue);
         }
-        let credential = Credential::new(login.credential, login.consumer, Record::new());
+        let credential = credential::of(&mut login, exchange.lookup()).await;
+        let credential =
+            credential.map_err(|error| PluginError::caused_by("credential lookup failed", error))?;
+        let Some(credential) = credential else {
+            return Ok(self.end(exchange));
+        };
+        if ticket.login.is_some() {
+            ticket.login = Some(login.clone());
+        }
         let (credential, identifier) = (
             Arc::new(credential),
             HeaderValue::try_from(login.credential.to_string()),
@@ -237,12 +246,12 @@ impl SessionHandler {
             let found = exchange.lookup().consumer(login.consumer).await;
             let found = found.map_err(|error| PluginError::caused_by("consumer lookup failed", error))?;
             let Some(consumer) = found else {
-                // The consumer was deleted, which ends the session.
-                self.removals()
-                    .for_each(|value| exchange.response_headers.add(SET_COOKIE, value));
-                return Ok(Action::Continue);
+                return Ok(self.end(exchange));
             };
             admit_consumer(exchange, consumer, credential, identifier.ok());
+        }
+        if let Some(token) = login.grants.iter().flatten().nth(1) {
+            exchange.shared.set(keys::ACCESS_TOKEN, token.clone());
         }
         // The session id is part of the caller's identity, because several users may have logged in with the same
         // credential, such as an application's.
@@ -275,6 +284,13 @@ impl SessionHandler {
         };
         exchange.shared.put(OPENED, opened);
         Ok(Action::Continue)
+    }
+
+    /// Removes the cookies of a session whose credential or consumer is gone. Another plugin may still admit the client.
+    fn end(&self, exchange: &mut Exchange<'_>) -> Action {
+        self.removals()
+            .for_each(|value| exchange.response_headers.add(SET_COOKIE, value));
+        Action::Continue
     }
 
     /// Renews the ticket and its stored session if that is due, and returns whether the client needs a new cookie.
@@ -517,9 +533,19 @@ impl Login {
     /// no id.
     fn of(identity: &Identity, shared: &Shared) -> Option<Self> {
         let groups = shared.value(keys::LOGIN_GROUPS);
+        let credential = identity
+            .credential
+            .as_ref()
+            .filter(|credential| !credential.id.is_nil())?;
+        let token = shared.value(keys::ACCESS_TOKEN).cloned();
         Some(Login {
             consumer: identity.consumer.id,
-            credential: Some(identity.credential.as_ref()?.id).filter(|id| !id.is_nil())?,
+            credential: credential.id,
+            grants: Some(
+                credential
+                    .grant()
+                    .map_or_else(Vec::new, |own| [own].into_iter().chain(token).collect()),
+            ),
             consumer_groups: ClaimedGroups::applied_names(shared),
             groups: groups.map(|groups| groups.names().to_vec()).unwrap_or_default(),
         })

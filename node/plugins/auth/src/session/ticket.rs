@@ -1,6 +1,7 @@
 //! The contents of a session cookie, and the session's timeouts. Times are in seconds since 1970.
 
 use serde::{Deserialize, Serialize};
+use troop_plugin_api::Grant;
 use uuid::Uuid;
 
 /// An active session gets a new cookie at least this often, so that the cookie records when it was last used.
@@ -16,6 +17,10 @@ pub(super) struct Login {
     /// The names of the consumer groups that the client's token listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub consumer_groups: Vec<String>,
+    /// The stored credential that the client has shown, followed by its OAuth 2.0 token if it had one. The list is empty for a
+    /// credential that is not stored, and missing in a session of 0.5.0.
+    #[serde(default)]
+    pub grants: Option<Vec<Grant>>,
 }
 
 /// The data of a session in the cluster's store.
