@@ -118,7 +118,10 @@ impl Catalog {
         let unnamed = before.as_ref().map_or(Unnamed::None, |stored| {
             self.carry_over(entity, &stored.record, &mut body, &mut ttl, context.now_ms())
         });
-        let record = self.registry().new_record(entity, body.clone(), context)?;
+        let mut record = self.registry().new_record(entity, body.clone(), context)?;
+        if let Some(stored) = &before {
+            entity.keep_hash_of_same_secret(&body, &mut record, &stored.record);
+        }
         let candidate = Candidate {
             entity,
             record,
@@ -201,11 +204,12 @@ impl Catalog {
         let stored = self.load_named(view, entity, selector, context.now_ms())?;
         let owner = stored.as_ref().map(|stored| stored.id);
         let names = self.take_names(view, entity, &mut body, owner, context.now_ms())?;
-        let mut patch = self.registry().new_change(entity, body, context)?;
+        let mut patch = self.registry().new_change(entity, body.clone(), context)?;
         let before = stored.ok_or_else(|| selector.not_found())?;
         ignore_valid_id(&mut patch);
         let stored = expiry::strip(&before.record);
-        let record = self.registry().merged(entity, patch.clone(), &stored, context)?;
+        let mut record = self.registry().merged(entity, patch.clone(), &stored, context)?;
+        entity.keep_hash_of_same_secret(&body, &mut record, &stored);
         let candidate = Candidate {
             entity,
             protocols: record.get("protocols").cloned(),

@@ -602,6 +602,21 @@ impl Entity {
         keep.is_some_and(|keep| keep(record, stored))
     }
 
+    /// Puts the hash of `stored` back into `record` if `sent` has the same secret. A hash with another salt would end everything
+    /// that was obtained with the secret.
+    pub fn keep_hash_of_same_secret(&self, sent: &Record, record: &mut Record, stored: &Record) {
+        if !self.hashes() {
+            return;
+        }
+        let mut kept = sent.clone();
+        if self.keep_hash(&mut kept, stored) {
+            record.extend(
+                kept.into_iter()
+                    .filter(|(name, value)| sent.get(name) != Some(value)),
+            );
+        }
+    }
+
     pub(crate) fn transformation(&self) -> Option<&Transform> {
         self.transform.as_ref()
     }
