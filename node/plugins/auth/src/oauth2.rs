@@ -3,6 +3,7 @@
 
 mod application;
 mod authorize;
+mod binding;
 mod grants;
 mod handler;
 mod parameters;

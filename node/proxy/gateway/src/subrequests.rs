@@ -113,6 +113,11 @@ impl Gateway for Subrequests {
         )
     }
 
+    fn is_blocked(&self, consumer: Uuid) -> bool {
+        let worker = self.worker.upgrade();
+        worker.is_some_and(|worker| worker.config().blocks.of_consumer(consumer).is_some())
+    }
+
     fn is_upstream_healthy(&self, name: &str) -> Option<bool> {
         let config = self.worker.upgrade()?.config();
         let backends = config.upstreams.get(name)?.backends();

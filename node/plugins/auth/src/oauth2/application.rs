@@ -10,7 +10,7 @@ use base64::Engine as _;
 use serde_json::Value;
 use std::sync::Arc;
 use subtle::ConstantTimeEq as _;
-use troop_plugin_api::{Credential, Exchange, PluginError};
+use troop_plugin_api::{Credential, Exchange, PluginError, gateway};
 use troop_plugins_shared::base64_engines::BASE64;
 use troop_schema::password;
 use troop_web::query::encoded;
@@ -75,7 +75,8 @@ impl Application {
             return Ok(None);
         };
         let found = find_credential(exchange, APPLICATIONS, "client_id", client_id).await?;
-        Ok(found.map(Application))
+        let is_blocked = |consumer| gateway::current().is_some_and(|gateway| gateway.is_blocked(consumer));
+        Ok(found.filter(|found| !is_blocked(found.consumer)).map(Application))
     }
 
     pub fn kind(&self) -> &str {

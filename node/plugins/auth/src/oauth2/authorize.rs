@@ -3,13 +3,15 @@
 
 use super::{
     application::{Application, scope, unknown_client, unknown_redirect_uri, with_members},
+    binding,
     parameters::Parameters,
     pkce,
     reply::{Failure, Members, OAuthError, refused, reply},
     settings::Settings,
-    tokens::{TokenRequest, TokenStore, failed},
+    tokens::{TokenRequest, TokenStore, failed, random_token},
 };
 use serde_json::{Value, json};
+use std::sync::Arc;
 use troop_plugin_api::{Exchange, PluginError, Reply};
 use uuid::Uuid;
 
@@ -95,7 +97,7 @@ impl Authorization<'_> {
         let service = TokenStore::service(settings, self.service);
         if is_implicit {
             let request = TokenRequest {
-                application: application.0.id,
+                application: Arc::clone(&application.0),
                 service,
                 user,
                 scope,
@@ -108,6 +110,7 @@ impl Authorization<'_> {
         let record = json!({
             "service": service.map(|id| json!({ "id": id })),
             "credential": { "id": application.0.id },
+            "code": random_token(),
             "authenticated_userid": user,
             "scope": scope,
             "challenge_method": challenge.as_ref().map(|_| "S256"),
@@ -115,7 +118,8 @@ impl Authorization<'_> {
             "plugin": { "id": settings.id },
             "ttl": CODE_LIFE_S,
         });
-        let record = record.as_object().cloned().unwrap_or_default();
+        let mut record = record.as_object().cloned().unwrap_or_default();
+        binding::bind(&mut record, &application.0, None);
         let code = self.tokens.records.insert(CODES, record).await.map_err(failed)?;
         let code = code.get("code").cloned().unwrap_or_default();
         Ok(Members::from_iter([("code".to_owned(), code)]))

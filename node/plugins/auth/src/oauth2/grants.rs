@@ -3,6 +3,7 @@
 
 use super::{
     application::{Application, ClientSecret, scope, unknown_client, unknown_redirect_uri},
+    binding,
     parameters::Parameters,
     pkce,
     reply::{Failure, Members, OAuthError, refused, reply},
@@ -10,6 +11,7 @@ use super::{
     tokens::{TOKENS, TokenRequest, TokenStore, failed, fits_service, id, reference, text},
 };
 use http::{HeaderValue, header::WWW_AUTHENTICATE};
+use std::sync::Arc;
 use troop_plugin_api::{Exchange, PluginError, Reply};
 use troop_plugins_shared::form::Field;
 use troop_schema::Record;
@@ -171,7 +173,7 @@ impl GrantRequest<'_> {
             return Err(invalid().into());
         }
         self.issue(TokenRequest {
-            application: self.application.0.id,
+            application: Arc::clone(&self.application.0),
             service: self.service_of(&code),
             user: text(&code, "authenticated_userid").map(str::to_owned),
             scope: text(&code, "scope").map(str::to_owned),
@@ -203,12 +205,12 @@ impl GrantRequest<'_> {
             return Err(invalid().into());
         }
         self.issue(TokenRequest {
-            application: self.application.0.id,
+            application: Arc::clone(&self.application.0),
             service: self.service_of(&token),
             user: text(&token, "authenticated_userid").map(str::to_owned),
             scope,
             has_refresh_token: true,
-            renewed: keeps.then_some(token),
+            renewed: Some(token),
         })
         .await
     }
@@ -216,6 +218,7 @@ impl GrantRequest<'_> {
     /// Whether a code or a token belongs to this application and is valid for this service.
     fn owns(&self, record: &Record) -> bool {
         reference(record, "credential") == Some(self.application.0.id)
+            && binding::holds(record, &self.application.0)
             && fits_service(self.settings, record, self.service)
     }
 
@@ -240,7 +243,7 @@ impl GrantRequest<'_> {
             check_provision_key(self.settings, self.parameters)?;
         }
         self.issue(TokenRequest {
-            application: self.application.0.id,
+            application: Arc::clone(&self.application.0),
             service: TokenStore::service(self.settings, self.service),
             user,
             scope: scope(self.parameters, self.settings)?,
@@ -262,7 +265,7 @@ impl GrantRequest<'_> {
             .non_blank("authenticated_userid")
             .ok_or_else(missing)?;
         self.issue(TokenRequest {
-            application: self.application.0.id,
+            application: Arc::clone(&self.application.0),
             service: TokenStore::service(self.settings, self.service),
             user: Some(user),
             scope: scope(self.parameters, self.settings)?,

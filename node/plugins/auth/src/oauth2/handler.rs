@@ -3,6 +3,7 @@
 
 use super::{
     authorize::authorize,
+    binding,
     grants::issue_token,
     parameters::Parameters,
     reply::{OAuthError, challenge, refused, reply},
@@ -19,7 +20,7 @@ use http::{HeaderName, HeaderValue};
 use std::sync::Arc;
 use troop_plugin_api::{
     AccessResult, Action, Consumer, Credential, Exchange, Handler, Phases, PluginError, Reason, Refused,
-    Reply, Scheme, Setup, Subject,
+    Reply, Scheme, Setup, Subject, keys,
 };
 use troop_plugins_shared::{
     body::Unreadable,
@@ -168,7 +169,7 @@ impl OAuth2Handler {
         let application = lookup
             .credential(APPLICATIONS, "id", &application.to_string())
             .cached();
-        let Some(application) = application else {
+        let Some(application) = application.filter(|found| binding::holds(token.record(), found)) else {
             return false;
         };
         let Some(consumer) = lookup.consumer(application.consumer).cached() else {
@@ -230,7 +231,9 @@ impl OAuth2Handler {
             .ok_or_else(invalid)?;
         let application = reference(token.record(), "credential").ok_or_else(invalid)?;
         let application = find_credential(exchange, APPLICATIONS, "id", &application.to_string()).await?;
-        let application = application.ok_or_else(invalid)?;
+        let application = application
+            .filter(|found| binding::holds(token.record(), found))
+            .ok_or_else(invalid)?;
         let consumer = exchange.lookup().consumer(application.consumer).await;
         let consumer = consumer.map_err(|error| PluginError::caused_by("consumer lookup failed", error))?;
         admit(exchange, &token, application, consumer.ok_or_else(invalid)?)?;
@@ -333,6 +336,9 @@ fn admit(
 ) -> Result<(), PluginError> {
     let identifier = header_value(&application, "client_id")?;
     admit_consumer(exchange, consumer, application, Some(identifier));
+    if let Some(grant) = token.grant() {
+        exchange.shared.set(keys::ACCESS_TOKEN, grant);
+    }
     let user = Subject::new("oauth2", token.text("authenticated_userid").unwrap_or_default());
     exchange.vouch_for(user.with_detail("scope", token.text("scope").unwrap_or_default()));
     for (name, field) in [(SCOPE, "scope"), (USER, "authenticated_userid")] {

@@ -1,6 +1,6 @@
 //! Issues OAuth 2.0 tokens into the replicated store, and validates the tokens that requests present.
 
-use super::{reply::Members, settings::Settings};
+use super::{binding, reply::Members, settings::Settings};
 use rand::{Rng as _, distr::Alphanumeric};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
@@ -24,13 +24,13 @@ const CATCH_UP_TIME: Duration = Duration::from_secs(1);
 
 /// The application, user, service and scope for which a token is to be issued.
 pub(super) struct TokenRequest {
-    pub application: Uuid,
+    pub application: Arc<Credential>,
     /// The service for which the token is valid, or `None` for all services.
     pub service: Option<Uuid>,
     pub user: Option<String>,
     pub scope: Option<String>,
     pub has_refresh_token: bool,
-    /// The stored token to update in place, if its refresh token was sent and stays valid (`reuse_refresh_token`).
+    /// The stored token whose refresh token was sent. With `reuse_refresh_token`, it is updated in place.
     pub renewed: Option<Record>,
 }
 
@@ -38,7 +38,7 @@ pub(super) struct TokenStore {
     pub records: Arc<dyn Records>,
 }
 
-fn random_token() -> String {
+pub(super) fn random_token() -> String {
     let letters = rand::rng().sample_iter(Alphanumeric).take(TOKEN_LEN);
     letters.map(char::from).collect()
 }
@@ -76,13 +76,18 @@ impl TokenStore {
         let _turn = CATCHING_UP.try_acquire().ok()?;
         let found = timeout(CATCH_UP_TIME, self.records.find(TOKENS, "access_token", token)).await;
         let record = found.ok()?.ok()??;
-        Some(Arc::new(Credential::new(id(&record), Uuid::nil(), record)))
+        Some(Arc::new(Credential::stored(
+            TOKENS,
+            id(&record),
+            Uuid::nil(),
+            record,
+        )))
     }
 
     /// Creates a token, and returns the members of the token response.
     pub async fn issue(&self, settings: &Settings, request: TokenRequest) -> Result<Members, PluginError> {
         let expires_in_s = settings.token_expiration.0;
-        let record = match &request.renewed {
+        let record = match request.renewed.as_ref().filter(|_| settings.reuse_refresh_token) {
             Some(renewed) => {
                 let changes = json!({
                     "access_token": random_token(), "expires_in": expires_in_s, "created_at": now_s(),
@@ -97,7 +102,12 @@ impl TokenStore {
                 updated.ok_or_else(|| PluginError::new("a token was deleted while it was renewed"))?
             }
             None => {
-                let record = new_record(settings, &request);
+                let mut record = new_record(settings, &request);
+                binding::bind(
+                    &mut record,
+                    &request.application,
+                    request.renewed.as_ref().map(id),
+                );
                 self.records.insert(TOKENS, record).await.map_err(failed)?
             }
         };
@@ -130,7 +140,7 @@ fn new_record(settings: &Settings, request: &TokenRequest) -> Record {
     let reference = |id: Option<Uuid>| id.map_or(Value::Null, |id| json!({ "id": id }));
     let record = json!({
         "service": reference(request.service),
-        "credential": { "id": request.application },
+        "credential": { "id": request.application.id },
         "authenticated_userid": request.user,
         "scope": request.scope,
         "expires_in": expires_in_s,
