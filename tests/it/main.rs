@@ -135,6 +135,7 @@ mod request_cost;
 mod request_validator;
 mod response_settings;
 mod returning_edges;
+mod revoked_credentials;
 mod roles;
 mod rolling_restart;
 mod rollout_commands;

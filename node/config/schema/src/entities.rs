@@ -34,6 +34,8 @@ pub use consumer_group_consumers::MEMBERSHIPS;
 pub use plugins::unknown_plugin_in;
 pub use vaults::EXTERNAL_VAULTS;
 
+pub use keyauth_credentials::{REPLACED_TAG, is_replaced};
+
 use crate::{entity::Entity, plugin::PluginSchema};
 use std::collections::BTreeMap;
 use troop_expression::Flavor;

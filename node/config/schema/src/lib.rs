@@ -83,7 +83,9 @@ pub use check::{Branch, Check, Match};
 pub use conversion::{Conversion, Convert};
 pub use customer::customer_of;
 pub use descriptor::{Category, Descriptor, Descriptors, Effect, Meaning, Privilege, Property};
-pub use entities::{CALLER_BLOCKS, EXTERNAL_VAULTS, MEMBERSHIPS, unknown_plugin_in};
+pub use entities::{
+    CALLER_BLOCKS, EXTERNAL_VAULTS, MEMBERSHIPS, REPLACED_TAG, is_replaced, unknown_plugin_in,
+};
 pub use entity::{Child, Entity, Foreign, NamedChildren, Prepare};
 pub use field::{Auto, Field, Kind, OnDelete, Shape, Shorthand};
 pub use field_errors::{ENTITY, FieldError, FieldErrors};

@@ -32,7 +32,8 @@ pub struct KeyRotation {
     pub old_ids: Vec<Uuid>,
     /// The id of the new key.
     pub new_id: Uuid,
-    /// The lifetime of the new key, or `None` if it never expires.
+    /// The lifetime of the new key, or `None` if it never expires. Keys that last longer stay, unless they have
+    /// been replaced before.
     pub ttl_s: Option<u64>,
     /// How long the old keys stay valid at most.
     pub overlap_s: u64,

@@ -3,8 +3,18 @@
 use crate::{
     entity::Entity,
     field::{Auto, Field, OnDelete},
+    record::Record,
     typedef,
 };
+
+/// The tag of a key that a rotation has replaced. A field would keep rotations from working while any node is of a version
+/// that lacks it.
+pub const REPLACED_TAG: &str = "troop-replaced";
+
+pub fn is_replaced(key: &Record) -> bool {
+    let tags = key.get("tags").and_then(|tags| tags.as_array());
+    tags.is_some_and(|tags| tags.iter().any(|tag| tag == REPLACED_TAG))
+}
 
 pub(crate) fn table() -> Entity {
     Entity::table(

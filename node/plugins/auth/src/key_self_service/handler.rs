@@ -12,7 +12,7 @@ use troop_plugin_api::{
     Records, Reply,
 };
 use troop_plugins_shared::body;
-use troop_schema::Record;
+use troop_schema::{Record, is_replaced};
 use troop_stdx::clock::now_s;
 use troop_web::query::arguments;
 use uuid::{Builder, Uuid, Version};
@@ -39,6 +39,7 @@ struct ApiKey {
     id: Uuid,
     created_at_s: u64,
     left_s: Option<u64>,
+    is_replaced: bool,
 }
 
 impl ApiKey {
@@ -51,6 +52,7 @@ impl ApiKey {
                 .unwrap_or_default(),
             created_at_s: number("created_at").unwrap_or_default(),
             left_s: number("ttl"),
+            is_replaced: is_replaced(record),
         }
     }
 
@@ -95,7 +97,11 @@ impl OwnKeys {
                 &json!({"data": Vec::from_iter(keys.iter().map(listed))}),
             ));
         };
-        if let Some(refusal) = self.refusal(&keys, &credential, overlap_s) {
+        let rotated = match key_to_rotate(&keys, &credential) {
+            Ok(key) => key,
+            Err((status, message)) => return Ok(Reply::error(status, message)),
+        };
+        if let Some(refusal) = self.refusal(&keys, overlap_s) {
             return Ok(refusal);
         }
         let Ok(_permit) = self.writes.try_acquire() else {
@@ -104,7 +110,7 @@ impl OwnKeys {
         Ok(
             match self
                 .records
-                .rotate_keys(rotation(&consumer, &keys, overlap_s))
+                .rotate_keys(rotation(&consumer, &keys, rotated, overlap_s))
                 .await?
             {
                 Some(mut key) => {
@@ -146,22 +152,7 @@ impl OwnKeys {
         asked_s.ok_or_else(|| format!("overlap must be between 0 and {most_s} seconds"))
     }
 
-    fn refusal(&self, keys: &[ApiKey], credential: &Credential, overlap_s: u64) -> Option<Reply> {
-        let Some(longest_s) = keys.iter().map(ApiKey::life_s).max().filter(|life_s| *life_s > 1) else {
-            return Some(Reply::error(409, "There is no key to rotate"));
-        };
-        // Whoever has found a replaced key must not get a fresh key for it. Lifetimes are rounded to seconds.
-        let is_latest = keys
-            .iter()
-            .any(|key| key.id == credential.id && key.life_s().saturating_add(2) >= longest_s);
-        // A JWT credential has a `key` too, beside its algorithm.
-        let is_api_key = credential.text("key").is_some() && credential.text("algorithm").is_none();
-        if !is_latest && (is_api_key || keys.iter().any(|key| key.id == credential.id)) {
-            return Some(Reply::error(
-                403,
-                "This key has been replaced; use the key that lasts longest",
-            ));
-        }
+    fn refusal(&self, keys: &[ApiKey], overlap_s: u64) -> Option<Reply> {
         let rotated = keys
             .iter()
             .filter(|key| key.id.get_version() == Some(Version::Sha1));
@@ -184,7 +175,25 @@ impl OwnKeys {
     }
 }
 
-fn rotation(consumer: &Consumer, keys: &[ApiKey], overlap_s: u64) -> KeyRotation {
+/// Returns the key whose lifetime the new key inherits, or the status and the message of a refusal. A client that has shown a
+/// key, now or at the start of its session, rotates that key. Any other client rotates the key that lasts longest.
+fn key_to_rotate<'a>(keys: &'a [ApiKey], credential: &Credential) -> Result<&'a ApiKey, (u16, &'static str)> {
+    let mut current = keys.iter().filter(|key| !key.is_replaced);
+    let is_api_key = credential
+        .origin()
+        .is_some_and(|origin| origin.entity == "keyauth_credentials");
+    let key = if is_api_key || keys.iter().any(|key| key.id == credential.id) {
+        // Whoever has found a replaced key must not get a fresh key for it.
+        let own = current.find(|key| key.id == credential.id);
+        Some(own.ok_or((403, "This key has been replaced; use its successor"))?)
+    } else {
+        current.max_by_key(|key| key.life_s())
+    };
+    key.filter(|key| key.life_s() > 1)
+        .ok_or((409, "There is no key to rotate"))
+}
+
+fn rotation(consumer: &Consumer, keys: &[ApiKey], rotated: &ApiKey, overlap_s: u64) -> KeyRotation {
     let name = consumer
         .username
         .as_ref()
@@ -207,12 +216,8 @@ fn rotation(consumer: &Consumer, keys: &[ApiKey], overlap_s: u64) -> KeyRotation
         actor: format!("consumer:{name}"),
         old_ids: keys.iter().map(|key| key.id).collect(),
         new_id: Builder::from_sha1_bytes(std::array::from_fn(|at| hash.as_ref()[at])).into_uuid(),
-        // A consumer whose keys all expire must not prolong its access, not even by rounding.
-        ttl_s: keys
-            .iter()
-            .max_by_key(|key| key.life_s())
-            .and_then(|key| key.left_s)
-            .map(|left_s| left_s - 1),
+        // A key that expires must not prolong its access, not even by rounding.
+        ttl_s: rotated.left_s.map(|left_s| left_s - 1),
         overlap_s,
     }
 }

@@ -299,7 +299,7 @@ impl Records for RecordWriter {
         // The consumer is bound by the same rules as an operator. For example, it cannot change what Kubernetes manages.
         let (connection, author) = (Arc::clone(&self.0), Author::new(rotation.actor.clone(), None));
         let rotate = move |catalog: &Catalog, view: &dyn ReadView, context: &mut WriteContext<'_>| {
-            let old = catalog.keys_of(view, rotation.consumer, context.now_ms())?;
+            let mut old = catalog.keys_of(view, rotation.consumer, context.now_ms())?;
             if !old
                 .iter()
                 .map(|key| key["id"].clone())
@@ -307,6 +307,14 @@ impl Records for RecordWriter {
             {
                 return Ok(None);
             }
+            // A key that outlasts the new one is not replaced by it. Lifetimes are rounded to seconds.
+            let outlasts = |key: &Record| {
+                let left_s = key.get("ttl").and_then(|left| left.as_u64()).unwrap_or(u64::MAX);
+                rotation
+                    .ttl_s
+                    .is_some_and(|new_s| left_s > new_s.saturating_add(3))
+            };
+            old.retain(|key| troop_schema::is_replaced(key) || !outlasts(key));
             let fields = [
                 ("id", json!(rotation.new_id)),
                 ("consumer", json!({"id": rotation.consumer})),

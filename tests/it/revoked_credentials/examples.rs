@@ -1,0 +1,104 @@
+//! What the property leaves out: rotated keys, single OAuth tokens, and secrets that are written again unchanged.
+
+use super::client::{KINDS, bearer, cookie_of, ends, oauth, site, websocket, with};
+use crate::ended_streams::echoes;
+use serde_json::{Value, json};
+use troop_tests::{node::Node, origin::Origin, wire::Request};
+
+fn node_with(origin: &Origin, plugin: &str, credentials: Value) -> Node {
+    let node = Node::single(&[("trusted_ips", "127.0.0.1/32")]);
+    let kind = KINDS.iter().find(|kind| kind.plugin == plugin).expect("a kind");
+    let mut file = site(origin, kind);
+    let consumers = file["consumers"].as_array_mut().expect("a list");
+    consumers.push(json!({"username": "ann", kind.entity: credentials}));
+    node.admin().post("/config", &file).expecting(201);
+    node
+}
+
+fn rotate(node: &Node, key: &str) -> troop_tests::response::Response {
+    node.proxy(&Request::new("POST", "/keys?overlap=0").header("apikey", key))
+}
+
+#[test]
+fn a_replaced_key_and_its_session_cannot_rotate_however_long_the_successor_lasts() {
+    for ttl in [3_600, 86_400] {
+        let origin = Origin::start("origin");
+        let node = node_with(&origin, "key-auth", json!([{"key": "old"}]));
+        let cookie = cookie_of(&node.proxy(&Request::get("/cookie").header("apikey", "old")));
+        let rotation = json!({"overlap": 86_400, "ttl": ttl});
+        let new = node
+            .admin()
+            .post("/consumers/ann/key-rotations", &rotation)
+            .expecting(201)
+            .json();
+        rotate(&node, "old").expecting(403);
+        node.proxy(&with(Request::new("POST", "/keys"), &cookie))
+            .expecting(403);
+        let newest = rotate(&node, new["key"].as_str().unwrap()).expecting(201).json();
+        rotate(&node, "old").expecting(401);
+        assert!(newest["ttl"].as_u64().unwrap() < ttl);
+    }
+}
+
+#[test]
+fn a_key_that_expires_neither_prolongs_itself_nor_ends_a_key_that_lasts_longer() {
+    let origin = Origin::start("origin");
+    let node = node_with(
+        &origin,
+        "key-auth",
+        json!([{"key": "short", "ttl": 600}, {"key": "long"}]),
+    );
+    let new = rotate(&node, "short").expecting(201).json();
+    assert!(new["ttl"].as_u64().unwrap() < 600);
+    node.admin().delete("/consumers/ann/key-auth/short");
+    for (key, status) in [("short", 401), ("long", 200), (new["key"].as_str().unwrap(), 200)] {
+        node.proxy(&Request::get("/cookie").header("apikey", key))
+            .expecting(status);
+    }
+}
+
+#[test]
+fn a_token_keeps_its_streams_when_it_is_refreshed_or_expires_and_loses_them_when_it_is_deleted() {
+    let origin = Origin::start("origin");
+    let node = node_with(&origin, "oauth2", json!([KINDS[4].record("app", "secret")]));
+    let token = |parameters| {
+        oauth(&node, "token", ("app", "secret"), parameters)
+            .expecting(200)
+            .json()
+    };
+    let path = |tokens: &Value| format!("/oauth2_tokens/{}", tokens["access_token"].as_str().unwrap());
+    let [refreshed, expiring, deleted] = [(); 3].map(|()| token(json!({"grant_type": "password"})));
+    let mut streams =
+        [&refreshed, &expiring, &deleted].map(|tokens| websocket(&node, "/cookie", &bearer(tokens)));
+    let cookie = cookie_of(&node.proxy(&with(Request::get("/cookie"), &bearer(&deleted))));
+    let next = token(json!({"grant_type": "refresh_token", "refresh_token": refreshed["refresh_token"]}));
+    node.admin()
+        .patch(&path(&expiring), &json!({"ttl": 1}))
+        .expecting(200);
+    node.admin().delete(&path(&deleted)).expecting(204);
+    assert!(ends(&mut streams[2]) && echoes(&mut streams[0]));
+    node.proxy(&with(Request::get("/cookie"), &cookie)).expecting(401);
+    node.admin().delete(&path(&next)).expecting(204);
+    assert!(ends(&mut streams[0]) && echoes(&mut streams[1]));
+}
+
+#[test]
+fn tokens_stay_when_a_tool_writes_the_same_hashed_secret_again() {
+    let origin = Origin::start("origin");
+    let node = node_with(&origin, "oauth2", json!([]));
+    let mut application = KINDS[4].record("app", "secret");
+    application["hash_secret"] = json!(true);
+    let path = "/consumers/ann/oauth2/00000000-0000-4000-8000-000000000001";
+    node.admin().put(path, &application).expecting(200);
+    let tokens = oauth(
+        &node,
+        "token",
+        ("app", "secret"),
+        json!({"grant_type": "password"}),
+    )
+    .json();
+    node.admin().put(path, &application).expecting(200);
+    node.admin().patch(path, &application).expecting(200);
+    node.proxy(&with(Request::get("/cookie"), &bearer(&tokens)))
+        .expecting(200);
+}
