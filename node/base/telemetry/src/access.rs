@@ -16,7 +16,7 @@ mod variables;
 pub use format::LineFormat;
 pub use line::AccessLine;
 pub use session::{SessionFormat, SessionLine, session_variables};
-pub use target::masked_target;
+pub use target::{holds_url, masked_target};
 pub use template::FormatError;
 pub use variables::request_variables;
 

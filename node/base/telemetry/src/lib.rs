@@ -26,8 +26,8 @@ pub mod trace;
 mod write_watch;
 
 pub use access::{
-    AccessLine, FormatError, LineFormat, SessionFormat, SessionLine, masked_target, request_variables,
-    session_variables,
+    AccessLine, FormatError, LineFormat, SessionFormat, SessionLine, holds_url, masked_target,
+    request_variables, session_variables,
 };
 pub use attempts::{Attempt, Attempts};
 pub use audit::{AuditChain, AuditEntry, AuditError};

@@ -1,5 +1,7 @@
 //! The values of one line of the access log of requests.
 
+use super::target;
+use std::borrow::Cow;
 use std::net::SocketAddr;
 use troop_stdx::ClientAddr;
 
@@ -59,11 +61,15 @@ pub struct AccessLine<'a> {
 
 impl<'a> AccessLine<'a> {
     /// Returns the value of a request header for logging, or `None` if the header is missing or secret.
-    pub(super) fn shown_header(&self, name: &str) -> Option<&'a [u8]> {
+    pub(super) fn shown_header(&self, name: &str) -> Option<Cow<'a, [u8]>> {
         let secret = self
             .hidden
             .iter()
             .any(|hidden_name| hidden_name.eq_ignore_ascii_case(name));
-        (self.header)(name).filter(|_| !secret)
+        let value = (self.header)(name).filter(|_| !secret)?;
+        Some(match target::holds_url(name) {
+            true => target::shown(value, self.hidden),
+            false => Cow::Borrowed(value),
+        })
     }
 }

@@ -1,13 +1,33 @@
 //! Masks the values of secret query arguments in the request target.
 //!
 //! A plugin that reads a credential from an argument (`?apikey=…`) registers the argument's name, so that its value
-//! does not end up in logs.
+//! does not end up in logs. The usual names of credentials are always masked, because a backend may check them itself.
 
 use super::values::escaped;
 use std::borrow::Cow;
 use troop_web::query::{decode, split};
 
 const MASK: &[u8] = b"***";
+
+const USUAL_NAMES: [&str; 17] = [
+    "access_token",
+    "api-key",
+    "api_key",
+    "apikey",
+    "auth_token",
+    "client_assertion",
+    "client_secret",
+    "id_token",
+    "id_token_hint",
+    "jwt",
+    "password",
+    "private_token",
+    "refresh_token",
+    "secret",
+    "token",
+    "x-amz-security-token",
+    "x-amz-signature",
+];
 
 /// Appends the escaped path and query, with the values of the `hidden` arguments masked.
 pub(super) fn write(target: &[u8], hidden: &[String], out: &mut Vec<u8>) {
@@ -18,6 +38,14 @@ pub(super) fn write_query(target: &[u8], hidden: &[String], out: &mut Vec<u8>) {
     let shown = shown(target, hidden);
     let at = shown.iter().position(|byte| *byte == b'?');
     escaped(at.map(|at| &shown[at + 1..]), out);
+}
+
+/// Whether a header holds a URL, whose query must be masked like that of the target.
+pub fn holds_url(header: &str) -> bool {
+    matches!(
+        header,
+        "referer" | "location" | "content-location" | "x-forwarded-uri" | "x-original-uri" | "x-original-url"
+    )
 }
 
 pub(super) fn path(target: &[u8]) -> &[u8] {
@@ -32,11 +60,22 @@ pub fn masked_target(target: &str, hidden: &[String]) -> String {
 
 pub(super) fn shown<'a>(target: &'a [u8], hidden: &[String]) -> Cow<'a, [u8]> {
     let path = path(target);
-    if hidden.is_empty() || path.len() == target.len() {
+    let Some(query) = target.get(path.len() + 1..) else {
+        return Cow::Borrowed(target);
+    };
+    let is_secret = |name: &[u8]| {
+        // Decode the name as plugins do, so that `api%6bey` also counts as `apikey`.
+        let name = decode(name);
+        let mut names = hidden.iter().map(String::as_str).chain(USUAL_NAMES);
+        names.any(|secret| name.eq_ignore_ascii_case(secret.as_bytes()))
+    };
+    if !query
+        .split(|byte| *byte == b'&')
+        .any(|argument| is_secret(split(argument).0))
+    {
         return Cow::Borrowed(target);
     }
     let mut out = path.to_vec();
-    let query = &target[path.len() + 1..];
     let mut before = b'?';
     for argument in query.split(|byte| *byte == b'&') {
         out.push(before);
@@ -44,13 +83,8 @@ pub(super) fn shown<'a>(target: &'a [u8], hidden: &[String]) -> Cow<'a, [u8]> {
         let (name, value) = split(argument);
         out.extend_from_slice(name);
         if let Some(value) = value {
-            // Decode the name as plugins do, so that `api%6bey` also counts as `apikey`.
-            let name = decode(name);
-            let secret = hidden
-                .iter()
-                .any(|hidden_name| name.eq_ignore_ascii_case(hidden_name.as_bytes()));
             out.push(b'=');
-            out.extend_from_slice(if secret { MASK } else { value });
+            out.extend_from_slice(if is_secret(name) { MASK } else { value });
         }
     }
     Cow::Owned(out)
@@ -74,6 +108,7 @@ mod tests {
         check("/apikey=1?apikeys=2&apikey", "/apikey=1?apikeys=2&apikey");
         check("/a?x=%zz&%=1&%6", "/a?x=%zz&%=1&%6");
         check("/a", "/a");
+        check("/a?access_token=t&code=DE", "/a?access_token=***&code=DE");
     }
 
     #[test]

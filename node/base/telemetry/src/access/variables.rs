@@ -240,7 +240,7 @@ impl Variable {
             Variable::Plugin => text(line.plugin, out),
             Variable::Reason => text(line.reason, out),
             Variable::Outcome => text(Some(line.outcome), out),
-            Variable::Header(name) => escaped(line.shown_header(name), out),
+            Variable::Header(name) => escaped(line.shown_header(name).as_deref(), out),
         }
     }
 }

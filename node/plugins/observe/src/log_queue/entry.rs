@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use troop_export::Queued;
 use troop_plugin_api::{Attempt, ClientTls, Edits, Head, LogField, LogRecord, SessionRecord, Source};
 use troop_plugins_shared::form::query_object;
-use troop_telemetry::masked_target;
+use troop_telemetry::{holds_url, masked_target};
 use uuid::Uuid;
 
 /// Headers whose values are never logged. Kong: the same two headers are redacted.
@@ -157,7 +157,7 @@ fn document(record: &LogRecord<'_>) -> Map<String, Value> {
         "response",
         json!({
             "status": record.status,
-            "headers": response_headers(record.response, record.shared.hidden()),
+            "headers": response_headers(record.response, &[record.shared.hidden(), record.client_secrets()]),
             "size": record.response_body_bytes + head_bytes(record.response) as u64,
         }),
     );
@@ -239,9 +239,11 @@ fn tls_json(tls: &ClientTls<'_>) -> Value {
 fn headers(head: &dyn Head, edits: &Edits, hidden: &[&[String]]) -> Map<String, Value> {
     let mut object: Map<String, Value> = Map::new();
     edits.each(head, &mut |name, value| {
-        let mut hidden = hidden.iter().copied().flatten();
-        let text = if SECRET.contains(&name) || hidden.any(|other| other.eq_ignore_ascii_case(name)) {
+        let mut names = hidden.iter().copied().flatten();
+        let text = if SECRET.contains(&name) || names.any(|other| other.eq_ignore_ascii_case(name)) {
             Value::from("REDACTED")
+        } else if holds_url(name) {
+            masked_target(&String::from_utf8_lossy(value), &hidden.concat()).into()
         } else {
             String::from_utf8_lossy(value).into()
         };
@@ -256,8 +258,8 @@ fn headers(head: &dyn Head, edits: &Edits, hidden: &[&[String]]) -> Map<String, 
 
 /// Kong: when the record is made, nginx has already marked the connection as closed, so `connection` is
 /// always `close`.
-fn response_headers(head: &dyn Head, hidden: &[String]) -> Map<String, Value> {
-    let mut headers = headers(head, &Edits::new(), &[hidden]);
+fn response_headers(head: &dyn Head, hidden: &[&[String]]) -> Map<String, Value> {
+    let mut headers = headers(head, &Edits::new(), hidden);
     if let Some(connection) = headers.get_mut("connection") {
         *connection = "close".into();
     }

@@ -57,8 +57,11 @@ impl RequestState<'_> {
                 .map(|picked| picked.id)
                 .unwrap_or_default();
         }
-        target.check_host()?;
+        target
+            .check_host()
+            .inspect_err(|_| self.hide_secrets_of(found.payload, config))?;
         if found.payload.settings.preserve_path && has_parent_segment(target.raw_path) {
+            self.hide_secrets_of(found.payload, config);
             return Err(ProxyError::BadRequest);
         }
         if self.exchange_trace.is_some() || self.client.worker.names_routes.get() {
@@ -68,8 +71,23 @@ impl RequestState<'_> {
             .rewritten
             .as_ref()
             .map_or(&request.headers, |head| &head.headers);
-        check_protocol(found.payload, self.client, host, request, headers)?;
+        check_protocol(found.payload, self.client, host, request, headers)
+            .inspect_err(|_| self.hide_secrets_of(found.payload, config))?;
         Ok(found)
+    }
+
+    /// Keeps the credentials that the route's plugins expect out of the logs, for a request that those plugins never see.
+    #[cold]
+    fn hide_secrets_of(&mut self, route: &Route, config: &CompiledConfig) {
+        let scope = troop_plugin_api::Scope {
+            route: Some(route.settings.id),
+            service: route.service.as_ref().map(|service| service.id),
+            consumer: None,
+        };
+        let of_route = self.client.worker.plugin_chains.get(&config.instances, scope);
+        if of_route.secrets != self.chain.secrets {
+            self.chain = self.chain.with_secrets_of(&of_route);
+        }
     }
 
     /// Picks one of the route's weighted `backends`, or returns the route itself if it has none. The choice depends on

@@ -100,6 +100,13 @@ impl PluginChain {
         })
     }
 
+    pub fn with_secrets_of(&self, other: &PluginChain) -> Rc<Self> {
+        Rc::new(PluginChain {
+            secrets: Arc::new([self.secrets.as_slice(), &other.secrets].concat()),
+            ..PluginChain::new(self.entries.clone(), self.route_tag, self.compresses)
+        })
+    }
+
     pub fn empty(compresses: bool) -> Rc<Self> {
         Rc::new(PluginChain::new(Vec::new(), NO_ROUTE, compresses))
     }
