@@ -148,6 +148,7 @@ mod same_address;
 mod saved_files;
 mod script_environment;
 mod secrets_in_commands;
+mod secrets_in_logs;
 mod selected_downloads;
 mod service_manager;
 mod settings_reload;

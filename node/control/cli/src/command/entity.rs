@@ -56,10 +56,10 @@ pub(super) fn run(
             commit(changer, batch, &format!("changed the {noun}"))
         }),
         EntityCommand::Stored(StoredCommand::List { tags, target }) => {
-            read::list(entity, &tags, &target, output)
+            read::list(&registry, entity, &tags, &target, output)
         }
         EntityCommand::Stored(StoredCommand::Show { name, target }) => {
-            read::show(&registry, entity, target.existing(noun, &name)?, &target, output)
+            read::show(&registry, entity, &target.existing(noun, &name)?, &target, output)
         }
         EntityCommand::Stored(StoredCommand::Remove { name, change, target }) => {
             let target = if noun == "consumer" {

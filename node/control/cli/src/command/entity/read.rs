@@ -41,6 +41,7 @@ const COLUMNS: [Column; 16] = [
 const CHILDREN: [&str; 3] = ["routes", "plugins", "targets"];
 
 pub(super) fn list(
+    registry: &Registry,
     entity: &Entity,
     tags: &[String],
     target: &Target,
@@ -50,7 +51,8 @@ pub(super) fn list(
     if !tags.is_empty() {
         path += &format!("?tags={}", encoded(&tags.join(",")));
     }
-    let mut records = target.all(&path)?;
+    let masked = |record: &Value| schemas::masked(registry, entity.name(), record);
+    let mut records = Vec::from_iter(target.all(&path)?.iter().map(masked));
     records.sort_by(|a, b| name_of(a).cmp(name_of(b)));
     if target.output != Output::Text {
         return print(
@@ -70,10 +72,11 @@ pub(super) fn list(
 pub(super) fn show(
     registry: &Registry,
     entity: &Entity,
-    mut record: Value,
+    record: &Value,
     target: &Target,
     output: &mut dyn Write,
 ) -> Result<(), CommandError> {
+    let mut record = schemas::masked(registry, entity.name(), record);
     let path = format!("/{}/{}", entity.admin_path(), id_of(&record));
     let mut lines = Vec::new();
     if target.output == Output::Text {

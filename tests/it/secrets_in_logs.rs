@@ -1,0 +1,56 @@
+//! A credential in a request reaches no log, whoever answers the request.
+
+use serde_json::json;
+use troop_tests::{deadline::lines, node::Node, origin::Origin, wire::Request};
+
+#[test]
+fn no_log_has_the_key_of_a_request_that_matched_a_route() {
+    let (origin, home) = (Origin::start("origin"), tempfile::tempdir().unwrap());
+    let (access_log, file_log) = (home.path().join("access"), home.path().join("file"));
+    let node = Node::single(&[("proxy_access_log", access_log.to_str().unwrap())]);
+    let key_auth = json!({"name": "key-auth", "config": {"key_names": ["pass"]}});
+    let redirect =
+        json!({"name": "redirect", "config": {"location": "https://b.test", "keep_incoming_path": true}});
+    let routes = json!([
+        {"paths": ["/426"], "protocols": ["https"], "plugins": [key_auth]},
+        {"paths": ["/308"], "protocols": ["https"], "https_redirect_status_code": 308, "plugins": [key_auth]},
+        {"paths": ["/301"], "plugins": [key_auth, redirect]},
+        {"paths": ["/200"]},
+    ]);
+    let file = json!({
+        "_format_version": "3.0",
+        "services": [{"name": "s", "url": format!("http://{}", origin.address()), "routes": routes}],
+        "consumers": [{"username": "ann", "keyauth_credentials": [{"key": "hush"}]}],
+        "plugins": [{"name": "file-log", "config": {"path": file_log}}],
+    });
+    node.admin().post("/config", &file).expecting(201);
+    for status in [426, 308, 301] {
+        let target = format!("/{status}?pass=hush");
+        let request = Request::get(&target).header("pass", "hush");
+        node.proxy(&request.header("Referer", &format!("http://a.test{target}")))
+            .expecting(status);
+    }
+    node.fetch("/200?access_token=hush").expecting(200);
+    for line in [access_log, file_log].iter().flat_map(|log| lines(log, 4)) {
+        assert!(!line.contains("hush") && line.contains("=***"), "{line}");
+    }
+}
+
+#[test]
+fn commands_mask_the_credential_in_a_condition_of_a_route() {
+    let node = Node::single(&[]);
+    let route = json!({"name": "r", "headers": {"authorization": ["hush"]}});
+    node.admin().post("/routes", &route).expecting(201);
+    for command in [
+        "route list",
+        "route show r",
+        "route list --output json",
+        "route show r --output json",
+    ] {
+        let printed = crate::blocks::run(&node, command);
+        assert!(
+            printed.contains("******") && !printed.contains("hush"),
+            "{printed}"
+        );
+    }
+}
