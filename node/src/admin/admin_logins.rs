@@ -1,11 +1,11 @@
-//! Authenticates Admin API users with tokens from an OpenID Connect provider. A claim in the token names the user's
-//! role.
+//! Authenticates Admin API users with tokens from an OpenID Connect provider. A claim in the token, or for the console
+//! at UserInfo, names the user's roles or groups.
 
 use anyhow::{Result, anyhow};
 use futures_util::future::BoxFuture;
 use serde_json::{Map, Value};
 use std::{fmt, sync::Arc};
-use troop_admin::{Grant, Login, Logins, SignIn};
+use troop_admin::{Begun, Grant, Login, Logins, SignIn};
 use troop_plugin_api::{BackgroundTasks, LookupError};
 use troop_plugins::{CodeFlow, IssuedTokens, TokenIssuer};
 use troop_runtime::{Shutdown, TaskSet};
@@ -20,6 +20,7 @@ const NAME_MAX_CHARS: usize = 100;
 
 pub struct AdminLogins {
     issuer: TokenIssuer,
+    audience: String,
     flow: CodeFlow,
     role_claim: Vec<String>,
 }
@@ -58,29 +59,46 @@ impl AdminLogins {
         );
         Ok(Some(Arc::new(AdminLogins {
             issuer,
+            audience: audience.clone(),
             flow,
             role_claim,
         })))
     }
 
-    /// Chooses the token for the Admin API. Providers differ in which token has the audience and the roles.
-    async fn grant(&self, tokens: IssuedTokens) -> Result<Grant, String> {
-        for token in tokens.id.iter().chain([&tokens.access]) {
-            if let Ok(claims) = self.issuer.claims(token).await
-                && !login(&claims, &self.role_claim).roles.is_empty()
-            {
-                return Ok(Grant {
-                    token: token.clone(),
-                    expires_s: claims.get("exp").and_then(Value::as_f64).unwrap_or_default() as u64,
-                    refresh_token: tokens.refresh,
-                    id_token: tokens.id.clone(),
-                });
-            }
+    /// Returns the user of new tokens, and until when the provider vouches for that. Providers differ in whether the roles are
+    /// in the ID token, in the access token, or only at UserInfo.
+    async fn user_of(&self, tokens: &IssuedTokens) -> Result<(Login, u64), String> {
+        let mut sources = Vec::new();
+        if let Some(id) = &tokens.id {
+            sources.extend(self.flow.claims(id, self.flow.client_id()).await);
         }
-        Err(format!(
-            "the provider has sent no token with troop's audience and with a role in the claim {}",
-            self.role_claim.join(".")
-        ))
+        sources.extend(self.flow.claims(&tokens.access, &self.audience).await);
+        let has_roles = |claims: &Map<String, Value>| !login(claims, &self.role_claim).roles.is_empty();
+        if !sources.iter().any(has_roles) {
+            let info = self.flow.user_info(&tokens.access).await?;
+            let subject = sources.first().map(|claims| claims.get("sub").cloned());
+            sources.extend(
+                info.filter(|info| subject.is_none_or(|subject| subject.as_ref() == info.get("sub"))),
+            );
+        }
+        let expires_s = sources.iter().filter_map(|claims| claims.get("exp")?.as_f64());
+        let expires_s = expires_s.map(|end_s| end_s as u64).chain(tokens.ends_s).min();
+        let expires_s = expires_s
+            .filter(|_| !sources.is_empty())
+            .ok_or("the provider has sent no valid token")?;
+        let logins = Vec::from_iter(sources.iter().map(|claims| login(claims, &self.role_claim)));
+        let mut claims = Map::new();
+        sources.into_iter().rev().for_each(|source| claims.extend(source));
+        let user = Login {
+            name: login(&claims, &self.role_claim).name,
+            email: logins.iter().find_map(|login| login.email.clone()),
+            roles: logins
+                .into_iter()
+                .map(|login| login.roles)
+                .find(|roles| !roles.is_empty())
+                .unwrap_or_default(),
+        };
+        Ok((user, expires_s))
     }
 }
 
@@ -95,12 +113,11 @@ impl Logins for AdminLogins {
 }
 
 impl SignIn for AdminLogins {
-    fn begin<'a>(
-        &'a self,
-        redirect_uri: String,
-        next: &'a str,
-    ) -> BoxFuture<'a, Result<(String, String), String>> {
-        Box::pin(self.flow.begin(redirect_uri, next))
+    fn begin<'a>(&'a self, redirect_uri: String, next: &'a str) -> BoxFuture<'a, Result<Begun, String>> {
+        Box::pin(async move {
+            let (url, state, secret) = self.flow.begin(redirect_uri, next).await?;
+            Ok(Begun { url, state, secret })
+        })
     }
 
     fn finish<'a>(
@@ -111,12 +128,43 @@ impl SignIn for AdminLogins {
     ) -> BoxFuture<'a, Result<(Grant, String), String>> {
         Box::pin(async move {
             let (tokens, next) = self.flow.finish(secret, state, code).await?;
-            Ok((self.grant(tokens).await?, next))
+            let (login, expires_s) = self.user_of(&tokens).await?;
+            let grant = Grant {
+                login,
+                expires_s,
+                refresh_token: tokens.refresh,
+                id_token: tokens.id,
+            };
+            Ok((grant, next))
         })
     }
 
-    fn renew<'a>(&'a self, refresh_token: &'a str) -> BoxFuture<'a, Result<Grant, String>> {
-        Box::pin(async move { self.grant(self.flow.renew(refresh_token).await?).await })
+    fn renew<'a>(&'a self, grant: &'a mut Grant) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let Some(refresh_token) = &grant.refresh_token else {
+                return;
+            };
+            let renewed = match self.flow.renew(refresh_token).await {
+                Ok(tokens) => {
+                    // The old refresh token may be used up, whatever happens next.
+                    grant.refresh_token.clone_from(&tokens.refresh);
+                    self.user_of(&tokens).await
+                }
+                Err(failure) => {
+                    grant.refresh_token.take_if(|_| failure.is_final);
+                    Err(failure.reason)
+                }
+            };
+            match renewed {
+                Ok((login, expires_s)) => {
+                    // Providers may leave the profile out of renewed tokens.
+                    let name = std::mem::take(&mut grant.login.name);
+                    grant.login = Login { name, ..login };
+                    grant.expires_s = expires_s;
+                }
+                Err(reason) => tracing::info!(reason, "a session of the console was not renewed"),
+            }
+        })
     }
 
     fn logout_url(&self, grant: &Grant, then: String) -> Option<String> {
@@ -147,8 +195,20 @@ fn login(claims: &Map<String, Value>, role_claim: &[String]) -> Login {
                 .iter()
                 .filter_map(|role| Some(role.as_str()?.to_owned()))
                 .collect(),
+            // Zitadel maps each role to the organizations that have granted it.
+            Some(Value::Object(by_name)) => {
+                let granted = by_name
+                    .iter()
+                    .filter(|(_, value)| !value.is_null() && **value != false);
+                granted.map(|(name, _)| name.clone()).collect()
+            }
             _ => Vec::new(),
         },
+        // Cognito sends the flag as a text.
+        email: claims
+            .get("email_verified")
+            .filter(|flag| **flag == true || *flag == "true")
+            .and_then(|_| Some(claims.get("email")?.as_str()?.to_owned())),
     }
 }
 

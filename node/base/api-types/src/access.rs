@@ -34,8 +34,22 @@ pub struct AdminTokenList {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Role {
     pub name: String,
+    /// The groups of an identity provider whose users get the role.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<String>,
+    /// The verified addresses whose users get the role.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub emails: Vec<String>,
     #[serde(flatten)]
     pub rights: Rights,
+}
+
+impl Role {
+    /// Lists who gets the role from an identity provider, as in `group ops, ann@a.test`.
+    pub fn members(&self) -> String {
+        let groups = self.groups.iter().map(|group| format!("group {group}"));
+        Vec::from_iter(groups.chain(self.emails.iter().cloned())).join(", ")
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,7 +3,10 @@
 //! only place that adds the common headers to responses and errors.
 
 use crate::{
-    access::{Caller, endpoint_rules},
+    access::{
+        Caller,
+        endpoint_rules::{self, only_reads},
+    },
     context::{AdminParts, ApiContext},
     custom,
     endpoint::{ApiRequest, Endpoint, Endpoints},
@@ -131,7 +134,7 @@ impl Admin {
         let mut changes = 0;
         loop {
             let schemas = self.schemas();
-            let result = schemas.reply(head, body, sender).await;
+            let result = schemas.reply_with_any_role(head, body, sender).await;
             let needed = result.as_ref().err().and_then(ApiError::other_plugins);
             let Some(revision) = needed.filter(|_| changes < PLUGIN_CHANGES_MAX) else {
                 return result;
@@ -158,7 +161,42 @@ impl Schemas {
         }
     }
 
-    async fn reply(&self, head: &request::Parts, body: &Bytes, sender: &mut Sender) -> ApiResult {
+    /// Tries the roles of a user who has several, until one may do what the request asks. So no write mixes the rights of two
+    /// roles. A refused attempt changes nothing.
+    async fn reply_with_any_role(
+        &self,
+        head: &request::Parts,
+        body: &Bytes,
+        sender: &mut Sender,
+    ) -> ApiResult {
+        // A request without a `Caller` extension comes from this process, so it gets full access.
+        let caller: Caller = head.extensions.get().cloned().unwrap_or_else(Caller::admin);
+        let mut refusal: Option<ApiError> = None;
+        for caller in caller.with_each_role(only_reads(head)) {
+            match self.reply(head, body, &caller, sender).await {
+                // A role that does not see an entity gets 404 for it, and 400 for a reference to it.
+                Err(error) if matches!(error.status().as_u16(), 400 | 403 | 404) => {
+                    let is_about_request = |error: &ApiError| error.status() == StatusCode::BAD_REQUEST;
+                    if refusal
+                        .as_ref()
+                        .is_none_or(|first| !is_about_request(first) && is_about_request(&error))
+                    {
+                        refusal = Some(error);
+                    }
+                }
+                result => return result,
+            }
+        }
+        Err(refusal.expect("invariant: a caller has a role"))
+    }
+
+    async fn reply(
+        &self,
+        head: &request::Parts,
+        body: &Bytes,
+        caller: &Caller,
+        sender: &mut Sender,
+    ) -> ApiResult {
         let (endpoint, params) = self.endpoints.find(head.uri.path()).ok_or(ApiError::NotFound)?;
         if head.method == Method::OPTIONS {
             return Ok(options_response(endpoint, &head.headers));
@@ -170,8 +208,6 @@ impl Schemas {
         };
         let operation = endpoint.operation(&method).ok_or(ApiError::MethodNotAllowed)?;
         let (handler, takes) = (&operation.handler, operation.takes);
-        // A request without a `Caller` extension comes from this process, so it gets full access.
-        let caller = head.extensions.get().cloned().unwrap_or_else(Caller::admin);
         let pattern = endpoint.pattern.to_string();
         endpoint_rules::check(&caller.role, operation.needs, &method, &pattern)?;
         query::check_path(head.uri.path())?;
@@ -193,10 +229,10 @@ impl Schemas {
         }
         impact::check_option(&query, &method, endpoint)?;
         endpoint_rules::check_secrets(&caller.role, query.is_on("secrets"))?;
-        let actor = actor(&caller, head.extensions.get());
+        let actor = actor(caller, head.extensions.get());
         let target = head.uri.path_and_query().map_or("/", |target| target.as_str());
         let idempotency_key =
-            idempotency_key::parse(&method, (target, options.dry_run), &head.headers, body, &caller)?;
+            idempotency_key::parse(&method, (target, options.dry_run), &head.headers, body, caller)?;
         if idempotency_key.is_some() && !takes.idempotency_key {
             return Err(ApiError::without_option("Idempotency-Key", &method, &pattern));
         }

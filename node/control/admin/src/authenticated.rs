@@ -3,12 +3,12 @@
 //! token is missing, only `GET /troop/health` and `OPTIONS` are served, and the request body is not read.
 
 use crate::{
-    access::{AdminToken, Caller, LOCAL, StoredToken, TokenError},
+    access::{AdminToken, Caller, LOCAL, StoredToken, TokenError, endpoint_rules::only_reads},
     admin::Admin,
     audit_log::AuditLog,
     error::ApiError,
     logged_path::logged_query,
-    node::logins::Logins,
+    node::logins::{Login, Logins, SignedIn},
     options::Options,
     parsing::query::Query,
     response::{Body, Response},
@@ -24,7 +24,10 @@ use std::sync::Arc;
 use troop_stdx::{ClientAddr, clock::now_ms};
 use troop_store::read;
 use troop_telemetry::AuditEntry;
-use troop_writer::{ChangeError, roles::Role};
+use troop_writer::{
+    ChangeError,
+    roles::{Members, Role},
+};
 
 /// Kong Enterprise: the token header that Kong clients such as decK and Kong Manager can send.
 const KONG_ADMIN_TOKEN: HeaderName = HeaderName::from_static("kong-admin-token");
@@ -93,31 +96,59 @@ impl AccessControl {
             let text = format!("the token of the identity provider is not accepted: {reason}");
             ApiError::other(StatusCode::UNAUTHORIZED, text)
         })?;
-        for name in &login.roles {
-            if let Some(role) = read(&*self.admin.store(), |view| Role::find(view, name))? {
-                return Ok(Caller {
-                    name: login.name,
-                    role,
-                    token: None,
-                });
-            }
-        }
-        let text = format!(
-            "the identity provider gives '{}' no role that exists here",
-            login.name
-        );
-        Err(ApiError::other(StatusCode::FORBIDDEN, text))
+        self.user(login)
     }
 
-    /// Returns whether `token` is still valid and still grants `role`.
-    async fn grants_role(&self, token: &str, role: &Role) -> bool {
+    /// Gives a user the roles that the provider names, and those that list one of the user's groups or the user's address.
+    fn user(&self, login: Login) -> Result<Caller, ApiError> {
+        let roles = read(&*self.admin.store(), |view| {
+            let listing = Members::roles_of(view, &login.roles, login.email.as_deref())?;
+            let found = login
+                .roles
+                .iter()
+                .chain(&listing)
+                .map(|name| Role::find(view, name));
+            found.filter_map(Result::transpose).collect::<Result<Vec<_>, _>>()
+        })?;
+        let Some(role) = Role::of_several(roles) else {
+            let text = format!(
+                "the identity provider gives '{}' no role that exists here, and no role lists one of the user's groups or a \
+                 verified address",
+                login.name
+            );
+            return Err(ApiError::other(StatusCode::FORBIDDEN, text));
+        };
+        Ok(Caller {
+            name: login.name,
+            role,
+            token: None,
+        })
+    }
+
+    fn signed_in(&self, session: &SignedIn) -> Result<Caller, ApiError> {
+        let ended = || ApiError::other(StatusCode::UNAUTHORIZED, "the session has ended".to_owned());
+        self.user(session.login().ok_or_else(ended)?)
+    }
+
+    /// Returns whether `proof` is still valid and still grants `role`.
+    async fn grants_role(&self, proof: &Proof, role: &Role) -> bool {
         let logins = Service::options(&*self.admin).logins.clone();
-        let caller = match logins {
-            Some(logins) if !AdminToken::has_troop_prefix(token) => self.person(&*logins, token).await,
-            _ => self.caller(token),
+        let caller = match (proof, logins) {
+            (Proof::Session(session), _) => self.signed_in(session),
+            (Proof::Token(token), Some(logins)) if !AdminToken::has_troop_prefix(token) => {
+                self.person(&*logins, token).await
+            }
+            (Proof::Token(token), _) => self.caller(token),
         };
         caller.is_ok_and(|caller| *caller.role == *role)
     }
+}
+
+/// What has authenticated a request.
+#[derive(Clone)]
+enum Proof {
+    Token(Arc<str>),
+    Session(SignedIn),
 }
 
 fn refused(error: TokenError) -> ApiError {
@@ -148,6 +179,9 @@ impl Authenticated {
     }
 
     async fn caller(&self, head: &request::Parts) -> Result<Caller, ApiError> {
+        if let Some(session) = head.extensions.get() {
+            return self.control.signed_in(session);
+        }
         let logins = self.options().logins.as_ref();
         let found = match (token(&head.headers), logins) {
             (Some(text), _) if AdminToken::has_troop_prefix(text) => self.control.caller(text),
@@ -208,9 +242,7 @@ impl Authenticated {
         // Endpoints also match a path with a trailing slash.
         let path = path.strip_suffix('/').unwrap_or(path);
         let is_export = EXPORTS.contains(&path);
-        // A `POST` to `/troop/records` only carries a query.
-        let writes =
-            !matches!(head.method, Method::GET | Method::HEAD | Method::OPTIONS) && path != "/troop/records";
+        let writes = !only_reads(&head);
         let audit_log = self.audit_log().filter(|_| writes || !is_tentative);
         let mut line = audit_log.map(|log| AuditLine {
             log: Arc::clone(log),
@@ -229,11 +261,12 @@ impl Authenticated {
         // Remove the token from the headers, because the headers are passed to plugins that define Admin API endpoints.
         let token = token(&head.headers)
             .filter(|text| AdminToken::has_troop_prefix(text) || self.options().logins.is_some())
-            .map(str::to_owned);
+            .map(|text| Proof::Token(text.into()));
         if token.is_some() {
             head.headers.remove(header::AUTHORIZATION);
             head.headers.remove(KONG_ADMIN_TOKEN);
         }
+        let proof = head.extensions.remove().map(Proof::Session).or(token);
         let role = Arc::clone(&caller.role);
         head.extensions.insert(caller.clone());
         let mut response = self.inner.respond(Request::from_parts(head, body)).await;
@@ -243,18 +276,18 @@ impl Authenticated {
         }
         // The console reads this extension to show who is logged in.
         response.extensions_mut().insert(caller);
-        match token {
-            Some(token) => while_allowed(&self.control, &token, &role, response),
+        match proof {
+            Some(proof) => while_allowed(&self.control, proof, &role, response),
             None => response,
         }
     }
 }
 
-/// Ends an event stream once its token no longer grants the role that the stream was opened with. Other bodies are left
+/// Ends an event stream once its token or session no longer grants the role that the stream was opened with. Other bodies are left
 /// alone: they are finite, and a client could mistake a truncated body for a complete one.
 fn while_allowed(
     control: &Arc<AccessControl>,
-    token: &str,
+    proof: Proof,
     role: &Arc<Role>,
     response: Response,
 ) -> Response {
@@ -263,10 +296,10 @@ fn while_allowed(
     let (head, body) = response.into_parts();
     let body = match body {
         Body::Stream(events) if is_events => {
-            let (control, token, role) = (Arc::clone(control), Arc::<str>::from(token), Arc::clone(role));
+            let (control, role) = (Arc::clone(control), Arc::clone(role));
             let is_allowed = move |_: &Bytes| {
-                let (control, token, role) = (Arc::clone(&control), Arc::clone(&token), Arc::clone(&role));
-                async move { control.grants_role(&token, &role).await }
+                let (control, proof, role) = (Arc::clone(&control), proof.clone(), Arc::clone(&role));
+                async move { control.grants_role(&proof, &role).await }
             };
             Body::Stream(events.take_while(is_allowed).boxed())
         }

@@ -149,7 +149,7 @@ impl ApiError {
         }
     }
 
-    fn status(&self) -> StatusCode {
+    pub(crate) fn status(&self) -> StatusCode {
         match self {
             ApiError::Entity(error) => entity_status(error),
             ApiError::Other { status, .. } => *status,

@@ -55,7 +55,7 @@ pub use error::ApiError;
 pub use log_level::LogLevel;
 pub use node::encryption::EncryptionControl;
 pub use node::log_level::LogLevelChange;
-pub use node::logins::{Grant, Login, Logins, SignIn};
+pub use node::logins::{Begun, Grant, Login, Logins, SignIn, SignedIn};
 pub use node::members::{MemberControl, VoterChange};
 pub use node::traits::{
     AddressHealth, ClusterControl, ClusterStatus, CompiledPlugin, Connections, ControlError, Health,

@@ -104,8 +104,11 @@ impl AdminApi {
         if let Some(host) = browser.headers.get(header::HOST) {
             headers.insert(header::HOST, host.clone());
         }
-        if let Some(token) = token {
-            headers.insert(header::AUTHORIZATION, token.bearer());
+        let mut extensions = browser.extensions.clone();
+        match token {
+            Some(Token::Bearer(bearer)) => _ = headers.insert(header::AUTHORIZATION, bearer.clone()),
+            Some(Token::SignedIn(session)) => _ = extensions.insert(session.clone()),
+            None => {}
         }
         // Pages stay usable while a large file is committed, so that one can still block a caller or delete a key.
         let path = browser.uri.path();
@@ -115,7 +118,7 @@ impl AdminApi {
         AdminApi {
             service,
             headers,
-            extensions: browser.extensions.clone(),
+            extensions,
             caller: OnceLock::new(),
             changed: AtomicU64::new(0),
             warnings: OnceLock::new(),
@@ -348,7 +351,11 @@ impl AdminApi {
 
     pub(crate) fn may_configure(&self, plugin: &str, is_privileged: bool) -> bool {
         let rights = self.limited().and_then(Role::limits);
-        rights.is_none_or(|rights| rights.write && rights.may_configure(plugin, is_privileged))
+        rights.is_none_or(|rights| {
+            rights
+                .each()
+                .any(|rights| rights.write && rights.may_configure(plugin, is_privileged))
+        })
     }
 
     /// Returns whether the user's role may read all entities. Only such users are shown the nodes, the history and
@@ -362,7 +369,7 @@ impl AdminApi {
     pub(crate) fn sees_secrets(&self) -> bool {
         self.limited()
             .and_then(Role::limits)
-            .is_none_or(|rights| rights.secrets)
+            .is_none_or(|rights| rights.each().any(|rights| rights.secrets))
     }
 
     /// Returns whether any read fell back to this node's local state for lack of a quorum, so that the data may be

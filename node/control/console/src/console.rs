@@ -19,7 +19,7 @@ use futures_util::future::BoxFuture;
 use http::{HeaderValue, Method, Request, StatusCode, Uri, header, request};
 use percent_encoding::percent_decode_str;
 use std::{sync::Arc, time::Instant};
-use troop_admin::{ApiError, ClusterControl, Options, Response, Service, SignIn};
+use troop_admin::{ApiError, ClusterControl, Options, Response, Service, SignIn, SignedIn};
 
 /// The request header with which the console's JavaScript marks an automatic page refresh.
 const REFRESH: &str = "x-refresh";
@@ -66,15 +66,15 @@ impl Console {
             return error(StatusCode::FORBIDDEN, FOREIGN_PAGE);
         }
         let is_user_action = !head.headers.contains_key(REFRESH) && head.uri.path() != "/changes";
-        let mut token = self.sessions.token(&head.headers, is_user_action, Instant::now());
+        let token = self.sessions.token(&head.headers, is_user_action, Instant::now());
         let visit = self.provider().map(|provider| Visit {
             provider,
             headers: &head.headers,
-            is_https: self.is_https,
+            is_https: self.uses_https(&head),
         });
         let signed_in = visit.as_ref().zip(self.sessions.grant(&head.headers));
-        if let Some((visit, grant)) = signed_in.as_ref().filter(|_| token.is_some()) {
-            token = visit.token(&mut *grant.lock().await).await;
+        if let (Some((visit, grant)), Some(Token::SignedIn(session))) = (&signed_in, &token) {
+            visit.renew(&mut *grant.lock().await, session).await;
         }
         let request = PageRequest {
             method,
@@ -169,6 +169,18 @@ impl Console {
         }
     }
 
+    /// Returns whether the browser uses HTTPS, perhaps to a proxy. A forged header only makes the sender's own cookie stricter.
+    fn uses_https(&self, head: &request::Parts) -> bool {
+        let text = |name| {
+            let value = head.headers.get(name).and_then(|value| value.to_str().ok());
+            value.unwrap_or_default().replace('"', "").to_ascii_lowercase()
+        };
+        self.is_https
+            || text("x-forwarded-proto").starts_with("https")
+            || text("forwarded").contains("proto=https")
+            || text("origin").starts_with("https://")
+    }
+
     fn provider(&self) -> Option<&dyn SignIn> {
         self.api.options().logins.as_ref()?.sign_in()
     }
@@ -184,17 +196,17 @@ impl Console {
             return visit.begin(&pages::login::next(request)).await;
         }
         let (grant, next) = visit.finish(&request.query).await?;
-        let token = Token::new(&grant.token).ok_or("the provider has sent a malformed token")?;
+        let token = Token::SignedIn(SignedIn::of(&grant));
         let api = AdminApi::new(Arc::clone(&self.api), head, Some(&token));
         api.get("/endpoints")
             .await
             .map_err(|refused| refused.message().to_owned())?;
         let session = self
             .sessions
-            .open_with(token, Some(grant), &head.headers, self.is_https);
+            .open_with(token, Some(grant), &head.headers, visit.is_https);
         Ok(with_cookie(
             with_cookie(layout::see_other(&next), session),
-            visit.login_cookie(""),
+            visit.login_cookie(request.query.get("state").unwrap_or_default(), ""),
         ))
     }
 
@@ -227,7 +239,7 @@ impl Console {
         };
         match (token, problem) {
             (Some(token), None) => {
-                let cookie = self.sessions.open(token, &head.headers, self.is_https);
+                let cookie = self.sessions.open(token, &head.headers, self.uses_https(head));
                 let response = if preserved_form.pairs().next().is_none() {
                     layout::see_other(&next)
                 } else {

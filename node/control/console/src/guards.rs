@@ -74,7 +74,9 @@ fn is_news(guard: &GuardedChange, now: u64) -> bool {
 /// returns to that path.
 pub(crate) fn banner(guard: &GuardedChange, api: &AdminApi, page: Option<&str>) -> Markup {
     let revision = guard.revision;
-    let is_same_role = api.caller().is_some_and(|caller| caller.role.name == guard.role);
+    let is_same_role = api
+        .caller()
+        .is_some_and(|caller| caller.role.includes(&guard.role));
     let may_end = api.is_admin() || is_same_role && api.may_write();
     let is_rollout = guard.rollout.is_some();
     let is_waiting = guard

@@ -1,4 +1,4 @@
-//! Login sessions. The cookie holds a random id, and the corresponding Admin token stays in this node's memory. A
+//! Login sessions. The cookie holds a random id, and the corresponding Admin token or sign-in stays in this node's memory. A
 //! restart therefore logs all users out, and a copied cookie is useless on other nodes.
 
 use http::{HeaderMap, HeaderValue, header};
@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
 };
-use troop_admin::Grant;
+use troop_admin::{Grant, SignedIn};
 use troop_web::cookie::pairs_lossy;
 
 /// The prefix of the session cookie's name. The port is appended, because browsers send a cookie to all ports of a
@@ -20,20 +20,20 @@ const IDLE_MAX: Duration = Duration::from_secs(8 * 60 * 60);
 /// longest is evicted.
 const SESSIONS_MAX: usize = 1_000;
 
-/// An Admin API token, stored as the value of an `Authorization` header.
+/// What authenticates the requests of a session to the Admin API.
 #[derive(Clone)]
-pub(crate) struct Token(HeaderValue);
+pub(crate) enum Token {
+    /// A token that the user has typed, as the value of an `Authorization` header.
+    Bearer(HeaderValue),
+    SignedIn(SignedIn),
+}
 
 impl Token {
     /// Wraps the text as a bearer token. Returns `None` if it is not valid in a header.
     pub(crate) fn new(text: &str) -> Option<Self> {
         let mut bearer = HeaderValue::from_str(&format!("Bearer {}", text.trim())).ok()?;
         bearer.set_sensitive(true);
-        Some(Token(bearer))
-    }
-
-    pub(crate) fn bearer(&self) -> HeaderValue {
-        self.0.clone()
+        Some(Token::Bearer(bearer))
     }
 }
 
@@ -48,9 +48,18 @@ pub(crate) type SharedGrant = Arc<tokio::sync::Mutex<Grant>>;
 
 struct Session {
     token: Token,
-    /// The current tokens of a user who signed in at the identity provider. They supersede `token`.
+    /// The current tokens of a user who signed in at the identity provider.
     grant: Option<SharedGrant>,
     used: Instant,
+}
+
+impl Drop for Session {
+    /// Ends the event streams of the session too.
+    fn drop(&mut self) {
+        if let Token::SignedIn(signed_in) = &self.token {
+            signed_in.end();
+        }
+    }
 }
 
 #[derive(Default)]
@@ -162,7 +171,7 @@ mod tests {
         assert!(!text.contains("secret"), "{text}");
         let headers = with_cookie(&opened);
         let token = || sessions.token(&headers, true, Instant::now());
-        assert_eq!(token().unwrap().bearer(), "Bearer secret");
+        assert!(matches!(token(), Some(Token::Bearer(value)) if value == "Bearer secret"));
         sessions.close(&headers);
         assert!(token().is_none());
     }

@@ -6,15 +6,20 @@ use crate::{
     layout,
     page_request::Page,
     pages::login,
-    sessions::{Token, cookie, cookie_name, cookie_value},
+    sessions::{cookie, cookie_name, cookie_value},
 };
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use maud::html;
-use troop_admin::{Grant, Response, SignIn};
+use troop_admin::{Grant, Response, SignIn, SignedIn};
 use troop_stdx::clock::now_s;
 
-/// A token is renewed this long before it expires, so that it lasts for all calls of one page.
-const RENEWED_BEFORE_S: u64 = 20;
+/// A token is renewed this long before it expires, so that it lasts for all calls of one page, and for a
+/// provider that fails for a moment.
+const RENEWED_BEFORE_S: u64 = 30;
+/// How long a browser keeps the cookie of a sign-in that it does not finish. No sign-in may take longer.
+const LOGIN_MAX_S: u32 = 600;
+/// How much of its `state` tells the cookie of a sign-in from those of other tabs.
+const STATE_CHARS: usize = 12;
 
 /// The provider, as used for one request of a browser.
 pub(crate) struct Visit<'a> {
@@ -25,11 +30,10 @@ pub(crate) struct Visit<'a> {
 
 impl Visit<'_> {
     pub(crate) async fn begin(&self, next: &str) -> Result<Response, String> {
-        let (url, secret) = self.provider.begin(self.url("/login/callback"), next).await?;
-        let mut response = layout::see_other(&url);
-        response
-            .headers_mut()
-            .insert(header::SET_COOKIE, self.login_cookie(&secret));
+        let begun = self.provider.begin(self.url("/login/callback"), next).await?;
+        let mut response = layout::see_other(&begun.url);
+        let cookie = self.login_cookie(&begun.state, &begun.secret);
+        response.headers_mut().insert(header::SET_COOKIE, cookie);
         Ok(response)
     }
 
@@ -49,32 +53,19 @@ impl Visit<'_> {
             )
         };
         let code = query.get("code").ok_or_else(refused)?;
-        let secret = cookie_value(self.headers, &self.cookie_name()).unwrap_or_default();
-        let (grant, next) = self
-            .provider
-            .finish(&secret, query.get("state").unwrap_or_default(), code)
-            .await?;
+        let state = query.get("state").unwrap_or_default();
+        let secret = cookie_value(self.headers, &self.cookie_name(state)).unwrap_or_default();
+        let (grant, next) = self.provider.finish(&secret, state, code).await?;
         Ok((grant, login::within_console(Some(&next))))
     }
 
-    /// Returns the grant's token, after renewing it if that is due. If the renewal fails, the session ends with its token.
-    pub(crate) async fn token(&self, grant: &mut Grant) -> Option<Token> {
-        if let Some(refresh_token) = grant
-            .refresh_token
-            .as_ref()
-            .filter(|_| grant.expires_s <= now_s() + RENEWED_BEFORE_S)
-        {
-            match self.provider.renew(refresh_token).await {
-                Ok(renewed) => {
-                    *grant = Grant {
-                        id_token: renewed.id_token.or(grant.id_token.take()),
-                        ..renewed
-                    }
-                }
-                Err(_) => grant.refresh_token = None,
-            }
+    /// Renews the session if that is due. If the renewal fails, the session lasts as long as its old token, and each request
+    /// tries again.
+    pub(crate) async fn renew(&self, grant: &mut Grant, session: &SignedIn) {
+        if grant.expires_s <= now_s() + RENEWED_BEFORE_S {
+            self.provider.renew(grant).await;
+            session.renew(grant);
         }
-        Token::new(&grant.token)
     }
 
     /// Returns a page that leads on to the provider's logout. A redirect would violate the CSP's `form-action`.
@@ -89,21 +80,30 @@ impl Visit<'_> {
         Some(response)
     }
 
-    pub(crate) fn login_cookie(&self, secret: &str) -> HeaderValue {
-        cookie(&self.cookie_name(), secret, self.is_https)
+    /// Returns the cookie that keeps the secret of the sign-in with this `state`. An empty secret removes the cookie.
+    pub(crate) fn login_cookie(&self, state: &str, secret: &str) -> HeaderValue {
+        let life_s = if secret.is_empty() { 0 } else { LOGIN_MAX_S };
+        cookie(
+            &self.cookie_name(state),
+            &format!("{secret}; Max-Age={life_s}"),
+            self.is_https,
+        )
     }
 
-    fn cookie_name(&self) -> String {
-        cookie_name(self.headers) + "_login"
+    fn cookie_name(&self, state: &str) -> String {
+        let own = state
+            .chars()
+            .filter(char::is_ascii_alphanumeric)
+            .take(STATE_CHARS);
+        format!("{}_login_{}", cookie_name(self.headers), String::from_iter(own))
     }
 
     /// Forged headers do no harm here, because the provider accepts only the URLs that are registered with it.
     fn url(&self, path: &str) -> String {
         let text = |name| self.headers.get(name).and_then(|value| value.to_str().ok());
-        let is_https = self.is_https || text("x-forwarded-proto") == Some("https");
         format!(
             "{}://{}{path}",
-            if is_https { "https" } else { "http" },
+            if self.is_https { "https" } else { "http" },
             text("host").unwrap_or_default()
         )
     }

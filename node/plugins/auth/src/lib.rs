@@ -34,7 +34,7 @@ pub mod tls_metadata_headers;
 mod users;
 
 pub use openid::{
-    code_flow::{CodeFlow, IssuedTokens},
+    code_flow::{CodeFlow, IssuedTokens, NotIssued},
     providers::Providers,
     token_issuer::TokenIssuer,
 };

@@ -22,7 +22,7 @@ const NAMES_MAX: usize = 100;
 const NAME_MAX_BYTES: usize = 128;
 /// The maximum length of a host, path or upstream that a role owns. It is enough for a host name with a path.
 const CLAIM_MAX_BYTES: usize = 512;
-const ROWS_PER_READ: usize = 256;
+pub(super) const ROWS_PER_READ: usize = 256;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Role {
@@ -58,6 +58,10 @@ pub struct EntityRights {
     pub paths: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub upstreams: Vec<String>,
+    /// The roles of a user who has several, sorted by name. Such rights are only for reading, and show what any of the roles
+    /// shows. A write is made with one of the roles.
+    #[serde(skip)]
+    pub parts: Vec<Arc<Role>>,
 }
 
 /// The stored form of a role.
@@ -101,6 +105,41 @@ impl Role {
                 rights: Rights::Entities(rights),
             })
         }))
+    }
+
+    /// Returns the role of a user who has all of `roles`, or `None` if there are none.
+    pub fn of_several(mut roles: Vec<Arc<Role>>) -> Option<Arc<Role>> {
+        roles.sort_by(|one, other| one.name.cmp(&other.name));
+        roles.dedup();
+        if roles.iter().any(|role| role.limits().is_none()) {
+            return Some(Role::admin());
+        }
+        if roles.len() < 2 {
+            return roles.pop();
+        }
+        let any = |has: fn(&EntityRights) -> bool| roles.iter().filter_map(|role| role.limits()).any(has);
+        let names = Vec::from_iter(roles.iter().map(|role| role.name.as_str()));
+        // No stored role has such a name, so a write that is planned with this one is refused.
+        Some(Arc::new(Role {
+            name: names.join(", "),
+            rights: Rights::Entities(EntityRights {
+                write: any(|rights| rights.write),
+                secrets: any(|rights| rights.secrets && rights.all),
+                all: any(|rights| rights.all),
+                parts: roles.clone(),
+                ..EntityRights::default()
+            }),
+        }))
+    }
+
+    /// Returns the roles that [`Role::of_several`] has combined, or none for a single role.
+    pub fn parts(&self) -> &[Arc<Role>] {
+        self.limits().map_or(&[], |rights| &rights.parts)
+    }
+
+    /// Returns whether this is the role `name`, or combines it with others.
+    pub fn includes(&self, name: &str) -> bool {
+        self.name == name || self.parts().iter().any(|part| part.name == name)
     }
 
     /// Returns a placeholder for the role `name`. A plan loads the role's actual permissions when it needs them.
@@ -156,6 +195,7 @@ impl EntityRights {
             hosts: owned(body, "hosts", claims::host)?,
             paths: owned(body, "paths", claims::path)?,
             upstreams: owned(body, "upstreams", claims::upstream)?,
+            parts: Vec::new(),
         };
         const KNOWN: [&str; 9] = [
             "write",
@@ -180,6 +220,12 @@ impl EntityRights {
             );
         }
         Ok(rights)
+    }
+
+    /// Returns the rights of each role that these rights combine, or else these rights.
+    pub fn each(&self) -> impl Iterator<Item = &EntityRights> {
+        let parts = self.parts.iter().filter_map(|role| role.limits());
+        parts.chain(self.parts.is_empty().then_some(self))
     }
 
     pub fn owns_something(&self) -> bool {
@@ -266,7 +312,7 @@ fn owned(
     texts.iter().map(parse).collect()
 }
 
-fn names(body: &Record, name: &str, max_bytes: usize) -> Result<Option<Vec<String>>, String> {
+pub(super) fn names(body: &Record, name: &str, max_bytes: usize) -> Result<Option<Vec<String>>, String> {
     let expected = || format!("{name}: expected a list of at most {NAMES_MAX} names");
     let list = match body.get(name) {
         None | Some(Value::Null) => return Ok(None),

@@ -53,7 +53,12 @@ pub(crate) fn includes(
     record: &Record,
     parent: &mut dyn FnMut(&Key) -> Result<Parent, ViewError>,
 ) -> Result<bool, ViewError> {
-    includes_below(rights, (registry, view), entity, record, parent, PARENTS_MAX)
+    for rights in rights.each() {
+        if includes_below(rights, (registry, view), entity, record, parent, PARENTS_MAX)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn includes_below(
@@ -201,16 +206,17 @@ impl<'a> VisibleView<'a> {
             return Ok(None);
         };
         let mut parent = |key: &Key| stored(self.view, key);
-        if !includes(
-            self.rights,
-            (self.registry, self.view),
-            entity,
-            &record,
-            &mut parent,
-        )? {
+        let (mut is_visible, mut shows_secrets) = (false, self.shows_secrets);
+        for rights in self.rights.each() {
+            if includes(rights, (self.registry, self.view), entity, &record, &mut parent)? {
+                is_visible = true;
+                shows_secrets |= rights.secrets;
+            }
+        }
+        if !is_visible {
             return Ok(None);
         }
-        if self.shows_secrets {
+        if shows_secrets {
             return Ok(Some(row));
         }
         let record = Value::Object(masked(self.registry, entity, record));

@@ -37,6 +37,17 @@ impl Caller {
         }
     }
 
+    /// Returns the caller with each role that may be tried for a request. A read first sees what all roles see together.
+    pub(crate) fn with_each_role(&self, only_reads: bool) -> Vec<Caller> {
+        let mut roles = self.role.parts().to_vec();
+        roles.sort_by_key(|role| role.limits().is_some_and(|rights| !rights.write));
+        if only_reads || roles.is_empty() {
+            roles.insert(0, Arc::clone(&self.role));
+        }
+        let with_role = |role| Caller { role, ..self.clone() };
+        roles.into_iter().map(with_role).collect()
+    }
+
     /// Returns the caller for a listener that requires no token. Any client that can connect has full access.
     pub fn admin() -> Self {
         Caller {

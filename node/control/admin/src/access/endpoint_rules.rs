@@ -1,7 +1,7 @@
 //! The permissions that endpoints require of a role. Each endpoint declares its requirement in its definition.
 
-use crate::error::ApiError;
-use http::{Method, StatusCode};
+use crate::{error::ApiError, workspace};
+use http::{Method, StatusCode, request};
 use troop_writer::roles::{ADMIN, Rights, Role};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +33,13 @@ pub(crate) fn check(role: &Role, needs: Needs, method: &Method, pattern: &str) -
         role.name
     );
     Err(ApiError::other(StatusCode::FORBIDDEN, text))
+}
+
+/// Returns whether a request changes nothing. A `POST` to `/troop/records` only carries a query.
+pub(crate) fn only_reads(head: &request::Parts) -> bool {
+    let path = workspace::without_prefix(head.uri.path());
+    matches!(head.method, Method::GET | Method::HEAD | Method::OPTIONS)
+        || path.strip_suffix('/').unwrap_or(path) == "/troop/records"
 }
 
 /// Refuses `?secrets=1` for a role that does not see secrets.

@@ -23,18 +23,18 @@ use troop_api_types::access::{self, RoleList, SavedRole};
 use troop_catalog::PreparedWrite;
 use troop_runtime::blocking;
 use troop_schema::{Record, WriteContext};
-use troop_store::{Guard, Op, ReadView, Revision, read};
+use troop_store::{Guard, Op, ReadView, Revision, ViewError, read};
 use troop_writer::{
     joined,
     roles::{
-        BUILT_IN_ROLES, EntityRights, Rights, Role, StoredRole, conflicts, is_role_name, refuse_overlap,
-        roles,
+        BUILT_IN_ROLES, EntityRights, Members, Rights, Role, StoredRole, conflicts, is_role_name,
+        refuse_overlap, roles,
     },
 };
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
 EndpointDef::get("/troop/admin-roles", Needs::Admin, handler!(list)).summary("The roles of Admin tokens"),
-EndpointDef::put("/troop/admin-roles/{name}", Needs::Admin, handler!(put)).summary("Create or replace a role: `write`, `secrets`, the entities it is for (`tags`, `services`, `all`), and what it owns (`hosts`, `paths`, `upstreams`)").takes_dry_run().takes_idempotency_key(),
+EndpointDef::put("/troop/admin-roles/{name}", Needs::Admin, handler!(put)).summary("Create or replace a role: `write`, `secrets`, the entities it is for (`tags`, `services`, `all`), what it owns (`hosts`, `paths`, `upstreams`), and the users of an identity provider who get it (`groups`, `emails`)").takes_dry_run().takes_idempotency_key(),
 EndpointDef::delete("/troop/admin-roles/{name}", Needs::Admin, handler!(delete)).summary("Delete a role that no token has").responds(204, Content::Nothing).takes_dry_run().takes_idempotency_key(),
 ];
 
@@ -50,33 +50,33 @@ async fn list(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         .reading(request, |view, _| {
             let mut rows = Vec::new();
             for name in BUILT_IN_ROLES {
-                let role = Role::find(view, name)?;
-                let rights = role.as_deref().map(|role| &role.rights);
-                rows.push(match rights {
-                    Some(Rights::Entities(rights)) => document(name, Some(rights)),
-                    _ => access::Role {
-                        name: name.to_owned(),
-                        rights: access::Rights::Admin {
-                            write: true,
-                            secrets: true,
-                            all: true,
-                        },
-                    },
-                });
+                rows.push(built_in(view, name, Members::of(view, name)?)?);
             }
-            let stored = roles(view)?;
-            rows.extend(
-                stored
-                    .iter()
-                    .map(|(name, rights)| document(name, rights.as_ref())),
-            );
+            for (name, rights) in roles(view)? {
+                rows.push(document(&name, rights.as_ref(), Members::of(view, &name)?));
+            }
             Ok(rows)
         })
         .await?;
     Ok(read_response(&json!(RoleList { roles: rows }), revision))
 }
 
-fn document(name: &str, rights: Option<&EntityRights>) -> access::Role {
+fn built_in(view: &dyn ReadView, name: &str, members: Members) -> Result<access::Role, ViewError> {
+    let role = Role::find(view, name)?;
+    Ok(match role.as_deref().map(|role| &role.rights) {
+        Some(Rights::Entities(rights)) => document(name, Some(rights), members),
+        _ => access::Role {
+            rights: access::Rights::Admin {
+                write: true,
+                secrets: true,
+                all: true,
+            },
+            ..document(name, None, members)
+        },
+    })
+}
+
+fn document(name: &str, rights: Option<&EntityRights>, members: Members) -> access::Role {
     let rights = match rights.cloned() {
         Some(rights) => access::Rights::Entities(access::EntityRights {
             write: rights.write,
@@ -95,6 +95,8 @@ fn document(name: &str, rights: Option<&EntityRights>) -> access::Role {
     };
     access::Role {
         name: name.to_owned(),
+        groups: members.groups,
+        emails: members.emails,
         rights,
     }
 }
@@ -102,7 +104,9 @@ fn document(name: &str, rights: Option<&EntityRights>) -> access::Role {
 fn custom_role_name(request: &ApiRequest) -> Result<&str, ApiError> {
     let name = request.param(0);
     if BUILT_IN_ROLES.contains(&name) {
-        return Err(ApiError::bad(format!("the role '{name}' cannot be changed")));
+        return Err(ApiError::bad(format!(
+            "the role '{name}' cannot be changed, except for its groups and emails"
+        )));
     }
     if !is_role_name(name) {
         return Err(ApiError::bad(
@@ -112,11 +116,34 @@ fn custom_role_name(request: &ApiRequest) -> Result<&str, ApiError> {
     Ok(name)
 }
 
+/// Sets who gets a built-in role, which is all that can be changed about it.
+async fn put_members(api: &ApiContext, request: &ApiRequest, members: Members) -> ApiResult {
+    let name = request.param(0);
+    let saved = json!(SavedRole {
+        role: read(&*api.whole_store, |view| built_in(view, name, members.clone()))?,
+        warning: None,
+        conflicts: None,
+    });
+    let prepare = |_: &dyn ReadView, _: &mut WriteContext<'_>| {
+        Ok(Some(PreparedWrite {
+            ops: vec![members.put(name)],
+            ..PreparedWrite::of_record(Record::new())
+        }))
+    };
+    let written = |done: WriteResult| Ok(ResponseInfo::at(done.revision).on(response::ok(&saved)));
+    api.write(request, prepare, written).await
+}
+
 async fn put(api: &ApiContext, request: &ApiRequest) -> ApiResult {
+    let mut body = request.payload.fields().clone();
+    let members = Members::take(&mut body).map_err(ApiError::bad)?;
+    if body.is_empty() && !request.payload.fields().is_empty() && BUILT_IN_ROLES.contains(&request.param(0)) {
+        return put_members(api, request, members).await;
+    }
     let name = custom_role_name(request)?;
-    let rights = EntityRights::parse(request.payload.fields()).map_err(ApiError::bad)?;
+    let rights = EntityRights::parse(&body).map_err(ApiError::bad)?;
     let mut saved = SavedRole {
-        role: document(name, Some(&rights)),
+        role: document(name, Some(&rights), members.clone()),
         warning: (rights.write && !api.options.tokens_everywhere).then(|| OPEN_LISTENERS.to_owned()),
         conflicts: None,
     };
@@ -133,10 +160,13 @@ async fn put(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         }
         refuse_overlap(view, name, &rights)?;
         let mut write = PreparedWrite {
-            ops: vec![Op::Put {
-                key,
-                value: value.clone().into(),
-            }],
+            ops: vec![
+                Op::Put {
+                    key,
+                    value: value.clone().into(),
+                },
+                members.put(name),
+            ],
             ..PreparedWrite::of_record(Record::new())
         };
         feature_level::add_to(&mut write, api, view, name, owns)?;
@@ -185,7 +215,7 @@ async fn delete(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         };
         let mut write = PreparedWrite {
             guards: vec![unused],
-            ops: vec![Op::Delete { key }],
+            ops: vec![Op::Delete { key }, Members::default().put(name)],
             ..PreparedWrite::of_record(Record::new())
         };
         feature_level::add_to(&mut write, api, view, name, false)?;

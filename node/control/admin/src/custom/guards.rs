@@ -249,7 +249,7 @@ fn find(api: &ApiContext, request: &ApiRequest) -> Result<(Revision, StoredGuard
 }
 
 fn is_visible(api: &ApiContext, guard: &StoredGuard) -> bool {
-    api.role.limits().is_none_or(|rights| rights.all) || guard.row.role == api.role.name
+    api.role.limits().is_none_or(|rights| rights.all) || api.role.includes(&guard.row.role)
 }
 
 /// Returns the state of a guard as the API reports it. A confirmed rollout needs no further decision, so it is reported

@@ -201,6 +201,7 @@ impl Logins for Provider {
             Some((name, roles)) => Ok(Login {
                 name: name.to_owned(),
                 roles: roles.split(',').map(str::to_owned).collect(),
+                email: None,
             }),
             None => Err("token expired".to_owned()),
         };
@@ -209,15 +210,15 @@ impl Logins for Provider {
 }
 
 #[tokio::test]
-async fn a_person_has_the_first_role_of_the_provider_that_exists_here() {
+async fn a_person_has_the_roles_of_the_provider_that_exist_here() {
     let guarded = Guarded::new(Options {
         logins: Some(Arc::new(Provider)),
         ..Options::default()
     });
     let consumer = json!({ "username": "ann" });
     for (token, status, part) in [
-        ("ann=staff,read-only,admin", 403, "'read-only'"),
-        ("ann=staff,admin", 201, "ann"),
+        ("ann=staff,read-only", 403, "'read-only'"),
+        ("ann=staff,read-only,admin", 201, "ann"),
         ("ann=staff", 403, "no role that exists here"),
         ("old", 401, "token expired"),
     ] {

@@ -74,6 +74,13 @@ pub(crate) enum AdminRoleCommand {
         /// change a matching upstream, or point a service at it. May be repeated.
         #[arg(long = "upstream", value_name = "NAME")]
         upstreams: Vec<String>,
+        /// Give the role to the users whom the identity provider lists in this group; may be repeated. This and
+        /// `--email` are the only flags for `admin` and `read-only`.
+        #[arg(long = "group", value_name = "GROUP")]
+        groups: Vec<String>,
+        /// Give the role to the user of the identity provider who has this verified address; may be repeated.
+        #[arg(long = "email", value_name = "ADDRESS")]
+        emails: Vec<String>,
         #[command(flatten)]
         target: Target,
     },

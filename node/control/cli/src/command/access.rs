@@ -103,6 +103,8 @@ pub(super) fn roles(
             hosts,
             paths,
             upstreams,
+            groups,
+            emails,
             target,
         } => {
             let plugins = Some(plugins).filter(|plugins| !plugins.is_empty());
@@ -110,10 +112,23 @@ pub(super) fn roles(
                 "write": write, "secrets": secrets, "all": all, "tags": tags, "services": services, "plugins": plugins,
             });
             // Older nodes reject these fields, so each is sent only if it is not empty.
-            for (member, list) in [("hosts", hosts), ("paths", paths), ("upstreams", upstreams)] {
+            for (member, list) in [
+                ("hosts", hosts),
+                ("paths", paths),
+                ("upstreams", upstreams),
+                ("groups", groups),
+                ("emails", emails),
+            ] {
                 if !list.is_empty() {
                     body[member] = list.into();
                 }
+            }
+            if let ("admin" | "read-only", Value::Object(fields)) = (&*name, &mut body) {
+                // A built-in role has only members. Any right that was asked for stays, so that the node refuses it.
+                fields.retain(|_, value| {
+                    *value == true || value.as_array().is_some_and(|list| !list.is_empty())
+                });
+                fields.entry("groups").or_insert(json!([]));
             }
             let role = target.put(&format!("/troop/admin-roles/{name}"), &body)?;
             let saved: SavedRole = target.parse(&role)?;
@@ -143,10 +158,19 @@ pub(super) fn roles(
 }
 
 fn role_table(roles: &[Role]) -> String {
-    render(&ROLES, &roles.iter().map(role_row).collect::<Vec<_>>())
+    let row = |role: &Role| {
+        let mut row = role_row(role);
+        row["members"] = json!(Some(role.members()).filter(|members| !members.is_empty()));
+        row
+    };
+    let mut columns = ROLES.to_vec();
+    if roles.iter().any(|role| !role.members().is_empty()) {
+        columns.push(("GIVEN TO", "members"));
+    }
+    render(&columns, &roles.iter().map(row).collect::<Vec<_>>())
 }
 
-fn role_row(Role { name, rights }: &Role) -> Value {
+fn role_row(Role { name, rights, .. }: &Role) -> Value {
     let rights = match rights {
         Rights::Entities(rights) => rights,
         Rights::Unreadable { .. } => return json!({"name": name, "plugins": "usual"}),

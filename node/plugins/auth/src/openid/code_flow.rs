@@ -1,15 +1,16 @@
 //! The authorization code flow with PKCE outside of any plugin, with which users sign in to the console.
 
 use super::{
-    client::{Form, ProviderCalls},
+    client::{CallError, Form, ProviderCalls},
     client_authentication::Client,
     login::{LoginOptions, PendingLogin},
     logout::LogoutOptions,
     provider::Provider,
     signature::TokenRules,
-    token_issuer::{TokenIssuer, is_meant_for},
+    token_issuer::{CONSOLE_NONCE, TokenIssuer, is_meant_for},
 };
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use serde_json::{Map, Value};
 use std::sync::Arc;
 
 pub struct CodeFlow {
@@ -25,6 +26,15 @@ pub struct IssuedTokens {
     pub access: String,
     pub id: Option<String>,
     pub refresh: Option<String>,
+    /// When the access token expires, in seconds since 1970.
+    pub ends_s: Option<u64>,
+}
+
+/// Why a provider has issued no tokens.
+pub struct NotIssued {
+    pub reason: String,
+    /// Whether the provider has said that the code or the refresh token is over.
+    pub is_final: bool,
 }
 
 impl CodeFlow {
@@ -41,11 +51,11 @@ impl CodeFlow {
         }
     }
 
-    /// Returns the URL of the provider's login page, and the state of this login as the value of a cookie.
+    /// Returns the URL of the provider's login page, the `state` of this login, and its secrets as the value of a cookie.
     ///
     /// # Errors
     /// The provider cannot be reached, or has no login page.
-    pub async fn begin(&self, redirect_uri: String, next: &str) -> Result<(String, String), String> {
+    pub async fn begin(&self, redirect_uri: String, next: &str) -> Result<(String, String, String), String> {
         let metadata = self
             .provider
             .metadata()
@@ -56,9 +66,11 @@ impl CodeFlow {
             .authorization
             .as_ref()
             .ok_or("the provider has no login page")?;
-        let login = PendingLogin::new(0, redirect_uri, next);
+        let mut login = PendingLogin::new(0, redirect_uri, next);
+        login.nonce.insert_str(0, CONSOLE_NONCE);
         let url = login.url(endpoint, &self.client.id, &self.scopes, &self.options);
-        Ok((url, URL_SAFE_NO_PAD.encode(serde_json::json!(login).to_string())))
+        let secret = URL_SAFE_NO_PAD.encode(serde_json::json!(login).to_string());
+        Ok((url, login.state, secret))
     }
 
     /// Redeems a code, and returns the tokens with the path that was given to [`CodeFlow::begin`].
@@ -74,14 +86,14 @@ impl CodeFlow {
         let login =
             serde_json::from_slice::<PendingLogin>(&URL_SAFE_NO_PAD.decode(cookie).unwrap_or_default()).ok();
         let login = login.filter(|login| login.belongs_to(state, &self.options));
-        let login = login.ok_or("it has expired, or was begun in another browser or tab")?;
+        let login = login.ok_or("it has expired, or was begun in another browser")?;
         let grant = vec![
             ("grant_type", "authorization_code"),
             ("code", code),
             ("redirect_uri", &login.redirect_uri),
             ("code_verifier", &login.verifier),
         ];
-        let tokens = self.tokens(grant).await?;
+        let tokens = self.tokens(grant).await.map_err(|failure| failure.reason)?;
         let id = tokens.id.as_ref().ok_or("the provider has sent no ID token")?;
         let claims = self
             .rules
@@ -100,7 +112,7 @@ impl CodeFlow {
     ///
     /// # Errors
     /// The provider cannot be reached, or has ended the session.
-    pub async fn renew(&self, refresh_token: &str) -> Result<IssuedTokens, String> {
+    pub async fn renew(&self, refresh_token: &str) -> Result<IssuedTokens, NotIssued> {
         let mut tokens = self
             .tokens(vec![
                 ("grant_type", "refresh_token"),
@@ -109,6 +121,40 @@ impl CodeFlow {
             .await?;
         tokens.refresh.get_or_insert_with(|| refresh_token.to_owned());
         Ok(tokens)
+    }
+
+    /// Returns the claims of a token that the provider has just issued, if it is valid and meant for `audience`.
+    pub async fn claims(&self, token: &str, audience: &str) -> Option<Map<String, Value>> {
+        let claims = self.rules.verify(token, &self.provider, &[]).await.ok()?;
+        is_meant_for(&claims, audience).then_some(claims)
+    }
+
+    pub fn client_id(&self) -> &str {
+        &self.client.id
+    }
+
+    /// Returns the claims at the provider's UserInfo endpoint, or `None` if it has none or refuses the token.
+    ///
+    /// # Errors
+    /// The provider fails.
+    pub async fn user_info(&self, access_token: &str) -> Result<Option<Map<String, Value>>, String> {
+        let metadata = self
+            .provider
+            .metadata()
+            .await
+            .map_err(|error| error.to_string())?;
+        if metadata.endpoints.user_info.is_none() {
+            return Ok(None);
+        }
+        let calls = ProviderCalls {
+            provider: &self.provider,
+            metadata: &metadata,
+            client: &self.client,
+        };
+        match calls.user_info(access_token).await {
+            Err(CallError::Failed(reason)) => Err(format!("its UserInfo endpoint fails: {reason}")),
+            result => Ok(result.ok()),
+        }
     }
 
     /// Returns the URL that ends the session at the provider and leads to `then`, if the provider has one.
@@ -124,22 +170,25 @@ impl CodeFlow {
         at_cognito.or_else(|| options.location(Some(endpoint), &self.client.id, id_token))
     }
 
-    async fn tokens(&self, grant: Form<'_>) -> Result<IssuedTokens, String> {
-        let metadata = self
-            .provider
-            .metadata()
-            .await
-            .map_err(|error| error.to_string())?;
+    async fn tokens(&self, grant: Form<'_>) -> Result<IssuedTokens, NotIssued> {
+        let metadata = self.provider.metadata().await.map_err(|error| NotIssued {
+            reason: error.to_string(),
+            is_final: false,
+        })?;
         let calls = ProviderCalls {
             provider: &self.provider,
             metadata: &metadata,
             client: &self.client,
         };
-        let tokens = calls.tokens(grant).await.map_err(|error| error.to_string())?;
+        let tokens = calls.tokens(grant).await.map_err(|error| NotIssued {
+            reason: error.to_string(),
+            is_final: error.ends_refresh_token(),
+        })?;
         Ok(IssuedTokens {
             access: tokens.access,
             id: tokens.id,
             refresh: tokens.refresh,
+            ends_s: tokens.ends_s,
         })
     }
 }

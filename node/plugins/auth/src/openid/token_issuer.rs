@@ -14,6 +14,9 @@ use troop_plugin_api::BackgroundTasks;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The allowed clock skew between the provider and this node.
 const LEEWAY_S: u64 = 30;
+/// The start of the nonce of each sign-in to the console. The logout puts the ID token of that sign-in into a URL, where the
+/// browser's history keeps it. By this mark, every node refuses that token without having to know of the logout.
+pub(super) const CONSOLE_NONCE: &str = "troop-console-";
 
 pub struct TokenIssuer {
     pub(super) provider: Arc<Provider>,
@@ -56,7 +59,10 @@ impl TokenIssuer {
     pub async fn claims(&self, token: &str) -> Result<Map<String, Value>, String> {
         let claims = self.rules.verify(token, &self.provider, &[]).await;
         let claims = claims.map_err(|error| error.to_string())?;
-        if is_meant_for(&claims, &self.audience) {
+        let nonce = claims.get("nonce").and_then(Value::as_str);
+        if nonce.is_some_and(|nonce| nonce.starts_with(CONSOLE_NONCE)) {
+            Err("it was issued for a session of the console".to_owned())
+        } else if is_meant_for(&claims, &self.audience) {
             Ok(claims)
         } else {
             Err(format!("it is not meant for '{}'", self.audience))

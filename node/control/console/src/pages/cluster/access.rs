@@ -55,6 +55,16 @@ const OWNED: [(&str, &str, &str); 3] = [
     ("upstreams", "Owns these upstreams", "shop-*"),
 ];
 
+/// The users of an identity provider who get a role, in the same form.
+const MEMBERS: [(&str, &str, &str); 2] = [
+    (
+        "groups",
+        "Given to these groups of the identity provider",
+        "org:shop",
+    ),
+    ("emails", "Given to these verified addresses", "ann@shop.example"),
+];
+
 /// Describes the permissions of a role in words.
 fn describe_rights(rights: &Rights) -> String {
     let rights = match rights {
@@ -81,7 +91,9 @@ pub(super) fn roles(roles: &[Role], typed: &Form) -> Markup {
     html! {
         h2 { "Roles" }
         ul.changes { @for role in roles { li.row {
-            span { strong { (role.name) } " " (describe_rights(&role.rights)) }
+            span { strong { (role.name) } " " (describe_rights(&role.rights))
+                @if !role.members().is_empty() { "; given to " (role.members()) }
+            }
             @if !BUILT_IN_ROLES.iter().any(|name| role.name == *name) {
                 form method="post" action="/cluster/remove-role" {
                     input type="hidden" name="name" value=(role.name);
@@ -103,6 +115,10 @@ pub(super) fn roles(roles: &[Role], typed: &Form) -> Markup {
                     input id={ "role-" (member) } name=(member) value=[typed.get(member)] placeholder=(example) autocomplete="off";
                 }
                 p.hint { "Other roles are refused where a role owns something." }
+                @for (member, label, example) in MEMBERS {
+                    label for={ "role-" (member) } { (label) }
+                    input id={ "role-" (member) } name=(member) value=[typed.get(member)] placeholder=(example) autocomplete="off";
+                }
                 p.hint { "Separate several with commas. A role that has this name already gets these rights instead of its own." }
                 label.inline { input type="checkbox" name="write" value="true" checked[typed.get("write").is_some()]; "May change them" }
                 " "
@@ -129,7 +145,7 @@ pub(super) fn rights(form: &Form) -> Value {
         "write": form.get("write").is_some(),
         "secrets": form.get("secrets").is_some(),
     });
-    for (member, ..) in OWNED {
+    for (member, ..) in OWNED.into_iter().chain(MEMBERS) {
         if form.get(member).is_some() {
             rights[member] = json!(names(member));
         }
