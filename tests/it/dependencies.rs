@@ -35,7 +35,7 @@ const SIGNS: [&str; 12] = [
     "connect_address(",
     "connect_resolved(",
     "connect_unix",
-    "udp_socket(",
+    "= udp_socket(",
     "fn read_if_replaced",
     ".ctime()",
     "WriteWatch::new(",

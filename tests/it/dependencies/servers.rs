@@ -146,7 +146,7 @@ pub fn signing_keys() -> Scene {
 
 pub fn introspection() -> Scene {
     let front = identity_provider(&IdentityProvider::start(60));
-    let changes = json!({"auth_methods": ["introspection"], "cache_introspection": false});
+    let changes = json!({"auth_methods": ["introspection"], "cache_ttl": 1});
     openid(front, "opaque".to_owned(), changes)
 }
 
@@ -155,7 +155,7 @@ fn vault(kind: &str, config: Value, front: Front) -> Scene {
     let vault = json!({"name": kind, "prefix": "mine", "config": merged(config, json!({"ttl": 1}))});
     site.0.admin().post("/vaults", &vault).expecting(201);
     let headers = json!({"add": {"headers": ["{vault://mine/shop/header}"]}});
-    add_plugin(&site.0, "request-transformer", &headers);
+    add_plugin(&site.0, "request-transformer-advanced", &headers);
     Scene::new(site, front)
 }
 
