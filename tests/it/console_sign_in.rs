@@ -140,7 +140,7 @@ fn roles(roles: Value) -> Value {
 
 fn run_as_admin(node: &Node, line: &str) {
     let token = node.data_dir().join("admin-token");
-    crate::blocks::run(node, &format!("{line} --admin-token-file {}", token.display()));
+    crate::blocks::run(node, &format!("{line} --token-file {}", token.display()));
 }
 
 fn send_with(node: &Node, token: &str, request: Request) -> troop_tests::response::Response {
@@ -262,9 +262,9 @@ fn a_user_may_do_what_any_role_may_and_never_gets_the_rights_of_one_on_the_entit
                 [vec!["******"; 2 + usize::from(sees_all)], vec!["key-a"]].concat()
             );
             for (team, may_write) in [("a", true), ("b", true), ("c", false), ("d", false)] {
-                let created = post(&user, &format!("/consumers/{team}/acls"), json!({"group": "g"}));
+                let created = post(&user, &format!("/consumers/{team}/jwt"), json!({"key": "extra"}));
                 assert_eq!(created.status == 201, may_write, "{team}: {created:?}");
-                let path = format!("/consumers/{team}/acls/g");
+                let path = format!("/consumers/{team}/jwt/extra");
                 let deleted = send_with(node, &user, Request::new("DELETE", &path));
                 assert_eq!(deleted.status == 204, may_write, "{team}: {deleted:?}");
                 send_with(node, &admin, Request::get(&path)).expecting(404);

@@ -111,7 +111,7 @@ fn a_flood_of_rotations_on_three_nodes_makes_one_key_that_lasts_no_longer() {
     with_cluster(3, |cluster| {
         let first = cluster.node(1);
         consumer(first, "ann", &[]);
-        // The rotation leaves a key alone that expires this soon, so the writes do not conflict on it.
+        // Once one rotation has succeeded, the others get a 403, because the key has been replaced.
         first
             .admin()
             .patch("/consumers/ann/key-auth/ann", &json!({"ttl": 600}))
@@ -126,7 +126,7 @@ fn a_flood_of_rotations_on_three_nodes_makes_one_key_that_lasts_no_longer() {
                 let node = cluster.node(client % 3 + 1);
                 scope.spawn(move || {
                     (0..5).for_each(|_| {
-                        assert!([201, 409, 429].contains(&node.proxy(&rotation("", "ann")).status))
+                        assert!([201, 403, 409, 429].contains(&node.proxy(&rotation("", "ann")).status))
                     })
                 });
             }

@@ -49,7 +49,7 @@ impl Kind {
             "hmac-auth" => json!({"username": name, "secret": secret}),
             "jwt" => json!({"key": name, "secret": secret}),
             _ => {
-                json!({"name": name, "client_id": name, "client_secret": secret, "redirect_uris": ["http://a.test/"]})
+                json!({"name": name, "client_id": name, "client_secret": secret, "hash_secret": false, "redirect_uris": ["http://a.test/"]})
             }
         }
     }
