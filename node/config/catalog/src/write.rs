@@ -118,10 +118,7 @@ impl Catalog {
         let unnamed = before.as_ref().map_or(Unnamed::None, |stored| {
             self.carry_over(entity, &stored.record, &mut body, &mut ttl, context.now_ms())
         });
-        let mut record = self.registry().new_record(entity, body.clone(), context)?;
-        if let Some(stored) = &before {
-            entity.keep_hash_of_same_secret(&body, &mut record, &stored.record);
-        }
+        let record = self.registry().new_record(entity, body.clone(), context)?;
         let candidate = Candidate {
             entity,
             record,
@@ -204,12 +201,11 @@ impl Catalog {
         let stored = self.load_named(view, entity, selector, context.now_ms())?;
         let owner = stored.as_ref().map(|stored| stored.id);
         let names = self.take_names(view, entity, &mut body, owner, context.now_ms())?;
-        let mut patch = self.registry().new_change(entity, body.clone(), context)?;
+        let mut patch = self.registry().new_change(entity, body, context)?;
         let before = stored.ok_or_else(|| selector.not_found())?;
         ignore_valid_id(&mut patch);
         let stored = expiry::strip(&before.record);
-        let mut record = self.registry().merged(entity, patch.clone(), &stored, context)?;
-        entity.keep_hash_of_same_secret(&body, &mut record, &stored);
+        let record = self.registry().merged(entity, patch.clone(), &stored, context)?;
         let candidate = Candidate {
             entity,
             protocols: record.get("protocols").cloned(),
@@ -255,6 +251,9 @@ impl Catalog {
             candidate.updating,
             context,
         )?;
+        if let Some(old) = old {
+            entity.keep_hash_of_same_secret(&candidate.sent, &mut record, old);
+        }
         refuse_nulls(entity, &record)?;
         let id = layout::id_of(&record).ok_or_else(|| CatalogError::PrimaryKey(one("id", Value::Null)))?;
         if !entity.natural_key().is_empty() && before.is_some_and(|stored| stored.id != id) {
