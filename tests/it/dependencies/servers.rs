@@ -137,11 +137,7 @@ pub fn signing_keys() -> Scene {
     let provider = IdentityProvider::start(60);
     let front = identity_provider(&provider);
     let token = provider.token(json!({"iss": front.url(), "sub": "ann", "aud": "shop"}));
-    openid(
-        front,
-        token,
-        json!({"auth_methods": ["bearer"], "cache_ttl": 1, "rediscovery_lifetime": 1}),
-    )
+    openid(front, token, json!({"auth_methods": ["bearer"], "cache_ttl": 1}))
 }
 
 pub fn introspection() -> Scene {

@@ -18,7 +18,7 @@ use thiserror::Error;
 use troop_client::HttpClient;
 use troop_jose::KeySet;
 use troop_plugin_api::BackgroundTasks;
-use troop_plugins_shared::outside_copy::{Freshness, OutsideCopy, Source};
+use troop_plugins_shared::outside_copy::{Freshness, OutsideCopy, RETRY_INTERVAL, Source};
 use troop_stdx::clock::now_s;
 use troop_stdx::masked_url;
 use troop_telemetry::Attempts;
@@ -443,7 +443,12 @@ impl Provider {
     /// Returns the cached metadata, if any, and starts a background refresh if it is stale.
     pub fn known(&self) -> Option<Arc<ProviderMetadata>> {
         let copy = &self.source.metadata;
-        copy.current(|metadata| self.freshness(metadata), self.interval)
+        copy.current(|metadata| self.freshness(metadata), self.renewal_interval())
+    }
+
+    /// `interval` limits the fetches that clients can cause, and must not keep metadata beyond its lifetime.
+    fn renewal_interval(&self) -> Duration {
+        self.interval.min(self.lifetime.max(RETRY_INTERVAL))
     }
 
     fn freshness(&self, metadata: &ProviderMetadata) -> Freshness {
@@ -460,7 +465,9 @@ impl Provider {
     /// The provider does not respond, or its response is invalid.
     pub async fn metadata(&self) -> Result<Arc<ProviderMetadata>, ProviderError> {
         let copy = &self.source.metadata;
-        let found = copy.get(|metadata| self.freshness(metadata), self.interval).await;
+        let found = copy
+            .get(|metadata| self.freshness(metadata), self.renewal_interval())
+            .await;
         let found = found.ok_or_else(|| error("identity provider", "this node stops"))?;
         found.map_err(Arc::unwrap_or_clone)
     }

@@ -247,7 +247,7 @@ async fn instances_share_what_is_read_of_a_provider() {
     }
     assert_eq!(provider.calls("/jwks").len(), 1);
     // An instance that does not verify the provider's certificate must not share its keys with instances that do.
-    instance(json!({"ssl_verify": false}));
+    let _first = instance(json!({"ssl_verify": false}));
     let token = provider.token(json!({"sub": "b"}));
     let other = instance(json!({"ssl_verify": false}));
     check(&with_token(token).run_waiting(&*other).await, Some(401));
