@@ -349,6 +349,8 @@ impl Renewal {
             failures.count(failure.get().is_some(), exists);
             // A name that a client has made up must not appear in the status.
             let is_needed = has_existed || self.origin == NameOrigin::Configuration;
+            // A needed name is looked up again while that fails, so that the status names the failure and sees its end.
+            let is_failing = is_needed && failure.get().is_some();
             match failure.into_inner().filter(|_| is_needed) {
                 Some(cause) => failures.add(&self.name, began, cause),
                 None => failures.remove(&self.name),
@@ -363,7 +365,9 @@ impl Renewal {
             sleep_until(began + INTERVAL_MIN).await;
             if found.usage.is_used.swap(false, Relaxed) {
                 (used_at, is_renewed) = (Instant::now(), true);
-            } else if !(is_requested || (exists && is_renewed && used_at.elapsed() < IN_USE_FOR)) {
+            } else if !(is_requested
+                || ((is_failing || (exists && is_renewed)) && used_at.elapsed() < IN_USE_FOR))
+            {
                 return;
             }
         }

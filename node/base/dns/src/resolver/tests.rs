@@ -448,3 +448,15 @@ async fn a_server_that_rejects_edns_is_asked_without_it() {
     let site = Site::start(&[("old.test", Reply::AddressWithoutEdns([10, 0, 0, 7]))]).await;
     assert_eq!(last(&site.resolver.resolve("old.test").await), [7]);
 }
+
+#[tokio::test]
+async fn a_configured_name_that_has_never_been_resolved_is_named_after_one_request() {
+    let site = Site::start(&[("new.search.test", Reply::ServerFailure)]).await;
+    site.resolver.resolve_from(NameOrigin::Configuration, "new").await;
+    let waiting = async {
+        while site.resolver.lasting_failure().is_none() {
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    timeout(Duration::from_secs(50), waiting).await.unwrap();
+}
