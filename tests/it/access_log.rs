@@ -205,3 +205,26 @@ fn each_request_is_one_log_line() {
     let size = format!("\" 200 {} ", served.body.len());
     assert!(line_of(&served).contains(&size), "no {size:?} in {lines:?}");
 }
+
+#[test]
+fn a_log_whose_directory_is_gone_is_named() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("access.log").display().to_string();
+    let node = Node::single(&[("proxy_access_log", &path)]);
+    let is_named = || {
+        node.fetch("/").expecting(404);
+        node.admin()
+            .status()
+            .unwrap()
+            .to_string()
+            .contains("cannot be reopened")
+    };
+    std::fs::remove_dir_all(folder.path()).unwrap();
+    eventually(DEADLINE, "the status names the log", || {
+        is_named().then_some(()).ok_or("not yet")
+    });
+    std::fs::create_dir(folder.path()).unwrap();
+    eventually(DEADLINE, "the warning ends", || {
+        (!is_named()).then_some(()).ok_or("not yet")
+    });
+}

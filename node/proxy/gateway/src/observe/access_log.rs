@@ -19,7 +19,7 @@ use std::{
     time::{Duration, Instant},
 };
 use troop_runtime::{OpenLog, open_log_file};
-use troop_telemetry::{LogWriter, WriteWatch};
+use troop_telemetry::{Attempts, LogWriter, WriteWatch};
 
 /// A line buffer is sent to the writer thread when it reaches this size, and at every timer tick. Each send wakes the
 /// thread, which costs as much as about ten lines. A full buffer holds about 300 lines.
@@ -125,8 +125,8 @@ struct LogFile {
     reopen: Reopen,
     /// Value of the reopen counter when the file was opened.
     reopens_seen: u64,
-    /// Whether the last attempt to reopen the file failed.
-    cannot_reopen: bool,
+    /// This is set while the file cannot be reopened. The lines then go to a file that may have been deleted.
+    reopening: Option<Attempts>,
 }
 
 impl LogFile {
@@ -137,7 +137,7 @@ impl LogFile {
             checked_at: Instant::now(),
             reopens_seen: reopen.0.load(Relaxed),
             reopen,
-            cannot_reopen: false,
+            reopening: None,
         })
     }
 
@@ -159,10 +159,13 @@ impl LogFile {
         match LogFile::open(&self.path, self.reopen.clone()) {
             Ok(log_file) => *self = log_file,
             Err(error) => {
-                if !self.cannot_reopen {
+                if self.reopening.is_none() {
                     tracing::error!(path = %self.path.display(), %error, "access log cannot be reopened; lines still go to the former file");
                 }
-                self.cannot_reopen = true;
+                let clause = || format!("access log {} cannot be reopened", self.path.display());
+                self.reopening
+                    .get_or_insert_with(|| Attempts::of(clause()))
+                    .failed(&error);
             }
         }
     }
@@ -228,7 +231,7 @@ mod tests {
         let mut write = |cannot_reopen| {
             reopen.request();
             log_file.follow_rotation();
-            assert_eq!(log_file.cannot_reopen, cannot_reopen);
+            assert_eq!(log_file.reopening.is_some(), cannot_reopen);
             log_file.file.write(b"line\n").expect("written");
         };
         write(true);
