@@ -384,7 +384,8 @@ impl ResolvesServerCert for SniResolver {
             let wider = name.and_then(|name| config.certificates.find_valid(name, now_s));
             let valid = wider
                 .and_then(|keys| keys.key_for(schemes).cloned())
-                .or_else(of_sources);
+                .or_else(of_sources)
+                .or_else(|| self.default.valid_key_for(name?, schemes, now_s));
             if valid.is_some() {
                 return valid;
             }

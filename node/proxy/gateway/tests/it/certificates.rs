@@ -89,6 +89,35 @@ async fn an_expired_certificate_gives_way_only_to_a_valid_one_that_covers_the_na
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_expired_certificate_gives_way_to_the_default_one_if_that_covers_the_name() {
+    let (folder, valid) = (
+        tempfile::tempdir().expect("a folder"),
+        pair("a", &PKCS_ECDSA_P256_SHA256),
+    );
+    let source = |name: &str, text: &str| {
+        fs::write(folder.path().join(name), text).expect("a file");
+        PemSource::File(folder.path().join(name))
+    };
+    let certificates = vec![KeyFiles {
+        certificate: source("cert", &valid.certificate),
+        key: source("key", &valid.key),
+    }];
+    let (harness, address) = harness(TlsOptions {
+        certificates,
+        ..TlsOptions::default()
+    })
+    .await;
+    for name in ["a", "b"] {
+        let (expired, host) = (expired_pair(name), format!("{name}.test"));
+        let fields = json!({"cert": expired.certificate, "key": expired.key});
+        sni_for(&harness, &host, harness.insert("certificates", fields).await).await;
+        let expected = if name == "a" { &valid.der } else { &expired.der };
+        assert!(served_certificate(address, &host).await == *expected, "{host}");
+    }
+    harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_changed_certificate_applies_to_new_connections() {
     let (harness, address) = harness(TlsOptions::default()).await;
     let origin = Origin::start("a");

@@ -83,6 +83,20 @@ impl NodeCertificates {
         self.current.load().key_for(schemes).cloned()
     }
 
+    /// Works like [`Self::key_for`], if the certificate is valid for `name` at `now_s`.
+    pub(super) fn valid_key_for(
+        &self,
+        name: &str,
+        schemes: &[SignatureScheme],
+        now_s: u64,
+    ) -> Option<Arc<CertifiedKey>> {
+        let keys = self.current.load();
+        let key = keys.key_for(schemes).filter(|_| !keys.is_out_of_date(now_s))?;
+        let certificate = rustls::server::ParsedCertificate::try_from(key.cert.first()?).ok()?;
+        rustls::client::verify_server_name(&certificate, &name.try_into().ok()?).ok()?;
+        Some(Arc::clone(key))
+    }
+
     /// Returns the file names and the validity period of the certificate that expires first. Returns `None` for a
     /// self-signed certificate.
     pub fn expiry(&self) -> Option<ServedCertificate> {
