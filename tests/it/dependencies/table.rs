@@ -186,7 +186,7 @@ pub const ROWS: [Row; 35] = [
     },
     Row {
         name: "The place for backups",
-        effect: "Traffic is unaffected. The backup is repeated later.",
+        effect: "Traffic is unaffected. The backup is repeated after five minutes.",
         says: "backup",
         sources: &["cluster/backup/"],
         check: Check::Elsewhere(

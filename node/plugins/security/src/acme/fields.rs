@@ -134,7 +134,7 @@ fn fields() -> Vec<(&'static str, Field)> {
         (
             "fail_backoff_minutes",
             Field::number().default(5).describe(
-                "Delay before a failed certificate order is retried, in minutes. The delay grows with \
+                "Delay before a failed certificate order is retried, in minutes. A value below 5 counts as 5. The delay grows with \
                  repeated failures, up to one day.",
             ),
         ),
