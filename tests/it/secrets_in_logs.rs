@@ -54,3 +54,32 @@ fn commands_mask_the_credential_in_a_condition_of_a_route() {
         );
     }
 }
+
+#[test]
+fn log_plugins_mask_usual_headers_conditions_and_the_cookie_of_a_token() {
+    let (node, folder) = (Node::single(&[]), tempfile::tempdir().unwrap());
+    let (run, log) = (
+        |line: &str| crate::blocks::run(&node, line),
+        folder.path().join("file.log"),
+    );
+    run(&format!("plugin enable file-log --global path={}", log.display()));
+    let printed = run("route add r --path /r -H x-secret:hush");
+    assert!(!printed.contains("hush"), "{printed}");
+    run("route add j --path /j");
+    run("plugin enable jwt --route j cookie_names=token");
+    node.proxy(
+        &Request::get("/none")
+            .header("apikey", "hush")
+            .header("X-API-Key", "hush"),
+    )
+    .expecting(404);
+    node.proxy(&Request::get("/j").header("Cookie", "token=hush"))
+        .expecting(401);
+    node.proxy(&Request::get("/r").header("x-secret", "hush"))
+        .expecting(200);
+    for line in lines(&log, 3) {
+        let mut entry: serde_json::Value = serde_json::from_str(&line).unwrap();
+        entry["request"]["headers"]["x-secret"].take();
+        assert!(!entry.to_string().contains("hush"), "{line}");
+    }
+}

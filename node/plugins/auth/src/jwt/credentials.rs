@@ -29,7 +29,13 @@ impl TokenSources {
     /// Returns the names of the query arguments and headers that may hold a token.
     pub fn names(&self) -> Vec<String> {
         let headers = self.header_names.iter().map(HeaderName::to_string);
-        self.uri_param_names.iter().cloned().chain(headers).collect()
+        let cookie = (!self.cookie_names.is_empty()).then(|| "cookie".to_owned());
+        self.uri_param_names
+            .iter()
+            .cloned()
+            .chain(headers)
+            .chain(cookie)
+            .collect()
     }
 
     /// Searches the configured query arguments, cookies and headers of the request for a token.

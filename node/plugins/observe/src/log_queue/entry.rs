@@ -4,14 +4,26 @@
 
 use super::custom;
 use serde_json::{Map, Value, json};
+use std::sync::LazyLock;
 use troop_export::Queued;
 use troop_plugin_api::{Attempt, ClientTls, Edits, Head, LogField, LogRecord, SessionRecord, Source};
 use troop_plugins_shared::form::query_object;
+use troop_schema::{Flavor, Registry};
 use troop_telemetry::{holds_url, masked_target};
 use uuid::Uuid;
 
 /// Headers whose values are never logged. Kong: the same two headers are redacted.
-const SECRET: [&str; 2] = ["authorization", "proxy-authorization"];
+const SECRET: [&str; 9] = [
+    "authorization",
+    "proxy-authorization",
+    "api-key",
+    "apikey",
+    "private-token",
+    "x-amz-security-token",
+    "x-api-key",
+    "x-auth-token",
+    "x-goog-api-key",
+];
 
 /// The workspace id in log records. Kong has workspaces, but troop has only a single default workspace.
 const WORKSPACE: Uuid = Uuid::nil();
@@ -107,8 +119,21 @@ fn references_to(all: &[(&'static str, &'static str, Option<Uuid>)]) -> Vec<Refe
     references.collect()
 }
 
-/// An entity as log records show it: without null fields, with its workspace.
-pub(super) fn entity_json(record: Map<String, Value>) -> Value {
+/// Returns an entity as log records show it, which is without null fields and with its workspace. The conditions and filters of a
+/// route may hold credentials, so they are masked as the Admin API masks them.
+pub(super) fn entity_json(schema: &str, mut record: Map<String, Value>) -> Value {
+    static BUILT_IN: LazyLock<Registry> = LazyLock::new(|| {
+        Registry::of_flavor(Flavor::Expressions, Vec::new())
+            .expect("invariant: the built-in schemas are consistent")
+    });
+    let may_hold_secrets = |field: &&str| record.get(*field).is_some_and(|value| !value.is_null());
+    if ["headers", "match", "expression", "filters", "backends"]
+        .iter()
+        .any(may_hold_secrets)
+        && let Some(entity) = BUILT_IN.entity(schema)
+    {
+        record = BUILT_IN.redacted(entity, record);
+    }
     let mut object: Map<String, Value> = record.into_iter().filter(|(_, value)| !value.is_null()).collect();
     object.insert("ws_id".to_owned(), WORKSPACE.to_string().into());
     object.into()

@@ -107,7 +107,8 @@ impl EntityNames {
             if !self.cache.contains_key(&(*schema, *id)) {
                 // If the entity cannot be read, the log entry contains only its id.
                 let found = self.background_tasks.record(schema, *id).await.ok().flatten();
-                self.cache.insert((*schema, *id), found.map(entity_json));
+                self.cache
+                    .insert((*schema, *id), found.map(|record| entity_json(schema, record)));
             }
         }
         entry.complete(|reference| {

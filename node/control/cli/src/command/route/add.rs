@@ -8,6 +8,7 @@ use crate::args::AddArgs;
 use crate::batch::Batch;
 use crate::columns::{cell, with_escaped_strings};
 use crate::command::change::Changer;
+use crate::command::schemas;
 use crate::connect::AdminAddress;
 use crate::edit::quoted;
 use crate::error::CommandError;
@@ -65,7 +66,7 @@ pub(super) fn run(args: &AddArgs, changer: &mut Changer<'_>) -> Result<(), Comma
     if args.preserve_host && !is_stream && route.get("preserve_port").is_none() {
         route["preserve_port"] = json!(true);
     }
-    let options = conditions::curl_options(&route);
+    let options = conditions::curl_options(&schemas::masked(&schemas::built_in(), "routes", &route));
     let route = batch.create("routes", "/routes", route);
     let Some(committed) = changer.commit(batch)? else {
         return Ok(());
