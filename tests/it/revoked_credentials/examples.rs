@@ -102,3 +102,26 @@ fn tokens_stay_when_a_tool_writes_the_same_hashed_secret_again() {
     node.proxy(&with(Request::get("/cookie"), &bearer(&tokens)))
         .expecting(200);
 }
+
+#[test]
+fn tokens_end_when_their_application_moves_to_another_consumer() {
+    let origin = Origin::start("origin");
+    let node = node_with(&origin, "oauth2", json!([KINDS[4].record("app", "secret")]));
+    let tokens = oauth(
+        &node,
+        "token",
+        ("app", "secret"),
+        json!({"grant_type": "password"}),
+    )
+    .json();
+    let request = with(Request::get("/cookie"), &bearer(&tokens));
+    node.proxy(&request).expecting(200);
+    let other = node
+        .admin()
+        .post("/consumers", &json!({"username": "bob"}))
+        .json();
+    node.admin()
+        .patch("/oauth2/app", &json!({"consumer": {"id": other["id"]}}))
+        .expecting(200);
+    node.proxy(&request).expecting(401);
+}

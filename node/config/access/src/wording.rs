@@ -142,7 +142,9 @@ impl Widening {
             What::Renamed => would("be recognized by another name"),
             What::Credential(noun, change) => change.statement(noun),
             What::RevivedCredential { noun, .. } => would(&format!("get back a revoked {noun}")),
-            What::RevivedSecret => would("accept a revoked secret again"),
+            What::RevivedSecret => would(
+                "accept a revoked secret again, with the sessions and tokens that were obtained with it",
+            ),
             What::Trusted => would("be trusted"),
             What::Joins(group) => would(&format!("join the group {group}")),
             What::Leaves(group) => would(&format!(

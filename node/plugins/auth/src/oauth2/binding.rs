@@ -1,4 +1,4 @@
-//! Binds codes and tokens to the secret that their application had when they were issued.
+//! Binds codes and tokens to the secret and the consumer that their application had when they were issued.
 //!
 //! The binding is in the id of the record, so that the stored form stays that of Kong. The id is a UUID of version 8: the
 //! [family](token_family) of the token, and a hash of the application's fingerprint and of the record's own secret. That
@@ -29,8 +29,9 @@ pub(super) fn holds(record: &Record, application: &Credential) -> bool {
 fn bound_id(relative: Uuid, record: &Record, application: &Credential) -> Uuid {
     let secret = SECRETS.iter().find_map(|field| record.get(*field)?.as_str());
     let fingerprint = application.origin().map_or(0, |origin| origin.fingerprint);
+    // A token that was issued for one consumer must not admit anybody as another.
     let hash = Uuid::new_v5(
-        &Uuid::from_u64_pair(fingerprint, 0),
+        &Uuid::from_u128(application.consumer.as_u128() ^ u128::from(fingerprint)),
         secret.unwrap_or_default().as_bytes(),
     );
     let id = token_family(relative).as_u128() | (hash.as_u128() ^ token_family(hash).as_u128());
