@@ -200,8 +200,8 @@ pub(crate) enum Command {
         /// Let the cluster raise its feature level again after `troop downgrade` has lowered it.
         #[arg(long)]
         cancel: bool,
-        /// The feature level (data format version) to return to: 1 (the default), or 4 to 7. Use 7 to go back to troop
-        /// 0.4.0, 6 for 0.3.0, and 5 for 0.2.0. Level 1 allows neither encryption at rest nor nodes with the role `edge`.
+        /// The feature level (data format version) to return to: 1 (the default), or 4 to 8. Use 8 to go back to troop
+        /// 0.5.0, 7 for 0.4.0, 6 for 0.3.0, and 5 for 0.2.0. Level 1 allows neither encryption at rest nor nodes with the role `edge`.
         #[arg(long, conflicts_with = "cancel")]
         level: Option<u32>,
         #[command(flatten)]
