@@ -133,6 +133,7 @@ mod releases;
 mod replaced_trust;
 mod request_cost;
 mod request_validator;
+mod requests_in_flight;
 mod response_settings;
 mod returning_edges;
 mod revoked_credentials;

@@ -62,4 +62,5 @@ reasons! {
     RateLimited = "rate_limited": "a rate limit is exceeded",
     BudgetSpent = "budget_spent": "a budget is used up",
     Unavailable = "unavailable": "the request cannot be checked now",
+    TooManyInFlight = "too_many_in_flight": "the caller has too many requests in flight",
 }

@@ -117,7 +117,7 @@ impl Bounds {
             queue,
             size_bytes,
             rates,
-            key: _,
+            key,
             unmeasured,
         } = self;
         times_ms
@@ -129,6 +129,7 @@ impl Bounds {
             && concurrency
                 .iter()
                 .all(|limit| limit.is_at_least(other.concurrency.as_ref()) && *queue >= other.queue)
+            && (concurrency.is_none() || *key == other.key)
             && size_bytes
                 .iter()
                 .all(|limit| limit.is_at_least(other.size_bytes.as_ref()))

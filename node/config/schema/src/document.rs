@@ -89,7 +89,11 @@ fn checks(layers: Layers<'_>) -> Value {
         .checks()
         .filter(|entity_check| !entity_check.paths().iter().any(is_unlisted));
     let listed = listed.filter(|entity_check| !is_for_unlisted_value(layers, entity_check));
-    listed.map(check).collect()
+    let printed = listed.map(|entity_check| match entity_check {
+        Check::AtLeastOneOf(fields) => check(&Check::AtLeastOneOf(layers.listed(fields))),
+        other => check(other),
+    });
+    printed.collect()
 }
 
 fn is_for_unlisted_value(layers: Layers<'_>, check: &Check) -> bool {

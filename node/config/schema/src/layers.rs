@@ -61,4 +61,10 @@ impl<'a> Layers<'a> {
             },
         }
     }
+
+    /// Returns those of the paths that Kong also has, so that messages and `/schemas` equal Kong's.
+    pub(crate) fn listed(&self, paths: &[&'static str]) -> Vec<&'static str> {
+        let is_listed = |path: &&str| self.field_at(path).is_none_or(|field| !field.is_unlisted);
+        paths.iter().copied().filter(is_listed).collect()
+    }
 }

@@ -242,7 +242,7 @@ impl Checks<'_> {
     fn validate(&self, check: &Check, errors: &mut FieldErrors) -> Result<(), Message> {
         match check {
             Check::AtLeastOneOf(fields) => ensure(self.filled(fields) > 0, || {
-                text::at_least_one_of(fields, self.validator.updating)
+                text::at_least_one_of(&self.layers.listed(fields), self.validator.updating)
             }),
             Check::OnlyOneOf(fields) => ensure(self.filled(fields) == 1, || text::only_one_of(fields)),
             Check::MutuallyRequired(fields) => {

@@ -1,9 +1,11 @@
-//! `rate-limiting`: limits the number of requests per period.
+//! `rate-limiting`: limits the number of requests per period, and the number of requests in flight.
 
+mod concurrency;
 mod handler;
+mod in_flight;
 
 use serde_json::Value;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use troop_plugin_api::{Handler, Misconfigured, Node, Plugin, Setup};
 use troop_plugins_shared::{
     limits::{self, admission::CounterSets, cluster_counters::ClusterCounters},
@@ -26,7 +28,7 @@ const ABOUT_HIDE_CLIENT_HEADERS: &str = "\
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Limits)
     .on_traffic(TrafficEffect::AddsToResponses)
-    .summary("Limits requests per second, minute or hour.")
+    .summary("Limits requests per second, minute or hour, or in flight.")
     .properties(&[Property::KeepsStateByCaller])
     .essential("second minute hour day limit_by policy")
     .lint(|instance| {
@@ -42,6 +44,8 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Limits
 #[derive(Default)]
 pub struct RateLimiting {
     counter_sets: CounterSets,
+    /// The table is allocated when the first instance needs it.
+    in_flight: OnceLock<Arc<in_flight::InFlight>>,
 }
 
 impl RateLimiting {
@@ -50,7 +54,26 @@ impl RateLimiting {
     pub fn with(cluster_counters: &Arc<ClusterCounters>, redis_clients: &RedisClients) -> Self {
         RateLimiting {
             counter_sets: CounterSets::with(cluster_counters, redis_clients),
+            in_flight: OnceLock::new(),
         }
+    }
+
+    fn handler(&self, setup: &Setup<'_>, group: Option<Uuid>) -> Result<Arc<dyn Handler>, Misconfigured> {
+        let limiter = handler::Limiter::configure(setup, self, group, &self.counter_sets)?;
+        let Some(limit) = setup
+            .config
+            .get("max_concurrent_requests")
+            .and_then(Value::as_u64)
+        else {
+            return Ok(Arc::new(limiter));
+        };
+        let table = Arc::clone(self.in_flight.get_or_init(Arc::default));
+        Ok(Arc::new(concurrency::ConcurrencyLimiter::new(
+            limiter,
+            limit,
+            setup.scope,
+            table,
+        )))
     }
 }
 
@@ -104,31 +127,22 @@ impl Plugin for RateLimiting {
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::Limiter::configure(
-            setup,
-            self,
-            None,
-            &self.counter_sets,
-        )?))
+        self.handler(setup, None)
     }
 
     fn configure_for_group(&self, setup: &Setup<'_>, group: Uuid) -> Result<Arc<dyn Handler>, Misconfigured> {
-        Ok(Arc::new(handler::Limiter::configure(
-            setup,
-            self,
-            Some(group),
-            &self.counter_sets,
-        )?))
+        self.handler(setup, Some(group))
     }
 }
 
-const PERIODS: [&str; 6] = [
+const LIMITS: [&str; 7] = [
     "config.second",
     "config.minute",
     "config.hour",
     "config.day",
     "config.month",
     "config.year",
+    "config.max_concurrent_requests",
 ];
 
 /// The schema has the same fields, defaults and validation rules as Kong's plugin.
@@ -192,17 +206,31 @@ fn schema() -> PluginSchema {
             ),
         ),
     ]);
-    fields.push(limits::Clients::field());
+    fields.extend([
+        limits::Clients::field(),
+        ("max_concurrent_requests", max_concurrent_requests()),
+    ]);
     let with = |by: &'static str, field| {
         Check::conditional("config.limit_by", Match::eq(by), field, Match::required())
     };
     let schema = PluginSchema::new("rate-limiting", fields)
         .config_rule(fits_together)
-        .check(Check::AtLeastOneOf(PERIODS.to_vec()));
+        .check(Check::AtLeastOneOf(LIMITS.to_vec()));
     redis_fields::with_redis(schema)
         .check(with("header", "config.header_name"))
         .check(with("path", "config.path"))
         .check(with(handler::BY_GROUP, "consumer_group"))
+}
+
+fn max_concurrent_requests() -> Field {
+    let limit = Field::integer()
+        .between(1, in_flight::COUNT_MAX)
+        .unlisted()
+        .since(9);
+    limit.on_traffic(TrafficEffect::Bounds(Bound::Concurrency)).describe(
+        "Maximum number of requests that each caller, as `limit_by` defines it, may have in flight on one node. A request \
+         counts until its response, event stream or WebSocket ends. `policy` does not apply to this limit.",
+    )
 }
 
 fn fits_together(config: &Value) -> Result<(), FieldError> {

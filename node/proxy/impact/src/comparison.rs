@@ -57,8 +57,11 @@ impl<'r> Comparison<'r> {
         let mut outcome = Outcome::default();
         for share in self.after.model.shares(to) {
             for plugin in self.after.model.plugins_of_share(&share).into_values() {
-                let rates = 0..self.of_plugins().bounds(plugin).rates.len();
-                rates.for_each(|at| {
+                let bounds = self.of_plugins().bounds(plugin);
+                if let Some(limit) = bounds.concurrency {
+                    outcome.add(Effect::from(Unchecked::Field(None, limit.field)).by(&plugin.name));
+                }
+                (0..bounds.rates.len()).for_each(|at| {
                     outcome.ask(Check::Rate {
                         instance: plugin.id,
                         at,

@@ -212,6 +212,12 @@ impl PluginComparison<'_> {
         }
         let counts_no_more =
             old.is_some_and(|old| is_within(new.scope, old.scope) && old.traffic == new.traffic);
+        // The nodes do not measure how many requests each caller has in flight.
+        if let Some(limit) = &after.concurrency
+            && !(counts_no_more && after.key == before.key && limit.is_at_least(before.concurrency.as_ref()))
+        {
+            outcome.add(Unchecked::Field(None, limit.field.clone()));
+        }
         for (at, rate) in after.rates.iter().enumerate() {
             if !(counts_no_more && after.admits_at(rate, &before)) {
                 let continues = before

@@ -34,8 +34,8 @@ const RESET: HeaderName = HeaderName::from_static("ratelimit-reset");
 pub(super) struct Limiter {
     admission: Admission,
     quota: Quota,
-    by: LimitBy,
-    clients: Clients,
+    pub by: LimitBy,
+    pub clients: Clients,
     hides: bool,
     status: u16,
     message: String,
@@ -87,6 +87,23 @@ impl Limiter {
             },
             message: options.error_message,
         })
+    }
+
+    pub fn has_periods(&self) -> bool {
+        !self.quota.allowances().is_empty()
+    }
+
+    /// Refuses a request because its caller has too many in flight. Nobody knows when one of them will end, so the client is
+    /// told to try again after the shortest time that the header can express.
+    #[cold]
+    pub fn refuse_concurrent(&self, exchange: &mut Exchange<'_>) -> Action {
+        let mut reply = Reply::error(self.status, self.message.clone());
+        if !self.hides {
+            let mut headers = Edits::new();
+            headers.set_number(http::header::RETRY_AFTER, 1);
+            reply.headers = headers.into_headers();
+        }
+        refuse(exchange, reply, Reason::TooManyInFlight)
     }
 
     #[inline(always)]
