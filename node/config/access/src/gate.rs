@@ -122,7 +122,26 @@ impl<'m> Gate<'m> {
             .into_iter()
             .filter(|scope| *scope != Scope::default());
         let all = scopes.flat_map(|scope| self.model.plugins_of_any_client(scope));
-        all.filter(|plugin| !plugin.scope.is_for_all() && plugin.runs_for(self.traffic))
+        all.filter(|plugin| self.runs_for_client(plugin))
+    }
+
+    /// Returns the instances of `plugin` that run here for some consumer or group, and that name no route or service.
+    pub(crate) fn global_client_plugins<'g>(
+        &'g self,
+        plugin: &'g str,
+    ) -> impl Iterator<Item = &'m Plugin> + 'g {
+        let all = self.model.plugins_of_any_client(Scope::default());
+        all.filter(move |instance| instance.name == plugin && self.runs_for_client(instance))
+    }
+
+    pub(crate) fn exemptions(&self) -> &'m [String] {
+        self.model.exemptions(self.scope)
+    }
+
+    fn runs_for_client(&self, plugin: &Plugin) -> bool {
+        !plugin.scope.is_for_all()
+            && plugin.runs_for(self.traffic)
+            && !plugin.scope.is_waived(&plugin.name, self.exemptions())
     }
 
     /// Returns whether some client without a credential passes, whatever its address. Scripts are taken to admit it.

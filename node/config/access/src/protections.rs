@@ -200,15 +200,20 @@ impl<'a> Protections<'a> {
         is_changed.then(|| What::Reordered.into())
     }
 
-    /// Compares the instances for single consumers and groups, for requests that go to another route or service.
+    /// Compares the instances for single consumers and groups, for requests that go to another route or service, or whose
+    /// route has other exemptions.
     fn of_clients(&self, from: &Gate<'_>, to: &Gate<'_>) -> Vec<Widening> {
-        if (from.scope, from.traffic) == (to.scope, to.traffic) {
+        let (before, after) = (from.exemptions(), to.exemptions());
+        let all = before.iter().chain(after);
+        let differing = Vec::from_iter(all.filter(|name| before.contains(name) != after.contains(name)));
+        if (from.scope, from.traffic) == (to.scope, to.traffic) && differing.is_empty() {
             return Vec::new();
         }
         let key = |plugin: &Plugin| (plugin.name.clone(), plugin.scope.consumer, plugin.scope.group);
         let by_client = |gate: &Gate<'_>| {
             let relevant = gate
                 .client_plugins()
+                .chain(differing.iter().flat_map(|name| gate.global_client_plugins(name)))
                 .filter(|plugin| concerns_access(gate.model, plugin));
             // The most specific scope comes first, and must win.
             let all = Vec::from_iter(relevant.map(|plugin| (key(plugin), plugin.id)));

@@ -20,7 +20,7 @@ pub use protocols::{Protocols, Traffic};
 pub use reading::{Typed, Unreadable, whole};
 pub use reference::Reference;
 pub use route::{
-    EndpointRecord, PUBLIC_TAG, RouteRecord,
+    AccessLogMode, EndpointRecord, PUBLIC_TAG, RouteRecord,
     forwarding::{
         BackendRecord, CorsRecord, FiltersRecord, HeaderEditsRecord, HeaderRecord, Mirror, NewPathRecord,
         RedirectRecord, Retry, RewriteRecord, RouteTimeouts,

@@ -59,6 +59,24 @@ pub struct RouteRecord {
     pub filters: Option<Arc<FiltersRecord>>,
     pub timeouts: Option<Box<RouteTimeouts>>,
     pub retry: Option<Arc<Retry>>,
+    pub exempt_from: Option<Arc<[String]>>,
+    pub access_log: Option<AccessLogMode>,
+}
+
+/// Which exchanges of a route get a line in the access log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AccessLogMode {
+    #[default]
+    All,
+    Failures,
+    Off,
+}
+
+impl AccessLogMode {
+    pub fn includes(self, has_failed: impl FnOnce() -> bool) -> bool {
+        self == AccessLogMode::All || (self == AccessLogMode::Failures && has_failed())
+    }
 }
 
 /// Conditions and filters may hold secrets, so only the id is shown.
@@ -103,6 +121,11 @@ impl RouteRecord {
 
     pub fn paths(&self) -> &[String] {
         self.paths.as_deref().unwrap_or_default()
+    }
+
+    /// Returns the names of the plugins that run only if they are configured on this route.
+    pub fn exempt_from(&self) -> &[String] {
+        self.exempt_from.as_deref().unwrap_or_default()
     }
 
     pub fn rules(&self) -> &[RuleFields] {
@@ -178,6 +201,8 @@ impl RouteRecord {
             filters: _,
             timeouts: _,
             retry: _,
+            exempt_from: _,
+            access_log: _,
         } = self;
         // Of two routes that rank alike, the older one is tried first. A proposed route may not state its age.
         let has_same_age = created_at

@@ -17,7 +17,7 @@ use std::{
 };
 use troop_entities::Typed;
 use troop_model::{Model, Plugin, Route, Subject, Traffic};
-use troop_schema::{Code, Effect, InstanceLint, Meaning, Record, Registry};
+use troop_schema::{Code, Effect, InstanceLint, Meaning, Property, Record, Registry};
 use uuid::Uuid;
 
 /// The entity types that are linted as part of a configuration model.
@@ -153,6 +153,7 @@ impl<'a> Check<'a> {
                 found.push(loss.warning(model, id, route, ""));
             }
             about = about_route(model, id, route);
+            about.extend(about_exemptions(model, self.registry, id, route));
         } else if entity == "plugins"
             && let Some(plugin) = model.plugin(id).filter(|plugin| plugin.enabled)
         {
@@ -444,6 +445,36 @@ fn about_route(model: &Model, id: Uuid, route: &Route) -> Vec<Finding> {
         let message =
             format!("authenticate the requests that go to {protected}, but not those that go to {open}");
         found.push((Code::OpenBackend, "backends", message));
+    }
+    found
+}
+
+/// Warns of exemptions from unknown plugins, and of those that leave a plugin without the caller that it needs.
+fn about_exemptions(model: &Model, registry: &Registry, id: Uuid, route: &Route) -> Vec<Finding> {
+    let names = route.exempt_from();
+    let unknown = names.iter().filter(|name| registry.plugin(name).is_none());
+    let mut found = Vec::from_iter(unknown.map(|name| {
+        let message = format!("names '{name}', which is not among the plugins");
+        (Code::MissingEntity, "exempt_from", message)
+    }));
+    if names
+        .iter()
+        .any(|name| model.descriptors().get(name).has(Property::NamesCaller))
+    {
+        let stranded = model.services_of(route).into_iter().find_map(|service| {
+            let chain = chain(model, id, route, service);
+            let in_need = chain
+                .values()
+                .find(|plugin| plugin.descriptor.has(Property::NeedsCaller))?;
+            (!chain.values().copied().any(may_name_caller)).then_some(*in_need)
+        });
+        found.extend(stranded.map(|plugin| {
+            let message = format!(
+                "leaves no plugin that says who is calling, so {} refuses every request",
+                plugin.name
+            );
+            (Code::NoAuthentication, "exempt_from", message)
+        }));
     }
     found
 }

@@ -382,12 +382,30 @@ impl Model {
     /// sorted by group name.
     pub fn plugins_of(&self, request: Scope, groups: &[Uuid], traffic: Traffic) -> BTreeMap<&str, &Plugin> {
         let mut chosen = BTreeMap::new();
+        let exemptions = self.exemptions(request);
+        let runs =
+            |plugin: &&Plugin| plugin.runs_for(traffic) && !plugin.scope.is_waived(&plugin.name, exemptions);
         for scope in request.preferred(groups) {
-            for plugin in self.plugins_in(scope).filter(|plugin| plugin.runs_for(traffic)) {
+            for plugin in self.plugins_in(scope).filter(runs) {
                 chosen.entry(plugin.name.as_str()).or_insert(plugin);
             }
         }
         chosen
+    }
+
+    /// Returns the names of the plugins from which the route of a request is exempt.
+    pub fn exemptions(&self, request: Scope) -> &[String] {
+        let route = request.route.and_then(|id| self.route(id));
+        route.map(|route| route.exempt_from()).unwrap_or_default()
+    }
+
+    /// Returns the instances of a plugin that an exemption keeps from the requests of this route and service, including
+    /// disabled instances and those of consumers and groups.
+    pub fn waivable<'m>(&'m self, request: Scope, plugin: &'m str) -> impl Iterator<Item = &'m Plugin> {
+        let scopes = Scope::of(None, request.service).preferred(&[]).into_iter();
+        scopes
+            .flat_map(|scope| self.plugins_of_any_client(scope))
+            .filter(move |instance| instance.name == plugin)
     }
 
     /// Returns the plugin instances with exactly this scope, including disabled instances.

@@ -51,6 +51,11 @@ impl Scope {
         self.consumer.is_none() && self.group.is_none()
     }
 
+    /// Returns whether an instance of `plugin` with this scope is skipped on a route that is exempt from `exemptions`.
+    pub fn is_waived(self, plugin: &str, exemptions: &[String]) -> bool {
+        self.route.is_none() && exemptions.iter().any(|name| name == plugin)
+    }
+
     /// The scopes that match a request with this route, service and consumer, most specific first. `groups` are the
     /// groups of the consumer, and an earlier group takes precedence over a later one.
     pub fn preferred(self, groups: &[Uuid]) -> Vec<Scope> {

@@ -412,6 +412,10 @@ impl ConfigBuilder {
         self.remove_route(id);
         if let Some(entry) = stream {
             self.config.streams.put(entry);
+            self.config
+                .streams
+                .instances
+                .set_exemptions(id, record.exempt_from.as_ref());
             self.streams_changed = true;
         }
         if let Some(entry) = compiled {
@@ -420,6 +424,9 @@ impl ConfigBuilder {
             self.config
                 .instances
                 .set_websocket_route(id, entry.is_for_websockets);
+            self.config
+                .instances
+                .set_exemptions(id, record.exempt_from.as_ref());
             self.config.routes.insert(id, entry);
         }
         Ok(())
@@ -429,6 +436,8 @@ impl ConfigBuilder {
         self.config.certificate_requests.invalidate();
         self.streams_changed |= self.config.streams.remove(id);
         self.config.instances.set_websocket_route(id, false);
+        self.config.instances.set_exemptions(id, None);
+        self.config.streams.instances.set_exemptions(id, None);
         if let Some(entry) = self.config.routes.remove(&id) {
             self.config.withdraw_route(&entry);
         }

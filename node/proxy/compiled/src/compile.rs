@@ -183,6 +183,8 @@ pub struct RouteSettings {
     pub preserve_port: bool,
     /// Whether the upstream receives the path as the client sent it, instead of the normalized path used for routing.
     pub preserve_path: bool,
+    /// Whether the route has `preserve_path` or `access_log`. A request to any other route tests only this flag.
+    pub has_rare_settings: bool,
     /// Whether a request body is buffered before forwarding if its length is unknown or the client is slow.
     pub request_buffering: bool,
     /// Whether the response is read from the upstream and buffered when the client is slow.
@@ -321,6 +323,7 @@ impl RouteEntry {
                 preserve_host: record.preserve_host.unwrap_or(false),
                 preserve_port: record.preserve_port.unwrap_or(false),
                 preserve_path: record.preserve_path.unwrap_or(false),
+                has_rare_settings: record.preserve_path == Some(true) || record.access_log.is_some(),
                 request_buffering: record.request_buffering.unwrap_or(true),
                 response_buffering: record.response_buffering.unwrap_or(true),
                 redirect_status: record.https_redirect_status_code.unwrap_or(426),

@@ -72,5 +72,5 @@ pub use recorder::{Recorder, Records, secrets::TraceSecrets, snapshot::Snapshot}
 pub use rollout::{RolloutContext, RolloutOptions, RolloutSource, RolloutStage, RolloutStatus};
 pub use sites::Site;
 pub use stream_routes::StreamRoute;
-pub use troop_entities::Retry;
+pub use troop_entities::{AccessLogMode, Retry};
 pub use watcher::{Broadcast, ConfigWatcher};

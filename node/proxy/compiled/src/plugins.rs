@@ -125,6 +125,8 @@ pub struct PluginInstances {
     with_group: HashMap<Scope, usize>,
     /// The ids of the routes whose protocols include `ws` or `wss`.
     websocket_routes: HashSet<Uuid>,
+    /// The names of the plugins from which a route is exempt. Routes without an exemption have no entry.
+    exemptions: HashMap<Uuid, Arc<[String]>>,
     /// Set if this is a copy of the instances for one traced request, whose steps it records.
     pub recorder: Option<Recorder>,
 }
@@ -444,6 +446,17 @@ impl PluginInstances {
         self.epoch = next_epoch();
     }
 
+    pub fn set_exemptions(&mut self, route: Uuid, plugins: Option<&Arc<[String]>>) {
+        if self.exemptions.get(&route) == plugins {
+            return;
+        }
+        match plugins {
+            Some(plugins) => self.exemptions.insert(route, Arc::clone(plugins)),
+            None => self.exemptions.remove(&route),
+        };
+        self.epoch = next_epoch();
+    }
+
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
@@ -631,7 +644,7 @@ impl PluginInstances {
     }
 
     /// Returns the first instance, in the order of the `preferred` scopes, that applies to the protocol of the
-    /// request's route.
+    /// request's route, and from which the route is not exempt.
     fn choose<'i>(
         &self,
         scopes: &'i OrdMap<InstanceScope, Arc<PluginInstance>>,
@@ -643,7 +656,12 @@ impl PluginInstances {
                 .route
                 .is_some_and(|route| self.websocket_routes.contains(&route))
         };
-        let mut found = preferred.iter().filter_map(|scope| scopes.get(scope));
+        let exemptions = request.route.and_then(|route| self.exemptions.get(&route));
+        let is_waived = |instance: &PluginInstance| {
+            exemptions.is_some_and(|names| instance.whole_scope().is_waived(instance.position.plugin, names))
+        };
+        let found = preferred.iter().filter_map(|scope| scopes.get(scope));
+        let mut found = found.filter(|instance| !is_waived(instance));
         found.find(|instance| instance.protocols.cover(Traffic::Http) || is_websocket())
     }
 

@@ -10,7 +10,7 @@ use crate::{
 };
 use imbl::OrdMap;
 use std::{collections::HashMap, sync::Arc};
-use troop_entities::{BackendRecord, RouteRecord};
+use troop_entities::{AccessLogMode, BackendRecord, RouteRecord};
 use troop_expression::{Expression, Flavor, Subsystem};
 use troop_model::Model;
 use troop_plugin_api::Matched;
@@ -27,6 +27,7 @@ pub struct StreamRoute {
     pub preserves_host: bool,
     /// The ALPN protocols that the TLS handshake may negotiate.
     pub alpn: Option<Arc<[String]>>,
+    pub access_log: AccessLogMode,
     /// Weighted services, from which each session picks one. If set, they replace `service`.
     backends: Option<Weighted<Option<Arc<Service>>>>,
 }
@@ -41,6 +42,7 @@ pub struct StreamEntry {
     service: Option<Uuid>,
     preserves_host: bool,
     alpn: Option<Arc<[String]>>,
+    access_log: AccessLogMode,
     /// The names of the route's listeners, or `None` if it is served on the stream ports from the node's settings.
     listeners: Option<Vec<Arc<str>>>,
     backends: Vec<BackendRecord>,
@@ -70,6 +72,7 @@ impl StreamRoute {
             name: self.name.clone(),
             preserves_host: self.preserves_host,
             alpn: self.alpn.clone(),
+            access_log: self.access_log,
             service: backends
                 .map_or(&self.service, |weighted| weighted.pick(rand::random()))
                 .clone(),
@@ -134,6 +137,7 @@ impl StreamEntry {
             name: record.name.clone(),
             preserves_host: record.preserve_host == Some(true),
             alpn: record.alpn.clone(),
+            access_log: record.access_log.unwrap_or_default(),
             service: record.service,
             listeners: record.listeners.clone(),
             is_ingress: record.is_ingress(),
@@ -190,6 +194,7 @@ impl StreamRoutes {
                 name: entry.name.clone(),
                 preserves_host: entry.preserves_host,
                 alpn: entry.alpn.clone(),
+                access_log: entry.access_log,
                 service,
                 backends: Weighted::new(shares),
             };

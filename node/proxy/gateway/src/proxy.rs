@@ -50,7 +50,7 @@ use crate::{
 use http::Version;
 use std::{pin::pin, rc::Rc, time::Instant};
 use tokio::time::timeout_at;
-use troop_compiled::{CompiledConfig, Route, Service};
+use troop_compiled::{AccessLogMode, CompiledConfig, Route, Service};
 use troop_http::{
     ClientRequest, ConnectionState, HeaderOverlay, HeaderScan, HeaderTable, OptionalBody, ProxyError,
     Refusal, RequestId,
@@ -155,6 +155,7 @@ pub(crate) struct RequestState<'c> {
     pub keep_alive: bool,
     /// Whether the route has `response_buffering` and its service is called over HTTP/1.1.
     pub buffers_response: bool,
+    pub access_log: AccessLogMode,
     /// The request's trace, or `None` if tracing is off.
     pub exchange_trace: Option<Box<ExchangeTrace>>,
 }
@@ -196,6 +197,7 @@ impl<'c> RequestState<'c> {
             received: 0,
             keep_alive: false,
             buffers_response: false,
+            access_log: AccessLogMode::All,
             exchange_trace: None,
         }
     }

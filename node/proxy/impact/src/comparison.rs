@@ -9,7 +9,7 @@ use crate::{
     plugins::{PluginComparison, ends_requests, is_cors},
     side::{Plugins, Side},
 };
-use troop_model::{Scope, Share};
+use troop_model::{Plugin, Scope, Share};
 use troop_schema::{Bounds, Effect as PluginKind, Meaning, TrafficEffect, TrafficRule, differences};
 use uuid::Uuid;
 
@@ -254,21 +254,37 @@ impl<'r> Comparison<'r> {
         }
     }
 
-    /// Reports the instances for single consumers and groups that requests meet or leave by getting another route or service.
+    /// Reports the instances for single consumers and groups that requests meet or leave by getting another route or service,
+    /// or through an exemption.
     fn of_consumers(&self, from: &Share, to: &Share, outcome: &mut Outcome) {
+        let is_relevant = |plugin: &Plugin| {
+            plugin.enabled && !plugin.scope.is_for_all() && plugin.effect != PluginKind::Observes
+        };
         let has_any = |side: &Side<'r>, own: &Share, other: &Share| {
             let scopes = |share: &Share| Scope::of(Some(share.route), share.service).preferred(&[]);
             let mut left = scopes(own)
                 .into_iter()
                 .filter(|scope| !scopes(other).contains(scope));
-            left.any(|scope| {
-                let mut all = side.model.plugins_of_any_client(scope);
-                all.any(|plugin| {
-                    plugin.enabled && !plugin.scope.is_for_all() && plugin.effect != PluginKind::Observes
-                })
-            })
+            left.any(|scope| side.model.plugins_of_any_client(scope).any(is_relevant))
         };
-        if has_any(&self.before, from, to) || has_any(&self.after, to, from) {
+        let [old, new] = [from, to].map(|share| Scope::of(Some(share.route), share.service));
+        let (before, after) = (
+            self.before.model.exemptions(old),
+            self.after.model.exemptions(new),
+        );
+        let mut differing = before
+            .iter()
+            .chain(after)
+            .filter(|name| before.contains(name) != after.contains(name));
+        let is_waived = differing.any(|name| {
+            let mut waivable = self
+                .before
+                .model
+                .waivable(old, name)
+                .chain(self.after.model.waivable(new, name));
+            waivable.any(is_relevant)
+        });
+        if is_waived || has_any(&self.before, from, to) || has_any(&self.after, to, from) {
             outcome.add(Unchecked::PluginsOfConsumers);
         }
     }

@@ -27,6 +27,8 @@ use troop_expression::Flavor;
 /// The maximum number of ALPN protocols on a route. The list is copied for every TLS handshake, and no real service
 /// needs more.
 const ALPN_NAMES_MAX: usize = 16;
+/// The maximum number of plugins from which a route is exempt. The list is searched whenever a plugin chain is built.
+const EXEMPTIONS_MAX: usize = 64;
 
 pub(crate) fn table(flavor: Flavor) -> Entity {
     let mut fields = fields();
@@ -35,6 +37,7 @@ pub(crate) fn table(flavor: Flavor) -> Entity {
     }
     fields.push(("match", matching::field()));
     fields.extend(forwarding::fields());
+    fields.extend([("exempt_from", exempt_from()), ("access_log", access_log())]);
     let table = with_traffic_effects(Entity::table("routes", fields))
         .risks(&[Risk::Rules, Risk::Request])
         .found_by("name")
@@ -73,7 +76,9 @@ fn with_traffic_effects(table: Entity) -> Entity {
     // Of two routes that rank alike, the older one is tried first.
     let matching = "created_at protocols listeners methods hosts paths headers snis sources destinations regex_priority match";
     table
-        .on_traffic(TrafficEffect::None, "name")
+        .on_traffic(TrafficEffect::None, "name access_log")
+        // The preview compares the plugin instances that run before and after a change, which accounts for this field.
+        .on_traffic(TrafficEffect::Routes, "exempt_from")
         .on_traffic(TrafficEffect::Routes, matching)
         .on_traffic(
             TrafficEffect::Routes,
@@ -251,6 +256,30 @@ fn full_request_buffering() -> Field {
     Field::boolean().default(false).unlisted().since(7).describe(
         "Whether the gateway always receives the whole request body before forwarding it, however fast the client is and \
          whatever `request_buffering` says. A body that finds no room is [refused](limits.md#buffering). Null means false.",
+    )
+}
+
+fn exempt_from() -> Field {
+    let names = Field::set(Field::string()).rule(Rule::LenMax(EXEMPTIONS_MAX));
+    let risks = [
+        Risk::Unknown,
+        Risk::Credentials,
+        Risk::Rules,
+        Risk::Load,
+        Risk::Request,
+        Risk::Response,
+        Risk::Silent,
+    ];
+    names.unlisted().since(9).risks(&risks).describe(
+        "Names of the plugins from which the route is [exempt](../concepts/plugins.md#exempt-a-route). Such a plugin runs only \
+         if it is configured on the route itself.",
+    )
+}
+
+fn access_log() -> Field {
+    Field::string().one_of(["all", "failures", "off"]).default("all").unlisted().since(9).risks(&[]).describe(
+        "Which requests or sessions of the route get a line in the access log. A failure has a status of 400 or higher, or \
+         a response that broke off. Null means `all`.",
     )
 }
 

@@ -174,6 +174,9 @@ impl Check<'_> {
             self.refuse_undoing(self.protected.undone_by(entity, before, after)?)?;
         }
         let Some(after) = after else { return Ok(()) };
+        if entity.name() == "routes" {
+            self.check_exemptions(before, after, approval)?;
+        }
         let mut awaited = HashSet::new();
         self.check_uses(entity, before, after, approval, &mut awaited)?;
         let named = awaited
@@ -181,6 +184,35 @@ impl Check<'_> {
             .map(|used| (used, label(entity.name(), after)));
         approval.awaited.extend(named);
         self.check_values(entity, before, after)
+    }
+
+    /// Checks that the role could also delete every plugin instance from which it exempts a route. A protected plugin is
+    /// refused even while it has no instance, because an administrator may add one later.
+    fn check_exemptions(
+        &self,
+        before: Option<&Record>,
+        after: &Record,
+        approval: &Approval,
+    ) -> Result<(), ChangeError> {
+        let plugins = self
+            .registry
+            .entity("plugins")
+            .expect("invariant: plugins are built in");
+        for (name, instances) in self.protected.exemptions_used(before, after)? {
+            let what = format!("exempt requests from the plugin '{name}'");
+            self.refuse_undoing(self.protected.is_protected(&name).then(|| what.clone()))?;
+            for id in instances.into_iter().filter(|_| !self.rights.all) {
+                let key = Key::record("plugins", id.as_bytes());
+                if let Some(instance) = stored(self.view, &key)?.record()
+                    && !self.includes_stored(plugins, &instance, approval, &mut HashMap::new())?
+                {
+                    return Err(
+                        self.refused(&format!("{what}: the role may not remove all of its instances"))
+                    );
+                }
+            }
+        }
+        Ok(())
     }
 
     fn refuse_undoing(&self, undoing: Option<String>) -> Result<(), ChangeError> {

@@ -129,6 +129,39 @@ impl<'a> ProtectedPlugins<'a> {
         }))
     }
 
+    /// Returns the exemptions for which the write of a route needs the right to remove a plugin, each with the instances that
+    /// it waives. Those are the new exemptions, or all of them if the route gets other requests or sends them elsewhere.
+    pub(super) fn exemptions_used(
+        &self,
+        before: Option<&Record>,
+        after: &Record,
+    ) -> Result<Vec<(String, Vec<Uuid>)>, ViewError> {
+        if after.get("exempt_from").is_none_or(Value::is_null) {
+            return Ok(Vec::new());
+        }
+        let model = self.model()?;
+        let read = |record: &Record| {
+            let json = serde_json::to_vec(record).expect("invariant: a record is JSON");
+            model.with([("routes", Uuid::nil(), Some(&json[..]))])
+        };
+        let (old, new) = (before.map(read), read(after));
+        let (old, new) = (
+            old.as_ref().and_then(|old| old.route(Uuid::nil())),
+            new.route(Uuid::nil()),
+        );
+        let new = new.expect("invariant: the model has the route that it was given");
+        let services = model.named_services(new);
+        let kept = old.filter(|old| old.matches_alike(new) && model.named_services(old) == services);
+        let kept = kept.map(|old| old.exempt_from()).unwrap_or_default();
+        let used = new.exempt_from().iter().filter(|name| !kept.contains(name));
+        let with_instances = used.map(|name| {
+            let scopes = services.iter().map(|service| Scope::of(None, *service));
+            let waived = scopes.flat_map(|scope| model.waivable(scope, name));
+            (name.clone(), waived.map(|plugin| plugin.id).collect())
+        });
+        Ok(with_instances.collect())
+    }
+
     /// Returns a protected plugin that route `id` would lose through the change. Every new combination of service and
     /// traffic type must run the protected plugins of all the old combinations. A backend counts even while it gets no
     /// requests, because the role can change its weight and enable its service.
@@ -222,7 +255,7 @@ impl<'a> ProtectedPlugins<'a> {
         Ok(self.model.get_or_init(|| snapshot.model))
     }
 
-    fn is_protected(&self, plugin: &str) -> bool {
+    pub(super) fn is_protected(&self, plugin: &str) -> bool {
         let descriptor = self.requester.catalog.registry().descriptors().get(plugin);
         !self.rights.may_configure(plugin, descriptor.is_privileged())
     }

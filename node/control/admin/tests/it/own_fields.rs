@@ -46,7 +46,7 @@ fn entities() -> Vec<Sample> {
                 "match": {"rules": [{"path": {"exact": "/public"}, "methods": ["GET"]}]}, "filters": filters,
                 "timeouts": {"request": 5}, "retry": {"attempts": 2}, "listeners": ["inner"],
                 "https_redirect_port": 8443, "preserve_port": true, "preserve_path": true,
-                "full_request_buffering": true,
+                "full_request_buffering": true, "exempt_from": ["acl"], "access_log": "off",
             }),
         ),
         sample(

@@ -46,7 +46,7 @@ use std::{
     time::{Duration, Instant},
 };
 use troop_api_types::signals::MediaClass;
-use troop_compiled::PluginEntry;
+use troop_compiled::{AccessLogMode, PluginEntry};
 use troop_http::{
     AcceptedFormat, ClientRequest, Compressor, ErrorPages, ErrorResponse, HeaderTable, KnownHeader,
     MemorySource as _, ProxyError, compression, error, grpc, trailers,
@@ -701,7 +701,11 @@ impl RequestState<'_> {
             attempts: std::mem::take(&mut self.attempt_log.attempts),
             sent_requests,
             request_body_bytes: self.received,
-            is_logged,
+            access_log: if is_logged {
+                self.access_log
+            } else {
+                AccessLogMode::Off
+            },
             exchange_trace: self.exchange_trace.take(),
             chain: Rc::clone(&self.chain),
             scheme: self.client.scheme(),

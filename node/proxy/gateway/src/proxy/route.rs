@@ -60,9 +60,8 @@ impl RequestState<'_> {
         target
             .check_host()
             .inspect_err(|_| self.hide_secrets_of(found.payload, config))?;
-        if found.payload.settings.preserve_path && has_parent_segment(target.raw_path) {
-            self.hide_secrets_of(found.payload, config);
-            return Err(ProxyError::BadRequest);
+        if found.payload.settings.has_rare_settings {
+            self.use_rare_settings(found.payload, config, target.raw_path)?;
         }
         if self.exchange_trace.is_some() || self.client.worker.names_routes.get() {
             self.name_route(found.payload, request);
@@ -88,6 +87,21 @@ impl RequestState<'_> {
         if of_route.secrets != self.chain.secrets {
             self.chain = self.chain.with_secrets_of(&of_route);
         }
+    }
+
+    #[inline(never)]
+    fn use_rare_settings(
+        &mut self,
+        route: &Route,
+        config: &CompiledConfig,
+        raw_path: &str,
+    ) -> Result<(), ProxyError> {
+        self.access_log = route.settings.record.access_log.unwrap_or_default();
+        if route.settings.preserve_path && has_parent_segment(raw_path) {
+            self.hide_secrets_of(route, config);
+            return Err(ProxyError::BadRequest);
+        }
+        Ok(())
     }
 
     /// Picks one of the route's weighted `backends`, or returns the route itself if it has none. The choice depends on

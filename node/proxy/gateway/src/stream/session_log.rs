@@ -41,7 +41,8 @@ impl StreamSession {
             }
         }
         let loggers = self.worker.access_loggers.borrow();
-        let logger = loggers.sessions.as_ref();
+        let is_wanted = routed.is_none_or(|routed| routed.route.access_log.includes(|| error.is_some()));
+        let logger = loggers.sessions.as_ref().filter(|_| is_wanted);
         let logged = routed.filter(|routed| routed.chain.has(Phases::SESSION_LOG));
         if logger.is_none() && logged.is_none() {
             return;

@@ -13,7 +13,7 @@ use crate::{
 use http::Version;
 use std::{rc::Rc, sync::Arc, time::Instant};
 use troop_api_types::tail::{OfferedRequest, TailedRequest};
-use troop_compiled::Route;
+use troop_compiled::{AccessLogMode, Route};
 use troop_http::{ClientRequest, HeaderTable, KnownHeader, RequestId};
 use troop_ledger::usage::Subject;
 use troop_plugin_api::{
@@ -45,8 +45,8 @@ pub(crate) struct ExchangeLog {
     /// The request that each attempt sent, if the attempts may be exported as spans.
     pub sent_requests: Option<Arc<Vec<SentRequest>>>,
     pub request_body_bytes: u64,
-    /// Whether this exchange gets a line in the access log.
-    pub is_logged: bool,
+    /// Whether this exchange gets a line in the access log, which may depend on how it ends.
+    pub access_log: AccessLogMode,
     pub exchange_trace: Option<Box<ExchangeTrace>>,
     pub chain: Rc<PluginChain>,
     pub scheme: Scheme,
@@ -122,12 +122,18 @@ impl ExchangeLog {
         if let (Outcome::Failed(error), Some(tailed)) = (outcome, &self.tailed) {
             self.tail_late_error(worker, tailed, &error.kind);
         }
+        // The gateway answers a gRPC call that it refuses with the status 200, but records a cause.
+        let has_failed = || {
+            self.status >= 400
+                || matches!(outcome, Outcome::Failed(_))
+                || self.cause.as_ref().is_some_and(|cause| cause.status >= 400)
+        };
         if let Some(logger) = worker
             .access_loggers
             .borrow()
             .requests
             .as_ref()
-            .filter(|_| self.is_logged)
+            .filter(|_| self.access_log.includes(has_failed))
         {
             self.write_line(logger, sent, outcome);
         }
