@@ -2,6 +2,13 @@
 //! service in execution order, including instances that do not run and the reason why. The configuration model decides
 //! which instances run.
 
+mod coverage;
+mod scopes;
+
+use self::{
+    coverage::coverage,
+    scopes::{is_visible, named_scope},
+};
 use crate::{
     access::Needs,
     context::ApiContext,
@@ -11,36 +18,51 @@ use crate::{
     response,
 };
 use serde_json::json;
-use std::collections::{BTreeMap, HashMap};
-use troop_api_types::{
-    effective_plugins::{EffectivePlugin, EffectivePlugins, PluginState, ScopeRecord},
-    lists::label,
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use troop_api_types::effective_plugins::{
+    EffectivePlugin, EffectivePlugins, PluginState, RoutePlugins, ScopeRecord,
 };
-use troop_catalog::Selector;
 use troop_model::{Model, Plugin, Scope, Traffic};
 use troop_plugin_api::runs_before;
 use troop_runtime::blocking;
-use troop_stdx::clock::now_ms;
 use troop_store::{Key, ReadView, read};
 use troop_writer::joined;
 use uuid::Uuid;
 
-pub(super) const ENDPOINTS: &[EndpointDef] =
-    &[
-        EndpointDef::get("/troop/effective-plugins", Needs::AnyRole, handler!(effective))
-            .summary(
-                "The plugins of a route or a service, with inherited ones, in the order in which they run",
-            )
-            .errors(&[404])
-            .parameters(&[
-                Parameter::non_empty_text("route", "Name or id of a route."),
-                Parameter::non_empty_text("service", "Name or id of a service, in place of `route`."),
-            ]),
-    ];
+pub(super) const ENDPOINTS: &[EndpointDef] = &[
+    EndpointDef::get("/troop/effective-plugins", Needs::AnyRole, handler!(effective))
+        .summary("The plugins of a route or a service, with inherited ones, in the order in which they run")
+        .errors(&[404])
+        .parameters(&[
+            Parameter::non_empty_text("route", "Name or id of a route."),
+            Parameter::non_empty_text("service", "Name or id of a service, in place of `route`."),
+        ]),
+    EndpointDef::get(
+        "/troop/effective-plugins/{plugin}",
+        Needs::AnyRole,
+        handler!(coverage),
+    )
+    .summary("Which instance of one plugin runs for which routes")
+    .errors(&[404])
+    .parameters(&[
+        Parameter::non_empty_text("route", "Only the route with this name or id."),
+        Parameter::non_empty_text(
+            "service",
+            "Only the requests for the service with this name or id.",
+        ),
+        Parameter::non_empty_text("consumer", "The requests of the consumer with this name or id."),
+        Parameter::non_empty_text(
+            "consumer_group",
+            "The requests of a member of the group with this name or id.",
+        ),
+    ]),
+];
 
 /// The maximum number of listed plugin instances that are scoped to a consumer or consumer group. A limit is needed
 /// because every consumer may have its own instances.
 const CONDITIONAL_MAX: usize = 20;
+/// The maximum number of a service's routes whose own plugins are listed. A service may have thousands of routes.
+const ROUTES_MAX: usize = 20;
 
 /// Describes the requests that the queried route or service handles, for the purpose of selecting their plugins.
 struct Requests<'m> {
@@ -63,7 +85,10 @@ async fn effective(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         read(&*api.store, |view| {
             let requests = Requests::find(&model, view, entity, &key)?;
             let (instances, more) = requests.instances(view)?;
+            let (routes, more_routes) = requests.differing_routes(view)?;
             Ok::<_, ApiError>(EffectivePlugins {
+                routes,
+                more_routes,
                 data: requests.ordered(&api, view, instances)?,
                 more,
                 sees_all: api.role.limits().is_none_or(|rights| rights.all),
@@ -125,6 +150,52 @@ impl<'m> Requests<'m> {
         Ok((found.into_values().collect(), more))
     }
 
+    /// Returns the routes of a service on which other plugins run than those of the service, and how many were left out.
+    fn differing_routes(&self, view: &dyn ReadView) -> Result<(Vec<RoutePlugins>, usize), ApiError> {
+        let [
+            of_service @ Scope {
+                route: None,
+                service: Some(service),
+                ..
+            },
+        ] = self.scopes[..]
+        else {
+            return Ok((Vec::new(), 0));
+        };
+        let (model, mut found, mut more) = (self.model, Vec::new(), 0);
+        let usual = model.plugins_of(of_service, &[], self.traffic);
+        for id in BTreeSet::from_iter(model.routes_of(service)) {
+            let Some(route) = model.route(id) else { continue };
+            let running = model.plugins_of(Scope::of(Some(id), Some(service)), &[], route.traffic());
+            let (mut own, mut without) = (Vec::new(), Vec::new());
+            for plugin in running.values().filter(|plugin| plugin.scope.route.is_some()) {
+                own.extend(is_visible(view, "plugins", plugin.id)?.then(|| plugin.name.clone()));
+            }
+            for (_, plugin) in usual.iter().filter(|(name, _)| !running.contains_key(*name)) {
+                without.extend(is_visible(view, "plugins", plugin.id)?.then(|| plugin.name.clone()));
+            }
+            if (own.is_empty() && without.is_empty()) || !is_visible(view, "routes", id)? {
+                continue;
+            }
+            if found.len() == ROUTES_MAX {
+                more += 1;
+                continue;
+            }
+            let name = route
+                .name
+                .as_deref()
+                .map_or_else(|| id.to_string(), str::to_owned);
+            let route = ScopeRecord {
+                entity: "routes".to_owned(),
+                id,
+                name,
+            };
+            found.push(RoutePlugins { route, own, without });
+        }
+        found.sort_by(|one, other| one.route.name.cmp(&other.route.name));
+        Ok((found, more))
+    }
+
     fn ordered(
         &self,
         api: &ApiContext,
@@ -168,9 +239,15 @@ impl<'m> Requests<'m> {
                 .get(plugin.name.as_str())
                 .is_some_and(|selected| selected.id == plugin.id)
         };
+        let is_waived = |request: &Scope| {
+            plugin
+                .scope
+                .is_waived(&plugin.name, self.model.exemptions(*request))
+        };
         match () {
             () if !plugin.enabled => PluginState::Disabled,
             () if !plugin.traffic.cover(self.traffic) => PluginState::OtherProtocols,
+            () if self.scopes.iter().all(is_waived) => PluginState::Exempted,
             () if !self.scopes.iter().any(runs) => PluginState::Overridden,
             () if plugin.scope.is_for_all() && self.scopes.iter().all(runs) => PluginState::Runs,
             () => PluginState::Conditional,
@@ -189,26 +266,4 @@ fn rank(scope: Scope) -> Option<usize> {
         .preferred(&[scope.group.unwrap_or_default()])
         .iter()
         .position(|candidate| *candidate == scope)
-}
-
-fn named_scope(api: &ApiContext, view: &dyn ReadView, scope: Scope) -> Result<Vec<ScopeRecord>, ApiError> {
-    let parts = [
-        ("routes", scope.route),
-        ("services", scope.service),
-        ("consumers", scope.consumer),
-        ("consumer_groups", scope.group),
-    ];
-    let named = parts
-        .into_iter()
-        .filter_map(|(entity, id)| Some((entity, id?)))
-        .map(|(entity, id)| {
-            let found = api.catalog.find(view, entity, &Selector::Id(id), now_ms())?;
-            let name = found.and_then(|found| label(&found.record));
-            Ok(ScopeRecord {
-                entity: entity.to_owned(),
-                id,
-                name: name.unwrap_or_else(|| id.to_string()),
-            })
-        });
-    named.collect()
 }

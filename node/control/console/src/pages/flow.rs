@@ -143,6 +143,9 @@ pub(super) async fn of_route(
         } @else {
             (backend.stages(traffic))
         }
+    }
+    @if traffic.targets.is_some_and(|report| !report.counted.rows.is_empty()) {
+        p.hint { "The figures of the targets count the requests of all routes of the service, with retries." }
     } }
 }
 
@@ -200,7 +203,7 @@ async fn plugins(api: &AdminApi, query: &str) -> Markup {
 /// Renders the plugins in execution order. Only the plugins that run for every request are numbered.
 fn plugin_list(plugins: &EffectivePlugins) -> Markup {
     html! {
-        @if plugins.data.is_empty() && plugins.sees_all { p.soft { "None" } }
+        @if plugins.data.is_empty() && plugins.routes.is_empty() && plugins.sees_all { p.soft { "None" } }
         ol.plugins { @for plugin in &plugins.data {
             @let is_idle = !matches!(plugin.state, PluginState::Runs | PluginState::Conditional);
             li.runs[plugin.state == PluginState::Runs].idle[is_idle] {
@@ -209,6 +212,7 @@ fn plugin_list(plugins: &EffectivePlugins) -> Markup {
                     PluginState::Runs => {},
                     PluginState::Conditional => span.badge { "some clients" },
                     PluginState::Overridden => span.badge title="An instance with a narrower scope runs in its place" { "overridden" },
+                    PluginState::Exempted => span.badge.warn title="The route is exempt from this plugin" { "exempt" },
                     PluginState::Disabled => span.badge.warn { "off" },
                     PluginState::OtherProtocols => span.badge.warn { "other protocols" },
                 }
@@ -219,6 +223,13 @@ fn plugin_list(plugins: &EffectivePlugins) -> Markup {
                 } }
             }
         } }
+        ul.of-routes { @for differing in &plugins.routes { @let route = &differing.route;
+            @for (names, is_own) in [(&differing.own, true), (&differing.without, false)] { @for name in names { li {
+                span.name { (name) } " " @if !is_own { span.badge.warn { "off" } }
+                div.figures { "on the route " a.name href=(format!("/entities/routes/{}", route.id)) { (route.name) } }
+            } } }
+        } }
+        @if plugins.more_routes > 0 { p.hint { (plugins.more_routes) " more routes have other plugins." } }
         @if plugins.more { p.hint { "More consumers have plugins of their own." } }
         @if !plugins.sees_all { p.hint { "Global plugins run too. Your role does not see them." } }
     }
