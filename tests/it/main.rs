@@ -142,6 +142,7 @@ mod rolling_restart;
 mod rollout_commands;
 mod rollouts;
 mod route_by_header;
+mod route_exceptions;
 mod route_transformer;
 mod router_flavors;
 mod routing;

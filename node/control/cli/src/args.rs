@@ -51,7 +51,9 @@ pub(crate) use self::impact::ImpactArgs;
 pub(crate) use self::import::ImportArgs;
 pub(crate) use self::key::{KeyCommand, NewKeyArgs};
 pub(crate) use self::node::NodeCommand;
-pub(crate) use self::plugin::{CheckArgs, InstanceArgs, PluginCommand, ScopeArgs, ShowPluginArgs};
+pub(crate) use self::plugin::{
+    CheckArgs, ExemptArgs, InstanceArgs, PluginCommand, ScopeArgs, ShowPluginArgs,
+};
 pub(crate) use self::route::{AddArgs, ExplainArgs, RouteCommand, SplitArgs};
 pub(crate) use self::route_access::AccessArgs;
 pub(crate) use self::snapshot::{KeyArgs, SnapshotCommand, UsageChoice};

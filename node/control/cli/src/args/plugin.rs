@@ -26,6 +26,9 @@ pub(crate) enum PluginCommand {
     /// Turn off a plugin for a route, a service, a consumer or all requests, and keep its configuration.
     #[command(mut_group("scope", |group| group.required(true)))]
     Disable(InstanceArgs),
+    /// Keep a plugin away from one route, although the plugin is enabled for the route's service, for a consumer or for all
+    /// requests.
+    Exempt(ExemptArgs),
     /// List the uploaded plugins, and where each plugin is configured.
     List {
         /// List only the plugins whose code was uploaded.
@@ -87,6 +90,23 @@ pub(crate) struct InstanceArgs {
     pub(crate) name: String,
     #[command(flatten)]
     pub(crate) scope: ScopeArgs,
+    #[command(flatten)]
+    pub(crate) change: ChangeArgs,
+    #[command(flatten)]
+    pub(crate) target: Target,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ExemptArgs {
+    /// Name of the plugin, such as key-auth.
+    #[arg(value_name = "PLUGIN", value_parser = id)]
+    pub(crate) name: String,
+    /// The route to exempt.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) route: String,
+    /// End the exemption, so that the plugin runs for the route again.
+    #[arg(long)]
+    pub(crate) cancel: bool,
     #[command(flatten)]
     pub(crate) change: ChangeArgs,
     #[command(flatten)]

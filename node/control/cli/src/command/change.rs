@@ -202,6 +202,23 @@ impl<'a> Changer<'a> {
         ended
     }
 
+    /// Returns whether the change may still be a pending roll-out after [`Changer::finish`] has succeeded.
+    pub(super) fn may_be_pending(&self) -> bool {
+        let guard = self.args.guard;
+        guard.rollout.is_some() && (guard.detach || guard.confirm_within.is_some())
+    }
+
+    /// Prints sentences about the effect of the change. With JSON or YAML output, they go to standard error.
+    pub(super) fn explain(&mut self, lines: &[String]) -> Result<(), CommandError> {
+        for line in lines {
+            match self.target.output {
+                Output::Text => writeln!(self.output, "{line}")?,
+                _ => writeln!(self.errors, "troop: note: {line}")?,
+            }
+        }
+        Ok(())
+    }
+
     /// Sends the batch as a dry run, and returns the result with the change's impact on recent requests. If the nodes
     /// cannot compute the impact, it is reported as unknown rather than as an error, because the change may be the fix
     /// for those nodes.

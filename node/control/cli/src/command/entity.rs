@@ -1,6 +1,7 @@
 //! The generic `add | list | show | set | remove` subcommands, shared by routes, services, upstreams and consumers. The
 //! entity's schema determines its name field, its foreign keys and its child entities.
 
+mod effects;
 mod read;
 mod remove;
 

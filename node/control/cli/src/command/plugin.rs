@@ -4,6 +4,8 @@
 mod check;
 mod code;
 mod contents;
+mod effect;
+mod exempt;
 mod files;
 mod names;
 mod read;
@@ -35,6 +37,8 @@ pub(super) fn run(
             Changer::new(&instance.change, &instance.target, tables, output, errors)
                 .run(|changer| write::enable(&instance, false, &[], changer))
         }
+        PluginCommand::Exempt(args) => Changer::new(&args.change, &args.target, tables, output, errors)
+            .run(|changer| exempt::run(&args, changer)),
         PluginCommand::Add {
             path,
             name,

@@ -1,7 +1,7 @@
 //! The usage examples that appear at the top of a command's help. Every command that changes the configuration has one.
 
 /// Each example is a command line without `troop`. Its first words name the command.
-pub(crate) const EXAMPLES: [&str; 37] = [
+pub(crate) const EXAMPLES: [&str; 38] = [
     "route add shop --host shop.example --url http://localhost:3000",
     "route set shop paths+=/cart strip_path=false",
     "route split orders orders-next=10",
@@ -21,6 +21,7 @@ pub(crate) const EXAMPLES: [&str; 37] = [
     "target remove orders 10.0.0.2:3000",
     "plugin enable rate-limiting --route shop minute=60",
     "plugin disable rate-limiting --route shop",
+    "plugin exempt key-auth --route health",
     "plugin set ip-restriction --route shop deny+=192.0.2.7",
     "plugin remove rate-limiting --route shop",
     "plugin add ./my-plugin --rollout 1m",

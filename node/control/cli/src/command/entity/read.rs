@@ -9,6 +9,7 @@ use troop_schema::{Entity, Registry, backend_services};
 use troop_stdx::escaped;
 use troop_web::query::encoded;
 
+use super::effects;
 use crate::args::{Output, Target};
 use crate::columns::{Column, cell, print, render};
 use crate::command::{schemas, target_health};
@@ -96,6 +97,7 @@ pub(super) fn show(
         }
         record[child.entity] = json!(names);
     }
+    lines.extend(effects::of(entity.name(), &mut record, target)?);
     let mut text = lines.join("\n") + "\n";
     if entity.name() == "upstreams" {
         let targets = target_health::targets(id_of(&record), target)?;

@@ -39,6 +39,18 @@ impl Scope {
         Ok((args.global || !entities.is_empty()).then_some(Scope(entities)))
     }
 
+    pub(super) fn of_route(route: Value) -> Scope {
+        Scope(vec![("route", route)])
+    }
+
+    pub(super) fn of_instance(instance: &Value) -> Scope {
+        Scope(
+            references(instance)
+                .map(|(field, entity)| (field, entity.clone()))
+                .collect(),
+        )
+    }
+
     /// Returns the plugin instances that are attached to all entities of this scope, including instances that are also
     /// attached to other entities.
     pub(super) fn instances(&self, target: &Target) -> Result<Vec<Value>, CommandError> {

@@ -3,6 +3,7 @@
 
 use serde_json::{Value, json};
 
+use super::effect::{self, Expected};
 use super::names::{self, full_name};
 use super::scope::{self, Scope};
 use crate::args::{InstanceArgs, Target};
@@ -12,6 +13,9 @@ use crate::command::fields::Fields;
 use crate::command::schemas;
 use crate::edit::{Edit, FieldSchema};
 use crate::error::CommandError;
+
+const ONE_INSTANCE: &str =
+    "A plugin has one configuration in each place, so the new values have replaced the old ones.";
 
 pub(super) fn enable(
     args: &InstanceArgs,
@@ -35,11 +39,15 @@ pub(super) fn enable(
     let Some((committed, instance)) = write(name, found.as_ref(), edits, &implicit_edits, changer)? else {
         return Ok(());
     };
-    changer.finish(
-        &committed,
-        instance,
-        format!("{done} {name} for {}\n", scope.text()),
-    )
+    let place = scope.text();
+    let text = match found.filter(|_| enabled).map(|found| found["enabled"] != false) {
+        Some(true) => format!("changed {name} for {place}, where it was already enabled\n{ONE_INSTANCE}\n"),
+        Some(false) => format!("{done} {name} for {place}, with the configuration that it had there\n"),
+        None => format!("{done} {name} for {place}\n"),
+    };
+    let expected = Expected::of(&instance);
+    changer.finish(&committed, instance, text)?;
+    effect::print(name, &scope, expected, changer)
 }
 
 pub(super) fn set(
@@ -60,11 +68,13 @@ pub(super) fn set(
     } else {
         ""
     };
+    let (scope, expected) = (Scope::of_instance(&instance), Expected::of(&instance));
     changer.finish(
         &committed,
         instance,
         format!("changed {name} for {place}{state}\n"),
-    )
+    )?;
+    effect::print(name, &scope, expected, changer)
 }
 
 pub(super) fn remove(name: &str, scope: &Scope, changer: &mut Changer<'_>) -> Result<(), CommandError> {
@@ -79,7 +89,8 @@ pub(super) fn remove(name: &str, scope: &Scope, changer: &mut Changer<'_>) -> Re
         &committed,
         document,
         format!("removed {name} for {}\n", scope.text()),
-    )
+    )?;
+    effect::print(name, scope, Expected::Off, changer)
 }
 
 /// Returns the only instance of a plugin, and a description of its scope. Fails if the plugin has no instance or
