@@ -28,6 +28,19 @@ pub struct ClusterHealth {
     pub conditions: BTreeMap<String, TargetCondition>,
 }
 
+impl ClusterHealth {
+    /// Returns the open requests of all nodes that have reported theirs, or `None` if none has.
+    pub fn open_requests(&self) -> Option<u64> {
+        let counts = self
+            .conditions
+            .values()
+            .filter_map(|condition| condition.requests);
+        counts
+            .map(|requests| u64::from(requests.open))
+            .reduce(u64::saturating_add)
+    }
+}
+
 /// One node's detailed observation of a target's health. By contrast, [`HealthState`] only says whether the balancer
 /// may pick the target.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +50,17 @@ pub struct TargetCondition {
     /// Why the target is down or partly down, as a clause: "active health checks fail (status 500)".
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
+    /// This is `None` for nodes of release 0.5.0 and earlier.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub requests: Option<TargetRequests>,
+}
+
+/// The requests and sessions that one node has sent to a target.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TargetRequests {
+    pub open: u32,
+    /// How many have begun. The number wraps, so it only tells whether any have begun between two readings.
+    pub begun: u32,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,7 +72,7 @@ pub enum TargetState {
     NotEjected,
     /// No health check watches the target, and no failure is known.
     Unchecked,
-    /// The weight is 0, so the target gets neither requests nor health checks.
+    /// The weight is 0, so the target gets no health checks, and only the requests of sticky clients that it already has.
     Drained,
     /// Some addresses of the target are down, or the target is down on some nodes.
     PartlyDown,

@@ -15,7 +15,7 @@ pub(super) fn of_target(backends: &[&BackendEntry], checks: &HealthChecks, now_m
     let Some((address, cause)) = down.iter().min() else {
         return TargetCondition {
             state: without_failures(backends, checks),
-            cause: None,
+            ..TargetCondition::default()
         };
     };
     TargetCondition {
@@ -31,6 +31,7 @@ pub(super) fn of_target(backends: &[&BackendEntry], checks: &HealthChecks, now_m
                 down.len()
             ),
         }),
+        requests: None,
     }
 }
 

@@ -3,7 +3,7 @@
 
 use crate::{condition::why_down, upstream::Upstream};
 use std::sync::Arc;
-use troop_api_types::targets::{DownTarget, DownTargets, SkippedZones};
+use troop_api_types::targets::{DownTarget, DownTargets, SkippedZones, TargetCondition};
 use troop_endpoints::{EndpointName, EndpointTable};
 use troop_stdx::clock::monotonic_ms;
 
@@ -47,7 +47,11 @@ impl UpstreamProblems {
                     id: target.id,
                     upstream: upstream.name.to_string(),
                     target: target.name,
-                    condition: target.condition,
+                    // The counts change all the time, and a report is sent whenever it has changed.
+                    condition: TargetCondition {
+                        requests: None,
+                        ..target.condition
+                    },
                 }));
             }
         }

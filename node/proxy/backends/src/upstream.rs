@@ -24,7 +24,7 @@ use std::{
     time::Duration,
 };
 use tokio::sync::watch;
-use troop_api_types::targets::{TargetCondition, TargetState};
+use troop_api_types::targets::{TargetCondition, TargetRequests, TargetState};
 use troop_balancer::{
     Algorithm, Backend, BackendEntry, BackendStats, Backends, BalancingPolicy, Capacity, Fault,
     HealthOverride, Target, TargetError,
@@ -327,12 +327,8 @@ impl Upstream {
 
     /// Whether stats are recorded for requests to its backends.
     pub fn records_attempts(&self) -> bool {
-        self.checks.reads_traffic || self.rule.ejection_ms > 0 || self.counts_in_flight()
-    }
-
-    /// Whether active requests are counted.
-    pub fn counts_in_flight(&self) -> bool {
-        self.rule.algorithm == Algorithm::LeastConnections || self.measures_latency()
+        let weighs_load = self.rule.algorithm == Algorithm::LeastConnections || self.measures_latency();
+        self.checks.reads_traffic || self.rule.ejection_ms > 0 || weighs_load
     }
 
     /// Whether response times are measured.
@@ -632,8 +628,12 @@ impl Upstream {
         let backends = self.backends();
         let mut addresses = BTreeMap::<&Target, Vec<AddressStatus>>::new();
         let mut weighted = BTreeMap::<&Target, Vec<&BackendEntry>>::new();
+        let mut requests = BTreeMap::<&Target, TargetRequests>::new();
         for (at, entry) in backends.entries().iter().enumerate() {
             let backend = &entry.backend;
+            let counts = requests.entry(&backend.target).or_default();
+            counts.open += entry.stats.open();
+            counts.begun = counts.begun.wrapping_add(entry.stats.begun());
             if backend.weight > 0 {
                 weighted.entry(&backend.target).or_default().push(entry);
             }
@@ -663,11 +663,14 @@ impl Upstream {
                 port: entry.target.port(),
                 weight: entry.weight,
                 addresses: addresses.get(&*entry.target).cloned().unwrap_or_default(),
-                condition: self.condition(
-                    entry,
-                    &dns,
-                    weighted.get(&*entry.target).map_or(&[], Vec::as_slice),
-                ),
+                condition: TargetCondition {
+                    requests: Some(requests.get(&*entry.target).copied().unwrap_or_default()),
+                    ..self.condition(
+                        entry,
+                        &dns,
+                        weighted.get(&*entry.target).map_or(&[], Vec::as_slice),
+                    )
+                },
                 dns,
             }
         };
@@ -695,7 +698,11 @@ impl Upstream {
             ),
             Err(lack) => (TargetState::Down, Some(format!("it has {lack}"))),
         };
-        TargetCondition { state, cause }
+        TargetCondition {
+            state,
+            cause,
+            requests: None,
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use crate::{
 use std::sync::{
     Arc,
     atomic::{
-        AtomicU32, AtomicU64,
+        AtomicU64,
         Ordering::{AcqRel, Acquire, Relaxed},
     },
 };
@@ -29,7 +29,9 @@ const OVERDUE_FACTOR: f32 = 3.0;
 pub struct BackendStats {
     pub health: SharedHealth,
     pub faults: RecentFaults,
-    open: AtomicU32,
+    /// The active requests in the lower half, and all requests that have begun in the upper half, which wraps. One
+    /// addition updates both.
+    requests: AtomicU64,
     latency: AtomicU64,
     /// The time of the backend's last good response, or of the first request after an idle period.
     silent_since_ms: AtomicU64,
@@ -99,11 +101,16 @@ impl BackendStats {
 
     /// The number of active requests.
     pub fn open(&self) -> u32 {
-        self.open.load(Relaxed)
+        self.requests.load(Relaxed) as u32
+    }
+
+    /// The number of requests that have begun, modulo 2^32.
+    pub fn begun(&self) -> u32 {
+        (self.requests.load(Relaxed) >> u32::BITS) as u32
     }
 
     pub fn begin_request(self: &Arc<Self>) -> ActiveRequest {
-        self.open.fetch_add(1, Relaxed);
+        self.requests.fetch_add(1 << u32::BITS | 1, Relaxed);
         ActiveRequest(Arc::clone(self))
     }
 
@@ -202,7 +209,7 @@ impl SharedHealth {
 
 impl Drop for ActiveRequest {
     fn drop(&mut self) {
-        self.0.open.fetch_sub(1, Relaxed);
+        self.0.requests.fetch_sub(1, Relaxed);
     }
 }
 

@@ -1,5 +1,7 @@
 //! The arguments of `troop target`.
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
 use troop_schema::typedef::parse_address;
 
@@ -12,7 +14,7 @@ const DEFAULT_PORT: u16 = 8000;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TargetCommand {
-    /// List targets with their weight and health.
+    /// List targets with their weight, their health and their open requests.
     List {
         /// Name or id of an upstream, or of a service that uses it. By default, all upstreams are listed.
         upstream: Option<String>,
@@ -36,9 +38,17 @@ pub(crate) enum TargetCommand {
         #[arg(value_name = "NAME=VALUE", value_parser = Edit::parse, required = true)]
         fields: Vec<Edit>,
     },
-    /// Stop sending new requests to a target, by setting its weight to 0. Open requests continue, and the command
-    /// does not wait for them.
-    Drain(TargetArgs),
+    /// Take a target out of the rotation, by setting its weight to 0. Open requests continue, and so do sticky sessions.
+    Drain {
+        #[command(flatten)]
+        target: TargetArgs,
+        /// Wait until the target is idle on all nodes. The exit code is 7 if it is still in use after --timeout.
+        #[arg(long, conflicts_with_all = ["detach", "dry_run"])]
+        wait: bool,
+        /// For how long the target must have had no request. The default is 1m with sticky sessions, and otherwise 1s.
+        #[arg(long, value_name = "TIME", requires = "wait", value_parser = troop_stdx::parse_duration)]
+        idle_for: Option<Duration>,
+    },
     /// Remove a target from its upstream.
     Remove(TargetArgs),
 }

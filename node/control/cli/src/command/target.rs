@@ -1,7 +1,10 @@
 //! `troop target list | add | set | drain | remove`. The user may identify an upstream by the name of a service that
 //! uses it. If an upstream and a service have the same name, the upstream takes precedence.
 
+mod drain;
+
 use std::io::Write;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use troop_stdx::escaped;
@@ -30,7 +33,17 @@ pub(super) fn run(
                 .run(|changer| add(target, fields, changer));
         }
         TargetCommand::Set { target, fields } => (target, Change::Set(fields)),
-        TargetCommand::Drain(target) => (target, Change::Drain),
+        TargetCommand::Drain {
+            target,
+            wait,
+            idle_for,
+        } => (
+            target,
+            Change::Drain {
+                waits: *wait,
+                idle_for: *idle_for,
+            },
+        ),
         TargetCommand::Remove(target) => (target, Change::Remove),
     };
     Changer::new(&args.change, &args.node, tables, output, errors)
@@ -40,7 +53,7 @@ pub(super) fn run(
 #[derive(Clone, Copy)]
 enum Change<'a> {
     Set(&'a [Edit]),
-    Drain,
+    Drain { waits: bool, idle_for: Option<Duration> },
     Remove,
 }
 
@@ -123,6 +136,7 @@ fn add(args: &TargetArgs, edits: &[Edit], changer: &mut Changer<'_>) -> Result<(
 fn change(args: &TargetArgs, change: Change<'_>, changer: &mut Changer<'_>) -> Result<(), CommandError> {
     let node = &args.node;
     let upstream = upstream(node, &args.upstream)?;
+    let is_sticky = upstream["algorithm"] == "sticky-sessions";
     let (path, upstream) = (targets_path(id_of(&upstream)), name_of(&upstream));
     let stored = node.find(&path, &args.address)?.ok_or_else(|| {
         CommandError::Inapplicable(format!(
@@ -147,10 +161,8 @@ fn change(args: &TargetArgs, change: Change<'_>, changer: &mut Changer<'_>) -> R
             batch.delete("targets", current);
             (None, done("removed"))
         }
-        Change::Drain => {
-            let mut text = line(&format!(
-                "the target {address} of the upstream {upstream} gets no new requests"
-            ));
+        Change::Drain { .. } => {
+            let mut text = done("drained");
             if *weight != 0 {
                 text += &line(&format!(
                     "To bring it back: troop target set {upstream} {address} weight={weight}"
@@ -173,7 +185,20 @@ fn change(args: &TargetArgs, change: Change<'_>, changer: &mut Changer<'_>) -> R
     let document = changed.unwrap_or_else(
         || json!({"removed": [{"entity": "target", "id": id, "name": address}], "revision": made.revision}),
     );
-    changer.finish(&committed, document, text)
+    changer.finish(&committed, document, text)?;
+    let drained = drain::Drained {
+        upstream,
+        address,
+        is_sticky,
+    };
+    match change {
+        Change::Drain {
+            waits: true,
+            idle_for,
+        } => drained.wait(idle_for, changer),
+        Change::Drain { .. } => drained.describe(changer),
+        Change::Set(_) | Change::Remove => Ok(()),
+    }
 }
 
 fn upstream(node: &Target, name: &str) -> Result<Value, CommandError> {

@@ -16,10 +16,15 @@ use crate::args::Target;
 use crate::columns::{Column, render};
 use crate::error::CommandError;
 
-const COLUMNS: [Column; 3] = [("TARGET", "target"), ("WEIGHT", "weight"), ("STATE", "state")];
+const COLUMNS: [Column; 4] = [
+    ("TARGET", "target"),
+    ("WEIGHT", "weight"),
+    ("STATE", "state"),
+    ("OPEN REQUESTS", "open_requests"),
+];
 
-/// Fetches `/upstreams/{upstream}/health?cluster=1`, and adds two fields to each row: the overall `state`, and a
-/// `detail` that says on which nodes the target is down and why. `upstream` is a name or an id.
+/// Fetches `/upstreams/{upstream}/health?cluster=1`, and adds three fields to each row: the overall `state`, a `detail`
+/// that says on which nodes the target is down and why, and the `open_requests` of the members that responded. `upstream` is a name or an id.
 pub(super) fn targets(upstream: &str, target: &Target) -> Result<Vec<Value>, CommandError> {
     let mut rows = target.all(&format!("/upstreams/{}/health?cluster=1", encoded(upstream)))?;
     let status: ClusterStatus = match target.get("/troop/status") {
@@ -29,7 +34,9 @@ pub(super) fn targets(upstream: &str, target: &Target) -> Result<Vec<Value>, Com
         document => target.parse(&document?)?,
     };
     for row in &mut rows {
-        let (state, detail) = summary(&target.parse(row)?, &status);
+        let health: TargetWithHealth = target.parse(row)?;
+        row["open_requests"] = json!(health.cluster.open_requests());
+        let (state, detail) = summary(&health, &status);
         (row["state"], row["detail"]) = (json!(state), json!(detail));
     }
     rows.sort_by(|a, b| a["target"].as_str().cmp(&b["target"].as_str()));
@@ -105,6 +112,7 @@ fn from_kong_health(health: HealthState) -> TargetCondition {
     TargetCondition {
         state,
         cause: cause.map(str::to_owned),
+        requests: None,
     }
 }
 

@@ -17,7 +17,7 @@ pub(crate) const EXAMPLES: [&str; 38] = [
     "consumer remove anna",
     "target add orders 10.0.0.3:3000 weight=50",
     "target set orders 10.0.0.3:3000 weight=100",
-    "target drain orders 10.0.0.2:3000",
+    "target drain orders 10.0.0.2:3000 --wait",
     "target remove orders 10.0.0.2:3000",
     "plugin enable rate-limiting --route shop minute=60",
     "plugin disable rate-limiting --route shop",

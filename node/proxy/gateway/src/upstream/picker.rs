@@ -29,7 +29,7 @@ pub(crate) struct PickedBackend<'p> {
     stats: Option<Arc<BackendStats>>,
     /// The latency measurement for latency-based balancing. It is boxed, so that other algorithms need no space for it.
     timed: Option<Box<TimedAttempt>>,
-    /// A guard that counts this attempt as an active request of the backend, if the balancer counts active requests.
+    /// A guard that counts this attempt as an active request of the backend, if the backend belongs to an upstream.
     pub active_request: Option<ActiveRequest>,
 }
 
@@ -450,7 +450,7 @@ fn picked_from<'p>(
         timed: upstream
             .measures_latency()
             .then(|| Box::new(TimedAttempt::begin(&entry.stats))),
-        active_request: upstream.counts_in_flight().then(|| entry.stats.begin_request()),
+        active_request: Some(entry.stats.begin_request()),
     })
 }
 

@@ -350,8 +350,8 @@ impl IdleConnections {
 /// The handle through which a connection is returned to its pool after the response.
 pub(crate) struct PoolGuard {
     idle: Rc<IdleConnections>,
-    /// A guard that counts the request as active on the backend until the response is complete, if the balancer counts
-    /// active requests.
+    /// A guard that counts the request as active on the backend until the response is complete, if the backend belongs
+    /// to an upstream.
     pub active_request: Option<ActiveRequest>,
 }
 
