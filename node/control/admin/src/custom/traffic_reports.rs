@@ -26,6 +26,7 @@ use troop_api_types::traffic::{
 use troop_catalog::{Found, Selector};
 use troop_ledger::Ledger;
 use troop_ledger_reports::Reports;
+use troop_model::Model;
 use troop_stdx::Network;
 use troop_stdx::clock::now_ms;
 use troop_store::{ReadView, read};
@@ -136,6 +137,17 @@ async fn traffic(api: &ApiContext, request: &ApiRequest, group: TrafficGroup) ->
         // The requested route may have no service, which the nil id represents.
         visible.extend(query.routes.is_some().then(Uuid::nil));
         (query.services, is_trimmed) = (Some(visible), all.is_trimmed);
+    }
+    if let Some(upstream) = named(api, request, "upstream", "upstreams").await?
+        && let Some(mut users) = services_using(&api.current_model()?, upstream)
+    {
+        users.retain(|id| {
+            query
+                .services
+                .as_ref()
+                .is_none_or(|selected| selected.contains(id))
+        });
+        query.services = Some(users);
     }
     let mut report = count(api, query).await?;
     report.is_trimmed |= is_trimmed;
@@ -286,6 +298,19 @@ pub(super) async fn named(
         .await?;
     let found = found.ok_or_else(|| ApiError::other(StatusCode::NOT_FOUND, format!("no {name} '{key}'")))?;
     Ok(Some(found.id))
+}
+
+/// Returns the services whose requests may go to an upstream, or `None` if those of any service may. Requests are counted by
+/// address, and another upstream or service may have the same addresses.
+fn services_using(model: &Model, upstream: Uuid) -> Option<Vec<Uuid>> {
+    let mut affected = model.affected_by([("upstreams", upstream)]);
+    let routes = affected.routes.iter().filter_map(|id| model.route(*id));
+    affected.services.extend(
+        routes
+            .flat_map(|route| model.services_of(route))
+            .map(Option::unwrap_or_default),
+    );
+    (!affected.is_all).then(|| Vec::from_iter(affected.services))
 }
 
 /// Returns the addresses that this node has resolved for an upstream, each mapped to the target that it belongs to.
