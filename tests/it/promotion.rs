@@ -1,5 +1,6 @@
 //! One route or service on its way from one cluster to another.
 
+use crate::blocks::run;
 use serde_json::json;
 use std::fs;
 use troop_tests::{node::Node, origin::Origin, wire::Request};
@@ -68,8 +69,9 @@ fn a_route_arrives_with_what_it_needs_and_with_another_host_and_url() {
         [2, 2, 2, 0, 1, 0]
     );
     assert_eq!((old.hits(), new.hits()), (0, 1));
-    assert_eq!(promote("--service shop"), [2, 3, 3, 1, 1, 0]);
-    assert_eq!((old.hits(), new.hits()), (1, 1));
+    // Without --url, production keeps its address, and gets nothing of the pool of staging.
+    assert_eq!(promote("--service shop"), [2, 3, 3, 0, 1, 0]);
+    assert_eq!((old.hits(), new.hits()), (0, 2));
     let mirror = json!({"filters": {"mirrors": [{"service": "other"}]}});
     staging.admin().patch("/routes/cart", &mirror).expecting(200);
     let exported = run(&staging, "config export --route cart --url http://b.test").expecting(0);
@@ -85,4 +87,76 @@ fn a_route_arrives_with_what_it_needs_and_with_another_host_and_url() {
     ] {
         run(&staging, &format!("config export {wrong}")).expecting(1);
     }
+}
+
+#[test]
+fn a_second_promotion_changes_what_the_excerpt_owns_and_nothing_else() {
+    let (staging, production, folder) = (Node::single(&[]), Node::single(&[]), tempfile::tempdir().unwrap());
+    let file = folder.path().join("shop.yaml").display().to_string();
+    for (node, name, target) in [
+        (&staging, "test", "10.0.0.1:80"),
+        (&production, "real", "10.1.0.1:80"),
+    ] {
+        run(node, &format!("consumer add ann custom_id={name} tags={name}"));
+        run(node, "upstream add pool");
+        run(node, &format!("target add pool {target}"));
+        run(node, "route add shop --path /shop --url http://pool");
+    }
+    for line in [
+        "route add old --path /old --service shop",
+        "plugin enable cors --route shop",
+        "plugin enable rate-limiting --route shop --consumer ann minute=1",
+    ] {
+        run(&staging, line);
+    }
+    run(&production, "consumer add bob");
+    run(
+        &production,
+        "plugin enable rate-limiting --route shop --consumer bob minute=9",
+    );
+    let read = |path: &str| production.admin().get(path).json()["data"].take();
+    let referred = || ["/consumers", "/upstreams", "/upstreams/pool/targets", "/services"].map(read);
+    let before = referred();
+    let promote = |flags: &str| {
+        run(
+            &staging,
+            &format!("config export --service shop -o {file}{flags}"),
+        );
+        production
+            .run_command(&["config", "diff", &file, "--keep-others"])
+            .expecting(2);
+        run(&production, &format!("config apply {file} --keep-others --yes"));
+        assert!(run(&production, &format!("config apply {file}")).contains("nothing to change"));
+        assert_eq!(referred(), before);
+        ["/routes", "/plugins"].map(|path| read(path).as_array().unwrap().len())
+    };
+    assert_eq!(promote(""), [2, 3]);
+    for line in [
+        "route remove old --yes",
+        "plugin remove cors --route shop --yes",
+        "plugin remove rate-limiting --route shop --consumer ann --yes",
+    ] {
+        run(&staging, line);
+    }
+    assert_eq!(promote(" --url http://10.1.0.9"), [1, 1]);
+    assert_eq!(read("/plugins")[0]["config"]["minute"], 9);
+    // One route does not take the plugins of its service from the other routes, nor the plan from a customer.
+    run(&production, "plugin enable cors --service shop");
+    run(&staging, "consumer add bob");
+    run(
+        &staging,
+        "plugin enable rate-limiting --route shop --consumer bob minute=2",
+    );
+    let kept = read("/plugins");
+    run(&staging, &format!("config export --route shop -o {file}"));
+    assert!(run(&production, &format!("config apply {file}")).contains("lacks the tag"));
+    assert_eq!(read("/plugins"), kept);
+    run(&staging, "route set shop name=store");
+    run(&staging, &format!("config export --service shop -o {file}"));
+    assert!(run(&production, &format!("config apply {file} --dry-run")).contains("rename it here first"));
+    let text = fs::read_to_string(&file).unwrap();
+    production
+        .admin()
+        .post("/config", &json!({"config": text}))
+        .expecting(400);
 }

@@ -35,11 +35,21 @@ pub struct ChangeSet {
     changes: Vec<Change>,
     /// The names of the entities that an update starts or stops referring to.
     names: BTreeMap<(&'static str, Uuid), String>,
+    notes: Vec<String>,
 }
 
 impl ChangeSet {
     pub fn changes(&self) -> &[Change] {
         &self.changes
+    }
+
+    /// Returns sentences about the parts of the document that are not applied as they are written.
+    pub fn notes(&self) -> &[String] {
+        &self.notes
+    }
+
+    pub(crate) fn with_notes(self, notes: Vec<String>) -> Self {
+        ChangeSet { notes, ..self }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -123,6 +133,7 @@ pub fn diff(registry: &Registry, current: &Records, wanted: &Records) -> ChangeS
     });
     ChangeSet {
         names: names.collect(),
+        notes: Vec::new(),
         changes,
     }
 }

@@ -5,6 +5,7 @@
 
 use crate::{
     diagnostic::{self, Diagnostic},
+    excerpt::{EXCERPT, Excerpt},
     migrate::{SHARED_CONFIGS, shared_config},
     path::Path,
     selection::Selection,
@@ -62,6 +63,7 @@ impl Dialect {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct DeckOptions {
     pub(crate) selection: Selection,
+    pub(crate) excerpt: Option<Excerpt>,
     /// The select tag that stands in for the document's `_workspace`.
     pub(crate) workspace_tag: Option<String>,
     /// Whether passwords that are already hashes are stored unchanged.
@@ -101,6 +103,13 @@ pub(crate) fn take(
             &workspace::warning(&tag),
         );
         deck_options.select(&[tag]);
+    }
+    match serde_json::from_value(info.remove(EXCERPT).unwrap_or_default()) {
+        Ok(excerpt) => deck_options.excerpt = excerpt,
+        Err(_) => errors.set(
+            INFO,
+            FieldErrors::of(EXCERPT, "expected the lists `whole_services` and `with_url`"),
+        ),
     }
     deck_options.keeps_hashes = flag(info.remove(KEEPS_HASHES), errors);
     deck_options.defaults = table(info.remove("defaults"), INFO, errors);

@@ -28,6 +28,7 @@ pub fn file_schema(registry: &Registry) -> Value {
         "_info": {"properties": {
             "select_tags": {"description": "The file manages only the entities with these tags."},
             "ignore_tags": {"description": "The file leaves the entities alone that have one of these tags, such as `team-*`."},
+            "excerpt": {"description": "The file is a route or a service that was exported for another cluster."},
             "defaults": {"description": "Fields for each `service`, `route`, `upstream` or `target`."},
         }},
         "_plugin_configs": {"description": "Configurations by name, which plugins name in `_config`."},

@@ -7,6 +7,7 @@ use crate::{
     deck::{self, DeckOptions, Dialect},
     diagnostic::Diagnostic,
     enterprise, environment,
+    excerpt::{EXCERPT, Excerpt},
     header::{self, Header},
     item::{self, Collections, Unpacker},
     load_errors::{LoadError, LoadErrors},
@@ -62,6 +63,7 @@ pub struct Document {
     pub(crate) origins: RecordOrigins,
     pub(crate) transform: bool,
     pub(crate) selection: Selection,
+    pub(crate) excerpt: Option<Excerpt>,
     /// Whether the document is applied without deleting the entities that it does not contain.
     pub(crate) keeps_others: bool,
     /// Whether the document takes over matching entities that exist outside its tag selection.
@@ -156,6 +158,11 @@ impl Document {
     /// Returns the tags of the entities that the document leaves alone, because they are managed elsewhere.
     pub fn ignore_tags(&self) -> &[String] {
         &self.selection.ignore_tags
+    }
+
+    /// Returns whether the document is an [`Excerpt`], whose changes delete only what it owns.
+    pub fn is_excerpt(&self) -> bool {
+        self.excerpt.is_some()
     }
 
     pub fn warnings(&self) -> &[Diagnostic] {
@@ -296,6 +303,10 @@ impl<'r> Loader<'r> {
             let text = "only `troop config` leaves these entities alone; apply the file with it";
             errors.set(deck::INFO, FieldErrors::of(deck::IGNORE_TAGS, text));
         }
+        if self.dialect == Dialect::Detected && deck_options.excerpt.is_some() {
+            let text = "this file is a part of a configuration; apply it with `troop config apply`";
+            errors.set(deck::INFO, FieldErrors::of(EXCERPT, text));
+        }
         header.transform &= !deck_options.keeps_hashes;
         enterprise::drop_unused(self.registry, &mut document, &mut warnings);
         memberships::list_in_consumers(&mut document);
@@ -336,7 +347,11 @@ impl<'r> Loader<'r> {
             Outside::Cluster {
                 records,
                 keeps_others,
-            } => (Some(records), keeps_others, !self.is_partial),
+            } => (
+                Some(records),
+                keeps_others || deck_options.excerpt.is_some(),
+                !self.is_partial,
+            ),
             Outside::Unknown => (None, false, deck_options.selection.is_everything()),
         };
         let valid = ValidDocument {
@@ -389,6 +404,7 @@ impl<'r> Loader<'r> {
             records,
             keeps_others,
         } = self.outside
+            && let keeps_others = (keeps_others || items.deck_options.excerpt.is_some())
             && (keeps_others || !items.deck_options.selection.is_everything())
         {
             let selection = &items.deck_options.selection;
@@ -512,6 +528,7 @@ fn finished(
         origins,
         transform: header.transform,
         selection: deck_options.selection,
+        excerpt: deck_options.excerpt,
         keeps_others: false,
         adopts: false,
         former_consumers: Default::default(),

@@ -19,6 +19,7 @@ use self::{
 };
 use crate::{
     deck::{INFO, SELECT_TAGS},
+    excerpt::{EXCERPT, Excerpt},
     export::has_stored_forms,
     header::{CURRENT_VERSION, FORMAT_VERSION, TRANSFORM},
     memberships::GROUPS,
@@ -62,6 +63,15 @@ impl MinimalExport {
         let mut document = Node::Map(header.chain(builder.collections(None)).collect());
         let secrets = variables::assign(&mut document);
         MinimalExport { document, secrets }
+    }
+
+    /// Marks an export without select tags as an excerpt.
+    #[must_use]
+    pub fn into_excerpt(mut self, excerpt: &Excerpt) -> Self {
+        if let Node::Map(members) = &mut self.document {
+            members.insert(1, (INFO.to_owned(), Node::from(&json!({ EXCERPT: excerpt }))));
+        }
+        self
     }
 
     pub fn to_yaml(&self) -> String {

@@ -73,9 +73,14 @@ impl Document {
         context: &mut WriteContext<'_>,
         filter: impl FnOnce(ChangeSet) -> ChangeSet,
     ) -> Result<ChangeSet, ScopeError> {
+        let excerpt = self.excerpt.clone();
+        let changes_to = |current: &Records, wanted: Records| match &excerpt {
+            Some(excerpt) => excerpt.changes(registry, current, wanted),
+            None => diff(registry, current, &wanted),
+        };
         if self.selection.is_everything() {
             let wanted = self.matching_ids(registry, current, context).into_records();
-            return Ok(filter(diff(registry, current, &wanted)));
+            return Ok(filter(changes_to(current, wanted)));
         }
         let (selection, keeps_others) = (self.selection.clone(), self.keeps_others);
         let errors = ScopeErrors {
@@ -142,7 +147,7 @@ impl Document {
         if let Some((entity, id)) = foreign(registry, current, &selected, &wanted) {
             return Err(errors.foreign(entity, id));
         }
-        let changes = filter(diff(registry, &selected, &wanted));
+        let changes = filter(changes_to(&selected, wanted));
         if !keeps_others {
             refuse_orphans(errors, &selected, &changes)?;
         }

@@ -26,6 +26,9 @@ pub(crate) enum ConfigCommand {
     Diff {
         #[command(flatten)]
         file: DocumentArgs,
+        /// Keep entities that are not in the file, as `config apply --keep-others` does.
+        #[arg(long)]
+        keep_others: bool,
         /// Leave consumers, their credentials and their plugins out of the comparison.
         #[arg(long)]
         skip_consumers: bool,
@@ -125,8 +128,8 @@ pub(crate) enum ConfigCommand {
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ExcerptArgs {
-    /// Export only this route, with its service, its plugins and what they refer to. This implies --minimal. Apply the file
-    /// with --keep-others.
+    /// Export only this route, with its service, its plugins and what they refer to. This implies --minimal. Applying
+    /// the file leaves the rest of a cluster as it is.
     #[arg(long, value_name = "NAME", group = "part", conflicts_with_all = ["select_tags", "run_time"])]
     pub(crate) route: Option<String>,
     /// Like --route, for a service with all its routes.

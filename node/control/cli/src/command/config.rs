@@ -74,12 +74,13 @@ pub(super) fn run(
         }
         ConfigCommand::Diff {
             file,
+            keep_others,
             skip_consumers,
             impact,
             target,
         } => {
             let texts = Texts::read(&file, errors)?;
-            let (difference, warnings) = compare(&texts, tables, &target, false, skip_consumers)?;
+            let (difference, warnings) = compare(&texts, tables, &target, keep_others, skip_consumers)?;
             warn(&warnings, errors)?;
             let previewed = preview(&difference, impact, &target, output, errors);
             warn_of_refusal(&difference, &target, errors)?;

@@ -34,15 +34,16 @@ pub(super) fn compare(
         };
         let LoadedFiles {
             document,
-            warnings,
+            mut warnings,
             dropped,
         } = texts.load(registry, outside, inventory.is_partial)?;
         let document = document.after_consumers(inventory.former_consumers.clone());
+        let is_excerpt = document.is_excerpt();
         let selection = Selection {
             select_tags: document.select_tags().to_vec(),
             ignore_tags: document.ignore_tags().to_vec(),
             skip_consumers: skips_consumers,
-            keep_others: keeps_others,
+            keep_others: keeps_others || is_excerpt,
         };
         let _progress = Ticker::start("comparing");
         let changes = file::with_context(|context| match skips_consumers {
@@ -50,7 +51,8 @@ pub(super) fn compare(
             false => document.changes(registry, records, context),
         });
         let changes = changes.map_err(|error| CommandError::Inapplicable(error.to_string()))?;
-        let changes = if keeps_others {
+        warnings.extend_from_slice(changes.notes());
+        let changes = if keeps_others && !is_excerpt {
             changes.without_deletions()
         } else {
             changes

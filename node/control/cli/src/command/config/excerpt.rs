@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::json;
-use troop_declarative::Records;
+use serde_json::{Value, json};
+use troop_declarative::{Excerpt, PROMOTED_TAG, Records};
 use troop_model::{Model, Scope, Subject};
 use troop_schema::{Record, Registry};
 use uuid::Uuid;
@@ -12,14 +12,12 @@ use super::file::with_context;
 use crate::args::ExcerptArgs;
 use crate::error::CommandError;
 
-const KEEP_OTHERS: &str = "apply this file with --keep-others, or it replaces the whole configuration";
-
-/// Returns the entities of the excerpt, and warnings about what is not among them.
+/// Returns the entities of the excerpt, what its file says about them, and warnings about what is not among them.
 pub(super) fn of(
     args: &ExcerptArgs,
     registry: &Registry,
     mut all: Records,
-) -> Result<(Records, Vec<String>), CommandError> {
+) -> Result<(Records, Excerpt, Vec<String>), CommandError> {
     let mut model = Model::new(registry.descriptors().clone());
     for (entity, id, record) in all.iter() {
         apply(&mut model, (entity, *id), &record);
@@ -58,7 +56,12 @@ pub(super) fn of(
         excerpt,
         seen,
         mut warnings,
-    } = collect(registry, (&all, &model), due);
+    } = collect(
+        registry,
+        (&all, &model),
+        due,
+        service.filter(|_| entity == "services"),
+    );
     for other in seen
         .iter()
         .filter(|(name, id)| args.url.is_some() && *name == "services" && Some(*id) != service)
@@ -79,10 +82,14 @@ pub(super) fn of(
             plugin.name
         )
     }));
-    Ok((
-        excerpt,
-        warnings.into_iter().chain([KEEP_OTHERS.to_owned()]).collect(),
-    ))
+    let name = service
+        .and_then(|id| model.name(("services", id)))
+        .map(str::to_owned);
+    let info = Excerpt {
+        whole_services: name.iter().filter(|_| entity == "services").cloned().collect(),
+        with_url: name.iter().filter(|_| args.url.is_some()).cloned().collect(),
+    };
+    Ok((excerpt, info, Vec::from_iter(warnings)))
 }
 
 struct Collected {
@@ -92,8 +99,14 @@ struct Collected {
     warnings: BTreeSet<String>,
 }
 
-/// Collects the entities in `due`, everything that they refer to, and the plugins that are bound to them.
-fn collect(registry: &Registry, (all, model): (&Records, &Model), mut due: Vec<Subject>) -> Collected {
+/// Collects the entities in `due`, everything that they refer to, and the plugins that are bound to them. `whole` is the
+/// service of which the excerpt has all routes.
+fn collect(
+    registry: &Registry,
+    (all, model): (&Records, &Model),
+    mut due: Vec<Subject>,
+    whole: Option<Uuid>,
+) -> Collected {
     let (mut excerpt, mut seen, mut warnings) = (Records::new(), BTreeSet::new(), BTreeSet::new());
     while let Some(subject @ (name, id)) = due.pop() {
         if let Some((entity, record)) = registry
@@ -101,7 +114,7 @@ fn collect(registry: &Registry, (all, model): (&Records, &Model), mut due: Vec<S
             .zip(all.get(name, &id))
             .filter(|_| seen.insert(subject))
         {
-            _ = excerpt.insert(entity, record);
+            _ = excerpt.insert(entity, for_another_cluster(name, record, whole));
             for reference in model.references(subject) {
                 match find(model, all, reference.entity, &reference.name) {
                     // A vault says where one environment keeps its secrets.
@@ -136,6 +149,34 @@ fn collect(registry: &Registry, (all, model): (&Records, &Model), mut due: Vec<S
         seen,
         warnings,
     }
+}
+
+/// Reduces a consumer to its name, because its other fields describe a customer of this cluster, and gives plugins
+/// the [`PROMOTED_TAG`] where they need it.
+fn for_another_cluster(entity: &str, mut record: Record, whole: Option<Uuid>) -> Record {
+    let is_set = |field: &str| record.get(field).is_some_and(|value| !value.is_null());
+    let is_of_whole = whole.is_some_and(|id| {
+        record
+            .get("service")
+            .is_some_and(|service| service["id"] == id.to_string())
+    });
+    match entity {
+        "consumers" if is_set("username") => {
+            record.extend(["custom_id", "tags"].map(|field| (field.to_owned(), Value::Null)))
+        }
+        "plugins" if is_set("consumer") || is_set("consumer_group") || !(is_set("route") || is_of_whole) => {
+            let mut tags = record
+                .get("tags")
+                .and_then(Value::as_array)
+                .cloned()
+                .unwrap_or_default();
+            tags.retain(|tag| tag != PROMOTED_TAG);
+            tags.push(PROMOTED_TAG.into());
+            record.insert("tags".to_owned(), tags.into());
+        }
+        _ => {}
+    }
+    record
 }
 
 /// The model has no consumers, so they are looked up among the records.

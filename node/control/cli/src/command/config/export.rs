@@ -10,7 +10,7 @@ use std::path::Path;
 use serde_json::Value;
 use troop_api_types::changes::RecordsQuery;
 use troop_declarative::limits::DOCUMENT_MAX_BYTES;
-use troop_declarative::{Dialect, Export, Format, Loader, MinimalExport, Outside, environment};
+use troop_declarative::{Dialect, Excerpt, Export, Format, Loader, MinimalExport, Outside, environment};
 use troop_schema::{MASK, has_mask};
 
 use super::excerpt;
@@ -74,15 +74,22 @@ pub(super) fn run(
     }
     let mut inventory = download(selection, tables, target, errors)?;
     if let Some(args) = selection.excerpt {
-        let warnings;
-        (inventory.records, warnings) = excerpt::of(args, &inventory.registry, inventory.records)?;
+        let (info, warnings);
+        (inventory.records, info, warnings) = excerpt::of(args, &inventory.registry, inventory.records)?;
         warn(&warnings, errors)?;
+        return write_minimal(&inventory, (&[], Some(&info)), destination, output, errors);
     }
     if !selection.select_tags.is_empty() {
         left_out::report(&inventory, selection.select_tags, errors)?;
     }
     if destination.minimal {
-        return write_minimal(&inventory, selection.select_tags, destination, output, errors);
+        return write_minimal(
+            &inventory,
+            (selection.select_tags, None),
+            destination,
+            output,
+            errors,
+        );
     }
     let records = inventory
         .records
@@ -107,13 +114,16 @@ pub(super) fn run(
 
 fn write_minimal(
     inventory: &Inventory,
-    select_tags: &[String],
+    (select_tags, excerpt): (&[String], Option<&Excerpt>),
     destination: Destination<'_>,
     output: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> Result<(), CommandError> {
     refuse_masks(inventory, select_tags)?;
-    let export = MinimalExport::new(&inventory.registry, &inventory.records, select_tags);
+    let mut export = MinimalExport::new(&inventory.registry, &inventory.records, select_tags);
+    if let Some(excerpt) = excerpt {
+        export = export.into_excerpt(excerpt);
+    }
     let text = match destination.format {
         TextFormat::Yaml => export.to_yaml(),
         TextFormat::Json => export.to_json(),
