@@ -33,6 +33,8 @@ fn everything_that_a_release_offered_is_still_there() {
     for folder in release::folders() {
         let recorded = fs::read_to_string(folder.join("interface.txt")).expect("a recorded interface");
         assert!(recorded.contains("command troop start\n"), "{folder:?}");
+        let offered = recorded.lines().map(str::to_owned).collect();
+        interface::add_unlisted(program::program(), &offered, &mut current);
         let lines = recorded.lines().filter(|line| !current.contains(*line));
         gone.extend(lines.map(|line| format!("{}: {line}", folder.file_name().expect("a name").display())));
     }

@@ -13,7 +13,11 @@ use crate::{
     wire::{self, Request},
 };
 use serde_json::{Value, json};
-use std::{collections::BTreeSet, iter, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    iter,
+    path::Path,
+};
 
 pub type Interface = BTreeSet<String>;
 
@@ -88,6 +92,39 @@ fn add_command(binary: &Path, words: &[&str], lines: &mut Interface) {
         {
             lines.insert(format!("variable {name} {variable}"));
         }
+    }
+}
+
+/// Adds the commands and flags of `recorded` that have left the help, but that the binary still accepts.
+pub fn add_unlisted(binary: &Path, recorded: &Interface, lines: &mut Interface) {
+    let is_accepted = |words: &[&str]| {
+        let mut command = program::command_of(binary);
+        command.args(words).arg("--help");
+        program::finish(command).code == Some(0)
+    };
+    for line in recorded.difference(&lines.clone()) {
+        let words = Vec::from_iter(line.split(' '));
+        if words[0] == "command" && !lines.contains(line) && is_accepted(&words[2..]) {
+            add_command(binary, &words[2..], lines);
+        }
+    }
+    let mut flags = BTreeMap::<&str, Vec<&str>>::new();
+    for line in recorded.iter().filter(|line| !lines.contains(*line)) {
+        if let Some((command, flag)) = line
+            .strip_prefix("flag troop ")
+            .and_then(|rest| rest.rsplit_once(' '))
+        {
+            flags.entry(command).or_default().push(flag);
+        }
+    }
+    for (command, mut flags) in flags {
+        let words = Vec::from_iter(command.split(' '));
+        // Most of them are settings, which take any value and can be tried at once.
+        let with_values = Vec::from_iter(flags.iter().flat_map(|flag| [*flag, "on"]));
+        if flags.len() == 1 || !is_accepted(&[&words[..], &with_values].concat()) {
+            flags.retain(|flag| is_accepted(&[&words[..], &[*flag]].concat()));
+        }
+        lines.extend(flags.iter().map(|flag| format!("flag troop {command} {flag}")));
     }
 }
 
