@@ -99,7 +99,7 @@ fn a_rollout_with_confirm_within_serves_no_stranger_before_the_confirmation() {
         let waiting = run(&node, line);
         assert!(matches!(waiting.code, Some(0 | 12)), "{waiting:?}");
         let output = format!("{}{}", waiting.stdout, waiting.stderr);
-        assert!(output.contains("troop guard confirm"), "{waiting:?}");
+        assert!(output.contains("troop rollout confirm"), "{waiting:?}");
         wait_for_more_requests(400);
         run(&node, "guard list --pending --output json")
             .expecting(0)

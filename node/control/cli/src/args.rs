@@ -244,9 +244,8 @@ pub(crate) enum Command {
     /// Validate, diff, apply and export configuration files, view the configuration history, and roll back changes.
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Manage changes that were made with --guard, --rollout or --confirm-within, and that the cluster can
-    /// undo automatically.
-    #[command(subcommand)]
+    /// Follow, confirm and undo the changes that were made with --rollout, --guard or --confirm-within.
+    #[command(subcommand, name = "rollout", alias = "guard")]
     Guard(GuardCommand),
     /// Save the state of the cluster as a file, restore it, and inspect snapshot files.
     #[command(subcommand)]

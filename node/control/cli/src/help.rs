@@ -18,7 +18,7 @@ const GROUPS: [(&str, &str); 7] = [
         "Gateway",
         "route service upstream target plugin consumer credential key block quota",
     ),
-    ("Configuration", "config guard import"),
+    ("Configuration", "config rollout import"),
     ("Monitoring", "status health top tail usage"),
     ("Cluster", "node token snapshot recover downgrade"),
     ("Security", "admin-token admin-role audit cert encryption"),

@@ -51,7 +51,7 @@ pub async fn release_level(store: &ConfigStore, actor: &str, within: Duration) -
     match store.write_rows(actor, conditions, ops, within).await? {
         Outcome::Applied(_) => Ok(()),
         Outcome::Refused { .. } => Err(ChangeError::Conflict(
-            "guarded changes are pending, which older versions would never undo: `troop guard list --pending` shows them"
+            "guarded changes are pending, which older versions would never undo: `troop rollout list --pending` shows them"
                 .to_owned(),
         )),
     }
@@ -77,7 +77,7 @@ pub async fn leave_level(
         Outcome::Refused {
             refusal: FailedCondition::Ensure(0),
             ..
-        } => "a roll-out is pending: `troop guard list --pending` shows it".to_owned(),
+        } => "a roll-out is pending: `troop rollout list --pending` shows it".to_owned(),
         Outcome::Refused { .. } => {
             format!("entities need feature level {level}: run the command again to see which")
         }

@@ -1,4 +1,4 @@
-//! The arguments of `troop guard`, and the flags that request an automatic rollback (`--guard`) or a staged roll-out
+//! The arguments of `troop rollout`, and the flags that request an automatic rollback (`--guard`) or a staged roll-out
 //! for a change.
 
 use std::time::Duration;
@@ -19,7 +19,7 @@ pub(crate) struct GuardArgs {
     /// for the result.
     #[arg(long, value_name = "TIME", group = "guarded", help_heading = "Change options", conflicts_with = "guard", value_parser = troop_stdx::parse_duration)]
     pub(crate) rollout: Option<Duration>,
-    /// Have the cluster undo the change unless `troop guard confirm` is run within this time, up to 24h.
+    /// Have the cluster undo the change unless `troop rollout confirm` is run within this time, up to 24h.
     #[arg(long, value_name = "TIME", group = "guarded", help_heading = "Change options", value_parser = troop_stdx::parse_duration)]
     pub(crate) confirm_within: Option<Duration>,
     /// Do not wait for the result of --guard or --rollout.
@@ -57,7 +57,7 @@ pub(crate) enum GuardCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct OneGuard {
-    /// The revision of the change, as `guard list` shows it.
+    /// The revision of the change, as `rollout list` shows it.
     pub(crate) revision: u64,
     #[command(flatten)]
     pub(crate) target: Target,

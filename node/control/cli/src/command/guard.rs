@@ -1,4 +1,4 @@
-//! `troop guard`, and waiting for the outcome of a change made with `--guard` or `--rollout`. The cluster decides
+//! `troop rollout`, and waiting for the outcome of a change made with `--guard` or `--rollout`. The cluster decides
 //! whether to keep the change, even if the command exits earlier. The command polls any of the nodes in `--admin`, so
 //! it survives the failure of the node that accepted the change.
 
@@ -110,7 +110,7 @@ pub(super) fn query(args: GuardArgs, target: &Target) -> Result<String, CommandE
 
 /// Prints the report of the change at `revision`, as a document or as text. If the change is guarded, it also waits
 /// while the cluster compares error rates, and adds the outcome. It does not wait for a confirmation, because the user
-/// needs the terminal to run `troop guard confirm`.
+/// needs the terminal to run `troop rollout confirm`.
 pub(super) fn finish(
     args: GuardArgs,
     target: &Target,
@@ -170,7 +170,7 @@ fn follow(
             Err(error) if !is_temporary(&error) && !is_lost(&error) => return Err(error),
             Err(error) if last_contact.elapsed() > target.timeout => {
                 return Err(CommandError::Unfinished(format!(
-                    "{error}. The cluster decides on revision {revision} without this command; `troop guard follow {revision}` shows the result"
+                    "{error}. The cluster decides on revision {revision} without this command; `troop rollout follow {revision}` shows the result"
                 )));
             }
             Err(error) => {
@@ -283,14 +283,14 @@ fn choices(guard: &GuardedChange) -> String {
     // A leader that runs release 0.3.0 does not send the `advice` field.
     let advice = guard.rollout.as_ref().and_then(|rollout| rollout.advice);
     let advice = advice.map_or_else(String::new, |advice| format!("; {}", advice.text()));
-    format!("To undo it now, run `troop guard undo {revision}`{advice}")
+    format!("To undo it now, run `troop rollout undo {revision}`{advice}")
 }
 
 pub(super) fn sentence(guard: &GuardedChange) -> String {
     let GuardedChange { revision, reason, .. } = guard;
     let (ended, left) = (guard.ended_revision.unwrap_or_default(), left(guard));
     if let Some(rollout) = &guard.rollout {
-        let confirm = format!("unless you run `troop guard confirm {revision}`");
+        let confirm = format!("unless you run `troop rollout confirm {revision}`");
         let state = match (guard.state, rollout.committed_revision) {
             (GuardState::Pending, None) if rollout.needs_confirmation => {
                 format!("is not committed, and is aborted in {left} {confirm}")
@@ -315,7 +315,7 @@ pub(super) fn sentence(guard: &GuardedChange) -> String {
     }
     match guard.state {
         GuardState::Pending if guard.confirm_within_seconds.is_some() => format!(
-            "revision {revision} is undone in {left} unless you run `troop guard confirm {revision}`: {reason}"
+            "revision {revision} is undone in {left} unless you run `troop rollout confirm {revision}`: {reason}"
         ),
         GuardState::Pending => format!("revision {revision} is guarded for another {left}: {reason}"),
         GuardState::Passed | GuardState::Confirmed => format!("revision {revision} stays: {reason}"),

@@ -50,8 +50,8 @@ const OTHER_COMMANDS: [&str; 42] = [
     "start",
     "stop",
     "token",
-    // `guard` confirms or undoes a change that another command has made.
-    "guard",
+    // `rollout` confirms or undoes a change that another command has made.
+    "rollout",
     // `import` copies entities one by one, so there is no single change to preview or to undo.
     "import",
     // A block is not part of the configuration, so it supports neither `--guard` nor `--rollout`.

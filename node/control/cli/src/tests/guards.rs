@@ -79,7 +79,7 @@ fn the_command_waits_neither_for_a_confirmation_nor_when_it_is_detached() {
         r#""is_comparing":false,"confirm_within_seconds":300,"remaining_seconds":299"#
     );
     let (result, _) = roll_back(&["--confirm-within", "5m"], &[waiting]);
-    let hint = "revision 8 is undone in 4m59s unless you run `troop guard confirm 8`";
+    let hint = "revision 8 is undone in 4m59s unless you run `troop rollout confirm 8`";
     assert!(
         result.code == exit::OK && result.output.contains(hint),
         "{}",

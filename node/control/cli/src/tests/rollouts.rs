@@ -61,7 +61,7 @@ fn each_stage_is_shown_once_and_the_exit_code_is_that_of_a_guard() {
                 r#"],"needs_confirmation":true,"advice":"undo""#
             ),
             exit::INCONCLUSIVE,
-            "is aborted in 9s unless you run `troop guard confirm 8`: why. To undo it now, run `troop guard undo 8`; troop would undo it",
+            "is aborted in 9s unless you run `troop rollout confirm 8`: why. To undo it now, run `troop rollout undo 8`; troop would undo it",
         ),
         (
             rollout!(
@@ -69,7 +69,7 @@ fn each_stage_is_shown_once_and_the_exit_code_is_that_of_a_guard() {
                 r#"],"needs_confirmation":true"#
             ),
             exit::OK,
-            "is aborted in 9s unless you run `troop guard confirm 8`",
+            "is aborted in 9s unless you run `troop rollout confirm 8`",
         ),
     ] {
         let (result, requests) = upload(vec![KNOWN, NEW, (202, UPLOADED), (200, FIRST_STAGE), (200, end)]);
