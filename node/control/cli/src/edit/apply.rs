@@ -111,7 +111,15 @@ impl<'a> Editing<'a> {
             (Input::Json(value), _) => value.clone(),
             (Input::Text(text), _) if text.is_empty() => Value::Null,
             (Input::Text(text), Kind::Foreign(entity)) => self.reference(edit, entity, place.key, text)?,
-            (Input::Text(text), Kind::List(elements)) => typed(elements, text, &Value::Null),
+            (Input::Text(text), Kind::List(elements)) => {
+                let unit_ms = place
+                    .field
+                    .unit_ms
+                    .filter(|_| matches!(elements.kind, Kind::Number) && text.ends_with(char::is_alphabetic));
+                unit_ms
+                    .and_then(|unit_ms| in_unit(text, unit_ms))
+                    .unwrap_or_else(|| typed(elements, text, &Value::Null))
+            }
             (Input::Text(text), Kind::Map(_)) if edit.operation == Operation::Remove => json!(text),
             (Input::Text(text), _) => typed(place.field, text, old),
         };
@@ -277,7 +285,8 @@ fn typed(field: &FieldSchema, text: &str, old: &Value) -> Value {
         // Integers are parsed as JSON first, because Kong's number parsing would round large ones.
         Kind::Number => json()
             .filter(|value: &Value| value.is_i64() || value.is_u64())
-            .or_else(|| Registry::infer_number(text).map(Value::Number)),
+            .or_else(|| Registry::infer_number(text).map(Value::Number))
+            .or_else(|| in_unit(text, field.unit_ms?)),
         Kind::Boolean => text.parse().ok().map(Value::Bool),
         Kind::Json => json(),
         Kind::Record(_) | Kind::Map(_) => json().filter(Value::is_object),
@@ -286,6 +295,21 @@ fn typed(field: &FieldSchema, text: &str, old: &Value) -> Value {
             .filter(|new| (new.is_number() && old.is_number()) || (new.is_boolean() && old.is_boolean())),
     };
     value.unwrap_or_else(|| json!(text))
+}
+
+/// Converts a time such as `30s` or `1.5s` to a number in the unit of its field.
+fn in_unit(text: &str, unit_ms: u64) -> Option<Value> {
+    let with_fraction = || {
+        let (number, unit) = text.split_at(text.find(char::is_alphabetic)?);
+        let unit = troop_stdx::parse_duration(&format!("1{unit}")).ok()?;
+        std::time::Duration::try_from_secs_f64(number.parse::<f64>().ok()? * unit.as_secs_f64() + 1e-6).ok()
+    };
+    let time = troop_stdx::parse_duration(text).ok().or_else(with_fraction)?;
+    let ms = u64::try_from(time.as_millis()).ok()?;
+    Some(match ms % unit_ms {
+        0 => json!(ms / unit_ms),
+        _ => json!(ms as f64 / unit_ms as f64),
+    })
 }
 
 /// Returns the list elements that a `+=` or `-=` edit adds or removes. A JSON array stands for all of its elements.

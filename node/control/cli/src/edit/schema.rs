@@ -10,6 +10,8 @@ pub(crate) struct FieldSchema {
     pub(crate) is_required: bool,
     /// Whether the field is a deprecated alias of another field. A node returns the value under both names.
     pub(crate) is_deprecated: bool,
+    /// The length of the unit in milliseconds, if the field is a time. Kong's schemas state a unit only in the description.
+    pub(crate) unit_ms: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -35,6 +37,7 @@ static UNKNOWN: FieldSchema = FieldSchema {
     default: Value::Null,
     is_required: false,
     is_deprecated: false,
+    unit_ms: None,
 };
 
 impl FieldSchema {
@@ -64,6 +67,7 @@ impl FieldSchema {
             default: document["default"].clone(),
             is_required: document["required"] == true,
             is_deprecated: false,
+            unit_ms: document["description"].as_str().and_then(unit_ms),
         }
     }
 
@@ -123,4 +127,33 @@ fn members(fields: &Value, is_deprecated: bool) -> impl Iterator<Item = (String,
             };
             (name.clone(), field)
         })
+}
+
+/// Returns the unit of time that a description names, unless it names several.
+fn unit_ms(description: &str) -> Option<u64> {
+    let text = format!(
+        " {} ",
+        description
+            .to_ascii_lowercase()
+            .replace([',', '.', ';', ':', '(', ')'], " ")
+    );
+    let units = [
+        ("ms", 1),
+        ("milliseconds", 1),
+        ("seconds", 1_000),
+        ("minutes", 60_000),
+        ("days", 86_400_000),
+    ];
+    let is_named = |unit: &str| {
+        text.starts_with(&format!(" {unit} "))
+            || ["in", "of", "many"]
+                .iter()
+                .any(|word| text.contains(&format!(" {word} {unit} ")))
+    };
+    let mut named = units
+        .into_iter()
+        .filter(|(unit, _)| is_named(unit))
+        .map(|(_, length)| length);
+    let first = named.next()?;
+    named.all(|other| other == first).then_some(first)
 }

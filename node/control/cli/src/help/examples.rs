@@ -7,7 +7,7 @@ pub(crate) const EXAMPLES: [&str; 38] = [
     "route split orders orders-next=10",
     "route remove shop --dry-run",
     "service add orders url=http://10.0.0.2:3000",
-    "service set orders read_timeout=5000",
+    "service set orders read_timeout=5s",
     "service remove orders",
     "upstream add orders.upstream algorithm=least-connections",
     "upstream set orders.upstream healthchecks.passive.unhealthy.tcp_failures=3",
