@@ -17,10 +17,11 @@ pub(crate) enum KeyCommand {
         #[command(flatten)]
         new: NewKeyArgs,
     },
-    /// List the keys of a consumer, the oldest first, without their values.
+    /// List keys without their values, and when each was last used. The keys of one consumer are sorted by age. The keys
+    /// of all consumers begin with those that have not been used for the longest time.
     List {
-        /// Name or id of the consumer.
-        consumer: String,
+        /// Name or id of a consumer. By default, the keys of all consumers are listed.
+        consumer: Option<String>,
         #[command(flatten)]
         target: Target,
     },

@@ -1,6 +1,7 @@
 //! `troop key create | rotate | list | remove`: credentials for key-auth. In text mode, standard output contains only
 //! the new key, so that `key=$(troop key create anna)` works. Existing keys are never printed.
 
+use std::collections::HashMap;
 use std::io::Write;
 
 use serde_json::{Value, json};
@@ -11,10 +12,10 @@ use super::last_use::{self, LAST_USED};
 use super::pending;
 use crate::args::{KeyCommand, NewKeyArgs, Tables, Target};
 use crate::batch::Batch;
-use crate::columns::{Column, cell, print, render};
+use crate::columns::{Column, cell, minute, print, render};
 use crate::error::CommandError;
 use crate::http::Request;
-use crate::records::{id_of, member};
+use crate::records::{id_of, member, name_of};
 
 const ENTITY: &str = "keyauth_credentials";
 
@@ -36,21 +37,7 @@ pub(super) fn run(
             Changer::new(&new.change, &new.target, tables, output, errors)
                 .run(|changer| create(&new, Some(overlap), changer))
         }
-        KeyCommand::List { consumer, target } => {
-            let mut keys = target.all(&collection(&target, &consumer)?)?;
-            keys.sort_by_key(|key| key["created_at"].as_u64());
-            for key in keys.iter_mut().filter_map(Value::as_object_mut) {
-                key.remove("key");
-            }
-            let mut rows = keys.clone();
-            last_use::add(&target, &mut keys, &mut rows, errors)?;
-            print(
-                target.output,
-                &json!({"data": keys}),
-                |_| render(&COLUMNS, &rows),
-                output,
-            )
-        }
+        KeyCommand::List { consumer, target } => list(consumer.as_deref(), &target, output, errors),
         KeyCommand::Remove {
             consumer,
             id,
@@ -59,6 +46,46 @@ pub(super) fn run(
         } => Changer::new(&change, &target.urgent(), tables, output, errors)
             .run(|changer| remove(&consumer, &id, changer)),
     }
+}
+
+fn list(
+    consumer: Option<&str>,
+    target: &Target,
+    output: &mut dyn Write,
+    errors: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let path = consumer.map_or(Ok("/key-auths".to_owned()), |consumer| {
+        collection(target, consumer)
+    })?;
+    let mut keys = target.all(&path)?;
+    keys.sort_by_key(|key| key["created_at"].as_u64());
+    for key in keys.iter_mut().filter_map(Value::as_object_mut) {
+        key.remove("key");
+    }
+    let (mut rows, mut columns) = (keys.clone(), COLUMNS.to_vec());
+    last_use::add(target, &mut keys, &mut rows, errors)?;
+    if consumer.is_none() {
+        let consumers = target.all("/consumers")?;
+        let names: HashMap<&str, &str> = consumers.iter().map(|one| (id_of(one), name_of(one))).collect();
+        for (key, row) in keys.iter_mut().zip(&mut rows) {
+            let id = id_of(&key["consumer"]);
+            row["owner"] = json!(names.get(id).copied().unwrap_or(id));
+            row["created"] = json!(key["created_at"].as_u64().map(minute));
+            row["last_used_at"] = key["last_used_at"].clone();
+            key["consumer"]["name"] = row["owner"].clone();
+        }
+        for list in [&mut keys, &mut rows] {
+            list.sort_by_key(|key| key["last_used_at"].as_u64());
+        }
+        columns.insert(0, ("CONSUMER", "owner"));
+        columns.insert(2, ("CREATED (UTC)", "created"));
+    }
+    print(
+        target.output,
+        &json!({"data": keys}),
+        |_| render(&columns, &rows),
+        output,
+    )
 }
 
 fn remove(consumer: &str, name: &str, changer: &mut Changer<'_>) -> Result<(), CommandError> {
