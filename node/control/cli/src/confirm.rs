@@ -26,9 +26,14 @@ pub(crate) fn is_interactive() -> bool {
     IS_INTERACTIVE.load(Ordering::Relaxed)
 }
 
+/// Returns whether [`confirm`] would ask.
+pub(crate) fn is_attended() -> bool {
+    IS_ATTENDED.load(Ordering::Relaxed)
+}
+
 /// Asks for confirmation, and fails unless the user answers yes. Without a terminal, it succeeds without asking.
 pub(crate) fn confirm(question: &str, errors: &mut dyn Write) -> Result<(), CommandError> {
-    if !IS_ATTENDED.load(Ordering::Relaxed) {
+    if !is_attended() {
         return Ok(());
     }
     ask(question, errors)

@@ -30,6 +30,29 @@ impl NodeName {
             }
         }
     }
+
+    /// Names the node for a question, by both its name and its id.
+    pub(crate) fn described(&self, id: u64, target: &Target) -> String {
+        let listed = || {
+            let list: NodeList = target
+                .parse(&target.get("/troop/nodes?consistency=local").ok()?)
+                .ok()?;
+            list.nodes
+                .into_iter()
+                .map(|node| node.member)
+                .find(|member| member.id == id)
+                .map(|member| member.name)
+        };
+        let name = if self.0 == id.to_string() {
+            listed()
+        } else {
+            Some(self.0.clone())
+        };
+        name.map_or_else(
+            || format!("node {id}"),
+            |name| format!("{} (node {id})", troop_stdx::escaped(&name)),
+        )
+    }
 }
 
 fn find(name: &str, list: &NodeList) -> Result<u64, String> {

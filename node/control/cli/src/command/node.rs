@@ -9,7 +9,7 @@ use troop_api_types::members::{ChangedVoters, NewLeader};
 use super::status::scoped;
 use crate::args::{NodeCommand, Target};
 use crate::columns::{Column, print, render};
-use crate::confirm::confirm;
+use crate::confirm::{confirm, is_attended};
 use crate::error::CommandError;
 use crate::node_name::NodeName;
 
@@ -54,10 +54,11 @@ pub(super) fn run(
             change_voters(&change, &target, output)
         }
         NodeCommand::Remove { id, yes, target } => {
-            let id = id.to_id(&target)?;
-            if !yes {
+            let (id, typed) = (id.to_id(&target)?, id);
+            if !yes && is_attended() {
+                let node = typed.described(id, &target);
                 confirm(
-                    &format!("Remove node {id} for good? It stops, and cannot start again with its data."),
+                    &format!("Remove {node} for good? It stops, and cannot start again with its data."),
                     errors,
                 )?;
             }
