@@ -489,7 +489,7 @@ settings! {
         /// configuration change would affect real traffic. The sample contains methods, hosts, paths and header
         /// names. It does not contain query strings, header values, bodies or client addresses.
         request_sample: bool = "on";
-        /// Counts the requests of the busiest client addresses in memory, for `troop top --by clients`. With `off`, the
+        /// Counts the requests of the busiest client addresses in memory, for `troop top --by client`. With `off`, the
         /// node counts no addresses, and `troop tail` does not show them.
         count_client_addresses: bool = "on";
         /// Makes `ai-mcp-proxy` behave as in older releases during an

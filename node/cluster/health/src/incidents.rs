@@ -116,7 +116,7 @@ const TEXTS: &[(Code, &str, &str)] = &[
     (
         Code::TargetDown,
         "a target of a plugin is down",
-        "Repair it, or remove it from the plugin; `troop top --by targets` shows its errors",
+        "Repair it, or remove it from the plugin; `troop top --by target` shows its errors",
     ),
     (
         Code::ZoneMissing,

@@ -91,7 +91,7 @@ fn failing(nodes: &[(&str, &FailingService)], all_nodes: usize) -> Option<Reason
             "for the last {}, at revision {revision}",
             duration(first.for_s.max(1))
         );
-        (since, "`troop top --by targets` shows the errors of each target")
+        (since, "`troop top --by target` shows the errors of each target")
     };
     let message = format!("{what}{place}{status} {since}: {}", worst.cause);
     Some(Reason {

@@ -127,12 +127,15 @@ pub(crate) enum Command {
         /// Time between two updates.
         #[arg(long, value_name = "TIME", default_value = "2s", value_parser = interval)]
         interval: Duration,
-        /// How to group the traffic statistics.
-        #[arg(long, value_enum, default_value = "services")]
-        by: TopRows,
-        /// Count only the requests of the route with this name or id. It needs `--by routes`, `consumers` or `clients`.
-        #[arg(long)]
+        /// What gets a row of its own. The default is service, or route if you pass --route.
+        #[arg(long, value_enum)]
+        by: Option<TopRows>,
+        /// Count only the requests of the route with this name or id. It needs `--by route`, `consumer` or `client`.
+        #[arg(long, value_name = "NAME")]
         route: Option<String>,
+        /// Count only the requests of the service with this name or id.
+        #[arg(long, value_name = "NAME")]
+        service: Option<String>,
         /// The period that the traffic statistics cover: at most 1h, or 30d for services.
         #[arg(long, value_name = "TIME", default_value = "10s", value_parser = window)]
         window: Duration,
@@ -300,14 +303,19 @@ pub(crate) struct SettingsArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum TopRows {
     /// Show one row per service.
+    #[value(name = "service", alias = "services")]
     Services,
     /// Show one row per route.
+    #[value(name = "route", alias = "routes")]
     Routes,
     /// Show one row per upstream server address, and count each retry as a separate request.
+    #[value(name = "target", alias = "targets")]
     Targets,
     /// Show the consumers with the most requests.
+    #[value(name = "consumer", alias = "consumers")]
     Consumers,
     /// Show the client addresses with the most requests and sessions.
+    #[value(name = "client", alias = "clients")]
     Clients,
 }
 

@@ -13,7 +13,7 @@ pub(crate) enum BlockCommand {
     /// theirs.
     Add {
         /// How long the block lasts, such as 1h. By default, it lasts until it is lifted.
-        #[arg(long = "for", value_name = "TIME", value_parser = lifetime)]
+        #[arg(long = "for", alias = "ttl", value_name = "TIME", value_parser = lifetime)]
         lifetime_s: Option<u64>,
         #[command(flatten)]
         block: BlockArgs,
@@ -30,7 +30,7 @@ pub(crate) struct BlockArgs {
     #[arg(required_unless_present = "consumer", conflicts_with = "consumer")]
     pub(crate) network: Option<Network>,
     /// Name or id of a consumer, in place of an address.
-    #[arg(long)]
+    #[arg(long, value_name = "NAME")]
     pub(crate) consumer: Option<String>,
     /// Show the change without applying it.
     #[arg(long)]

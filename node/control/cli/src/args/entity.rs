@@ -32,7 +32,7 @@ pub(crate) enum StoredCommand {
     /// services.
     List {
         /// List only the entities with this tag. If you repeat the flag, an entity must have all of the tags.
-        #[arg(long = "tag", value_name = "TAG")]
+        #[arg(long = "tag", alias = "select-tag", value_name = "TAG")]
         tags: Vec<String>,
         #[command(flatten)]
         target: Target,

@@ -12,16 +12,16 @@ use crate::target_args::Target;
 #[derive(Debug, Args)]
 pub(crate) struct TailArgs {
     /// Show only requests for the route with this name or id.
-    #[arg(long)]
+    #[arg(long, value_name = "NAME")]
     pub(crate) route: Option<String>,
     /// Show only requests for the service with this name or id.
-    #[arg(long)]
+    #[arg(long, value_name = "NAME")]
     pub(crate) service: Option<String>,
     /// Show only requests with these response statuses, such as `404,5xx`.
     #[arg(long, value_parser = statuses)]
     pub(crate) status: Option<String>,
     /// Show only requests of the consumer with this name or id, including those whose token has expired.
-    #[arg(long)]
+    #[arg(long, value_name = "NAME")]
     pub(crate) consumer: Option<String>,
     /// Show only requests from this address or network.
     #[arg(long, value_name = "ADDRESS")]

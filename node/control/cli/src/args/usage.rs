@@ -1,6 +1,6 @@
 //! The arguments of `troop usage` and `troop quota`.
 
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::target_args::{Output, Target};
@@ -10,7 +10,7 @@ use crate::target_args::{Output, Target};
 pub(crate) struct UsageArgs {
     /// What gets a row of its own. Separate several with commas, as in consumer,route; `both` stands for consumer,service.
     #[arg(long, default_value = "consumer", value_delimiter = ',')]
-    #[arg(value_parser = ["consumer", "service", "route", "model", "both"])]
+    #[arg(value_parser = subjects())]
     pub(crate) by: Vec<String>,
     /// What one row covers.
     #[arg(long, default_value = "month", value_parser = ["day", "month"])]
@@ -25,10 +25,10 @@ pub(crate) struct UsageArgs {
     #[arg(long, value_name = "DATE")]
     pub(crate) to: Option<String>,
     /// Report only the consumer with this name or id. A deleted consumer needs its id.
-    #[arg(long)]
+    #[arg(long, value_name = "NAME")]
     pub(crate) consumer: Option<String>,
     /// Report only the service with this name or id. A deleted service needs its id.
-    #[arg(long)]
+    #[arg(long, value_name = "NAME")]
     pub(crate) service: Option<String>,
     /// Exit with 13 if the report may lack requests, unless the gaps were acknowledged.
     #[arg(long)]
@@ -38,6 +38,18 @@ pub(crate) struct UsageArgs {
     pub(crate) acknowledge: bool,
     #[command(flatten)]
     pub(crate) target: Target,
+}
+
+fn subjects() -> impl TypedValueParser<Value = String> {
+    let names = [
+        ("consumer", "consumers"),
+        ("service", "services"),
+        ("route", "routes"),
+        ("model", "models"),
+    ];
+    let values = names.map(|(name, plural)| PossibleValue::new(name).alias(plural));
+    PossibleValuesParser::new(values.into_iter().chain([PossibleValue::new("both")]))
+        .map(|name| name.trim_end_matches('s').to_owned())
 }
 
 fn with_csv() -> impl TypedValueParser<Value = Output> {

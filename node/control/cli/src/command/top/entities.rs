@@ -36,20 +36,36 @@ const CALLER_FIGURES: [Column; 6] = [
 pub(crate) struct Selection {
     by: TopRows,
     route: Option<String>,
+    service: Option<String>,
     window: Duration,
 }
 
 impl Selection {
-    pub(crate) fn new(by: TopRows, route: Option<String>, window: Duration) -> Result<Self, CommandError> {
+    pub(crate) fn new(
+        by: Option<TopRows>,
+        route: Option<String>,
+        service: Option<String>,
+        window: Duration,
+    ) -> Result<Self, CommandError> {
+        let by = by.unwrap_or(if route.is_some() {
+            TopRows::Routes
+        } else {
+            TopRows::Services
+        });
         if route.is_some() && matches!(by, TopRows::Services | TopRows::Targets) {
             return Err(CommandError::Usage(
-                "--route needs --by routes, consumers or clients".to_owned(),
+                "--route needs --by route, consumer or client".to_owned(),
             ));
         }
-        let selection = Selection { by, route, window };
+        let selection = Selection {
+            by,
+            route,
+            service,
+            window,
+        };
         if selection.is_long() && by != TopRows::Services {
             return Err(CommandError::Usage(
-                "a --window of more than 1h needs --by services; `troop usage` reports consumers".to_owned(),
+                "a --window of more than 1h needs --by service; `troop usage` reports consumers".to_owned(),
             ));
         }
         Ok(selection)
@@ -75,14 +91,17 @@ impl Entities {
         let Selection {
             by,
             ref route,
+            ref service,
             window,
         } = *selection;
         let mut path = format!("/troop/traffic/{}?window={}", layout(by).0, window.as_secs());
-        if let Some(route) = route {
-            path += &format!(
-                "&consistency=local&route={}",
-                utf8_percent_encode(route, NON_ALPHANUMERIC)
-            );
+        let filters = [("route", route), ("service", service)].into_iter();
+        let filters = Vec::from_iter(filters.filter_map(|(name, value)| Some((name, value.as_ref()?))));
+        for (name, value) in &filters {
+            path += &format!("&{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC));
+        }
+        if !filters.is_empty() {
+            path += "&consistency=local";
         }
         if selection.is_long() {
             let report =
@@ -91,7 +110,7 @@ impl Entities {
             return Ok(Some(Entities { by, report, timeline }));
         }
         let report = match target.get(&path) {
-            Err(CommandError::Refused { status: 404, .. }) if route.is_none() && !is_of_callers(by) => {
+            Err(CommandError::Refused { status: 404, .. }) if filters.is_empty() && !is_of_callers(by) => {
                 return Ok(None);
             }
             document => target.parse(&document?)?,
