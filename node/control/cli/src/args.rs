@@ -61,6 +61,7 @@ pub(crate) use self::tail::TailArgs;
 pub(crate) use self::target::{TargetArgs, TargetCommand};
 pub(crate) use self::token::TokenCommand;
 pub(crate) use self::usage::{QuotaCommand, UsageArgs};
+use crate::exit;
 use crate::start::StartArgs;
 pub(crate) use crate::target_args::{Output, Target};
 
@@ -81,17 +82,11 @@ pub enum KnownPlugins<'a> {
 
 /// An API gateway cluster that is its own database.
 #[derive(Debug, Parser)]
-#[command(name = "troop", version, after_help = AFTER_HELP)]
+#[command(name = "troop", version, after_help = exit::help())]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
 }
-
-const AFTER_HELP: &str = "\
-Exit codes: 0 success, 1 refused or failed, 2 wrong command line or settings, 3 node unreachable, 7 change not finished, or outcome unknown.
-`start`: 4 the node was removed from its cluster. `health`: 5 not ready, 6 must be restarted.
-`config diff` and `snapshot diff` also end with 2 when there is a difference.
-Guarded changes: 10 undone, 11 cannot be undone, 12 the cluster could not decide.";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {

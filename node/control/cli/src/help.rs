@@ -2,12 +2,16 @@
 //! configuration, the `NAME=VALUE` syntax, and the fields of a plugin.
 
 mod examples;
+mod guesses;
 mod plugin_fields;
+mod settings;
 
 use clap::Command;
 
 pub(crate) use self::examples::EXAMPLES;
+pub(crate) use self::guesses::with_right_command;
 pub(crate) use self::plugin_fields::plugin_fields;
+pub(crate) use self::settings::with_fitting_settings;
 use crate::args::EDITS;
 
 /// The headings of the top-level help, each with the names of its commands. A command that is not listed here appears
@@ -21,17 +25,15 @@ const GROUPS: [(&str, &str); 7] = [
     ("Configuration", "config rollout import"),
     ("Monitoring", "status health top tail usage"),
     ("Cluster", "node token snapshot recover downgrade"),
-    ("Security", "admin-token admin-role audit cert encryption"),
+    ("Security", "access admin-token admin-role audit cert encryption"),
     ("Other", ""),
 ];
 
 /// Adds the examples and the command groups to the clap definition from which the help is printed.
 pub(crate) fn with_help(cli: Command) -> Command {
-    grouped(
-        EXAMPLES
-            .iter()
-            .fold(cli, |cli, example| with_example(cli, example, example)),
-    )
+    grouped(EXAMPLES.iter().fold(with_fitting_settings(cli), |cli, example| {
+        with_example(cli, example, example)
+    }))
 }
 
 /// Adds `example` to the help of the subcommand that it invokes. `rest` is the part of the example after the name of

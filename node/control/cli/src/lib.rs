@@ -129,6 +129,7 @@ fn begin_with(
             // rendering it.
             let grouped = help::with_help(Cli::command()).try_get_matches_from(&args);
             let usage = with_escaped_arguments(grouped.err().unwrap_or(usage), &args);
+            let usage = help::with_right_command(&Cli::command(), usage, &args);
             let is_help = usage.kind() == ErrorKind::DisplayHelp;
             let fields = is_help.then(|| help::plugin_fields(&args, tables)).flatten();
             return Begin::Done(print_usage(&usage, fields, output, errors));

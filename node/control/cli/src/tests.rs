@@ -4,6 +4,7 @@ mod changes;
 mod config;
 mod entities;
 mod errors;
+mod grammar;
 mod guards;
 mod help;
 mod history;

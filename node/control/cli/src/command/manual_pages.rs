@@ -12,10 +12,11 @@ use clap_mangen::Man;
 
 use crate::args::Cli;
 use crate::error::CommandError;
+use crate::help::with_fitting_settings;
 
 pub(super) fn run(directory: &Path) -> Result<(), CommandError> {
     // The `help` subcommand would add a second page for each command.
-    let mut cli = Cli::command().disable_help_subcommand(true);
+    let mut cli = with_fitting_settings(Cli::command()).disable_help_subcommand(true);
     cli.build();
     fs::create_dir_all(directory)
         .and_then(|()| write_pages(&cli, directory))
