@@ -234,6 +234,7 @@ pub(crate) fn number(value: f64) -> String {
     match value {
         value if value >= 100.0 || value == 0.0 => format!("{value:.0}"),
         value if value >= 10.0 => format!("{value:.1}"),
+        value if value < 0.005 => "< 0.01".to_owned(),
         value => format!("{value:.2}"),
     }
 }

@@ -53,7 +53,7 @@ pub(crate) async fn page(request: &PageRequest) -> PageResult {
     let content = html! {
         section #traffic data-live data-every="3" { @if let Some(report) = &report {
             (graphs::shown(api, report).await)
-            div.title { h2 { "Services" } a href=(format!("/traffic?window={}", window.name)) { "All traffic" } }
+            div.title { h2 { "Each service in the last " (window.title) } a href=(format!("/traffic?window={}", window.name)) { "All traffic" } }
             (tables::rows(api, &kinds, report).await)
             @let unrouted = report.counted.unrouted.requests;
             @if unrouted > 0 { p.hint { (counted(unrouted, "request")) " matched no route and got 404. " a href="/routing?show=unrouted" { "Find out why" } } }

@@ -73,6 +73,7 @@ pub(crate) async fn shown(api: &AdminApi, report: &Report) -> Markup {
         line("p50", "all", |stats, _| stats.p50_ms),
     ];
     html! {
+        p.hint.caption { "The totals cover the last " (report.window.title) ". The figures below each graph cover the last " (span(step)) "." }
         (totals(report))
         div.graphs {
             (graph("Requests", "/s", 1.0, requests))
@@ -90,6 +91,16 @@ fn seconds(report: &Report, point: &TrafficPoint) -> Option<f64> {
     let end = (point.at + report.window.step).min(report.counted.until);
     let seconds = end.saturating_sub(point.at.max(report.start()));
     (seconds > 0).then_some(seconds as f64)
+}
+
+fn span(seconds: u64) -> String {
+    match seconds {
+        ..60 => format!("{seconds} seconds"),
+        60 => "minute".to_owned(),
+        3_600 => "hour".to_owned(),
+        61..3_600 => format!("{} minutes", seconds / 60),
+        _ => format!("{} hours", seconds / 3_600),
+    }
 }
 
 fn totals(report: &Report) -> Markup {

@@ -23,18 +23,25 @@ pub(crate) async fn rows(api: &AdminApi, kinds: &Kinds, report: &Report) -> Mark
         .map(|row| row.stats.requests)
         .max()
         .unwrap_or_default();
+    // A rate over days says little, and is nearly zero in a cluster that is younger than the window.
+    let volume = if report.window.is_long() {
+        "Requests"
+    } else {
+        "Requests/s"
+    };
     html! {
         @if rows.is_empty() { p.empty { "No requests in the last " (report.window.title) "." } }
         @else { div.scroll { table.cards {
             thead { tr {
-                th scope="col" { "Name" } th.number scope="col" { "Requests/s" }
+                th scope="col" { "Name" } th.number scope="col" { (volume) }
                 @for name in ["4xx", "Failed", "p50", "p99"] { th.number scope="col" { (name) } }
                 th scope="col" { "Main error" }
             } }
             tbody { @for row in rows { @let stats = &row.stats; tr {
                 th scope="row" { (name(row, &names)) }
-                td.number data-label="Requests/s" {
-                    (number(report.per_second(stats.requests))) " " meter.bar max=(most) value=(stats.requests) aria-hidden="true" {}
+                td.number data-label=(volume) {
+                    @if report.window.is_long() { (stats.requests) } @else { (number(report.per_second(stats.requests))) }
+                    " " meter.bar max=(most) value=(stats.requests) aria-hidden="true" {}
                 }
                 td.number.soft[stats.status_4xx == 0] data-label="4xx" { (share(stats.status_4xx, stats)) }
                 td.number data-label="Failed" { (failures(stats)) }
