@@ -341,7 +341,7 @@ fn a_role_for_some_entities_may_use_the_console() {
             .header("Cookie", &cookie);
         wire::send(console.address, &request).expect("the console answers")
     };
-    for path in ["/", "/targets", "/routing", "/entities/services/shop"] {
+    for path in ["/", "/entities/upstreams", "/routing", "/entities/services/shop"] {
         get(path).expecting(200);
     }
     let services = get("/entities/services").expecting(200).text();
@@ -753,7 +753,7 @@ fn a_target_is_marked_as_unhealthy() {
         .post("/targets/backends/127.0.0.1:81/unhealthy", "")
         .expecting(303);
     eventually(DEADLINE, "the page shows it", || {
-        let page = console.get("/targets").text();
+        let page = console.get("/entities/upstreams/backends").text();
         page.contains("Mark healthy").then_some(()).ok_or(page)
     });
 }

@@ -136,7 +136,7 @@ fn a_second_click_sends_nothing_and_the_focus_stays_on_its_row() {
             let made = admin.post("/upstreams/backends/targets", &json!({ "target": target }));
             made.expecting(201).json()["id"].clone()
         });
-        console.open("/targets");
+        console.open("/entities/upstreams/backends");
         let focus = "document.querySelector(\"button[aria-label='Remove 127.0.0.1:82']\").focus()";
         browser.run(focus, &json!([])).expect("the target has a button");
         let first = targets[0].as_str().expect("an id");
@@ -266,7 +266,7 @@ fn records_are_made_found_and_changed_while_a_node_is_dead() {
         browser.click("main form button");
         browser.wait_text("#saved", "Undo");
 
-        console.open("/targets");
+        console.open("/entities/upstreams/backends");
         browser.fill("input[name=target]", &service.address().to_string());
         browser.fill("form.add input[name=weight]", "30");
         browser.click("form.add button");

@@ -378,8 +378,12 @@ mod tests {
     fn for_a_reader(request: &Request<Bytes>) -> Response {
         let revision = json!({ "revision": 7, "changes": 0, "records": [] });
         let document = match request.uri().path() {
-            "/endpoints" => json!({ "data": ["/services/{services}"] }),
-            "/schemas/services" => json!({ "fields": [] }),
+            "/endpoints" => json!({ "data": ["/services/{services}", "/upstreams/{upstreams}"] }),
+            "/schemas/services" | "/schemas/upstreams" => json!({ "fields": [] }),
+            "/upstreams/1" => json!({ "id": "1", "name": "pool" }),
+            "/upstreams/1/health" => {
+                json!({ "data": [{ "id": "2", "target": "a:1", "weight": 1, "health": "HEALTHY" }] })
+            }
             "/troop/history" => json!({ "data": [revision], "first_revision": 1 }),
             "/troop/history/7" => json!({ "revision": 7, "changes": [] }),
             "/troop/lists/services" | "/troop/lists/routes" | "/troop/lists/upstreams" => {
@@ -419,7 +423,7 @@ mod tests {
             "/history/7",
             "/entities/services",
             "/entities/services/1",
-            "/targets",
+            "/entities/upstreams/1",
             "/routing",
         ] {
             let response = send(Request::get(path).header(header::COOKIE, cookie), "");

@@ -47,7 +47,6 @@ const GROUPS: [(&str, &[Entry]); 3] = [
     ("Operation", &[
         entry("/routing", "Routing", Icon::Request, Shown::Always),
         entry("/access", "Access", Icon::Consumer, Shown::Always),
-        entry("/targets", "Targets", Icon::Target, Shown::Counted("targets")),
         entry("/entities/caller-blocks", "Blocks", Icon::Guard, Shown::IfAny("caller_blocks")),
         entry("/history", "History", Icon::History, Shown::ToRolesForAll),
         entry("/cluster", "Cluster", Icon::Cluster, Shown::ToRolesForAll),

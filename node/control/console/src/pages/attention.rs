@@ -34,7 +34,7 @@ pub(super) async fn section(api: &AdminApi, status: &ClusterStatus) -> Result<Ma
             (verdict::reasons(status))
             @for item in targets { div.notice.warn { (Icon::Alert) div { (item) } } }
             (mistakes)
-            @if is_about_targets { p { a href="/targets" { "Look at the targets" } } }
+            @if is_about_targets { p { a href="/entities/upstreams" { "Look at the upstreams and their targets" } } }
             @if is_about_nodes { p { a href="/cluster" { @if api.is_admin() { "Manage the nodes" } @else { "Look at the nodes" } } } }
         }
     })
@@ -64,7 +64,7 @@ async fn unhealthy_targets(api: &AdminApi, status: &ClusterStatus) -> Result<Vec
         if broken > 0 {
             found.push(html! {
                 (counted(broken, "target")) " of " strong.name { (name_of(upstream)) } @if broken == 1 { " gets" } @else { " get" }
-                " no requests. Repair the service there, or " a href=(format!("/targets?upstream={}", text(&upstream["id"]))) { "look at its targets" } "."
+                " no requests. Repair the service there, or " a href=(format!("/entities/upstreams/{}", text(&upstream["id"]))) { "look at its targets" } "."
             });
         }
     }

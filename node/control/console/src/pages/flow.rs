@@ -91,7 +91,7 @@ impl Backend {
                 @if target.failover == Some(true) { " " span.badge { "failover" } }
                 @if let Some(report) = traffic { (figures::line(report, report.of_target(&target.target).as_ref())) }
             } } }
-            a.further href=(format!("/targets?upstream={}", escape(&upstream))) {
+            a.further href=(format!("/entities/upstreams/{}", escape(&upstream))) {
                 @if targets.len() > TARGETS_SHOWN { "All targets" } @else { "Weights and health" }
             }
         }

@@ -1,44 +1,38 @@
-//! The Targets page. It lists each upstream's targets with their health as each node sees it, and lets the user change
-//! weights and mark targets as healthy or unhealthy. A drained target has weight zero, so it gets no new requests but
-//! finishes its open ones.
+//! The targets on the page of their upstream. The section shows their health as each node sees it, and lets the user change
+//! weights and mark targets as healthy or unhealthy. The addresses of the former Targets page redirect to the upstreams.
 
 mod weights;
 
 use crate::{
     admin_api::{self, Refused, escape},
     badges::health,
-    headings::{heading, manual_link},
+    headings::{above, heading},
     icons::Icon,
     json::{rows, sorted, text},
     page_request::{Page, PageError, PageRequest, PageResult, Reply},
-    pages::traffic::{
-        figures,
-        report::{Report, Window},
-    },
+    pages::traffic::{figures, report::Report},
     saving::{Change, Unsaved},
 };
-use futures_util::future::{join, join_all};
+use futures_util::future::join;
 use http::Method;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use troop_api_types::targets::{HealthState, TargetPage, TargetWithHealth};
 
-const UPSTREAMS_PER_PAGE: u64 = 20;
 const TARGETS_SHOWN: usize = 100;
 /// Kong: the default weight of a target.
 const WEIGHT: u32 = 100;
 /// The interval of the active health checks that this page sets up. A failing target is taken out after two intervals.
 const CHECK_SECONDS: u32 = 5;
 
-/// If a form on this page was just rejected, the id of its upstream and the Admin API's error.
-type Refusal<'a> = Option<(&'a str, &'a Value)>;
-
 pub(crate) async fn reply(request: &PageRequest, segments: &[&str]) -> PageResult {
     let is_get = request.method == Method::GET;
-    let origin = format!("/targets{}", place(request));
+    let upstream = segments.first().copied().or(request.query.get("upstream"));
+    let origin = upstream.map_or("/entities/upstreams".to_owned(), |upstream| {
+        format!("/entities/upstreams/{}", escape(upstream))
+    });
     let (upstream, action, done) = match *segments {
-        [] if is_get => return page(request, None).await,
         [upstream, "new"] if !is_get => (upstream, "Add this target", add(request, upstream).await),
         [upstream, "checks"] if !is_get => (
             upstream,
@@ -50,7 +44,7 @@ pub(crate) async fn reply(request: &PageRequest, segments: &[&str]) -> PageResul
             return match request.api.send(Method::PUT, &path, &Value::Null).await {
                 // Marking a target's health changes no entity, so no undo is offered.
                 Ok(_) => Ok(Reply::SeeOther(origin)),
-                Err(refused) => page(request, Some((upstream, &refused.document))).await,
+                Err(refused) => refusal_page(request, upstream, &refused.document).await,
             };
         }
         [upstream, target, action @ ("weight" | "delete")] if !is_get => {
@@ -65,27 +59,15 @@ pub(crate) async fn reply(request: &PageRequest, segments: &[&str]) -> PageResul
                 change(request, &path(upstream, target), action).await,
             )
         }
-        // The page that shows a rejected form has the form's action URL, so a later GET of that URL redirects to the
-        // Targets page.
-        [_, _] | [_, _, _] if is_get => return Ok(Reply::SeeOther(origin)),
+        // The page that shows a rejected form has the form's action URL, so a later GET of that URL redirects too.
+        [] | [_, _] | [_, _, _] if is_get => return Ok(Reply::SeeOther(origin)),
         _ => return Err(PageError::NotFound),
     };
     match done {
         Ok(_) => Ok(Reply::Changed(origin)),
-        Err(Unsaved::Refused(refused)) => page(request, Some((upstream, &refused.document))).await,
+        Err(Unsaved::Refused(refused)) => refusal_page(request, upstream, &refused.document).await,
         Err(Unsaved::NeedsReview(review)) => Ok(review.page(request, action, &origin).into()),
     }
-}
-
-/// Returns the query string that selects the current page of upstreams. The page's forms carry it too, so that the user
-/// returns to the same place.
-fn place(request: &PageRequest) -> String {
-    let names = ["upstream", "skip"].into_iter();
-    let mut given = names.filter_map(|name| Some((name, request.query.get(name)?)));
-    let place = given
-        .next()
-        .map(|(name, value)| format!("?{name}={}", escape(value)));
-    place.unwrap_or_default()
 }
 
 fn path(upstream: &str, target: &str) -> String {
@@ -126,70 +108,27 @@ fn weight(request: &PageRequest) -> Value {
         .map_or_else(|_| json!(typed), |weight| json!(weight))
 }
 
-/// Fetches the upstream that the query names, or else one page of all upstreams.
-async fn upstreams(request: &PageRequest) -> Result<Value, Refused> {
-    if let Some(upstream) = request.query.get("upstream") {
-        let upstream = request
-            .api
-            .get(&format!("/upstreams/{}", escape(upstream)))
-            .await?;
-        return Ok(json!({ "data": [upstream] }));
-    }
-    let path = format!(
-        "/troop/lists/upstreams?size={UPSTREAMS_PER_PAGE}&skip={}",
-        skip(request)
-    );
-    request.api.get(&path).await
-}
-
-fn skip(request: &PageRequest) -> u64 {
-    let skip = request.query.get("skip").and_then(|skip| skip.parse().ok());
-    skip.unwrap_or_default()
-}
-
-/// The data that all upstream sections of the Targets page share.
-struct SharedData {
+struct SharedData<'r> {
     /// The names of the cluster's nodes, keyed by node id.
     nodes: BTreeMap<String, String>,
-    traffic: Option<Report>,
+    traffic: Option<&'r Report>,
 }
 
-async fn page(request: &PageRequest, refusal: Refusal<'_>) -> PageResult {
-    let upstreams = upstreams(request).await?;
-    let nodes = node_names(request).await?;
-    // These requests run concurrently, because each may wait for unresponsive nodes.
-    let health = join_all(rows(&upstreams, "data").iter().map(async |upstream| {
-        let health = health_of(request, &text(&upstream["id"])).await?;
-        Ok::<_, Refused>(health.map(|health| (upstream, health)))
-    }));
-    let (health, traffic) = join(
-        health,
-        Report::of_rows(&request.api, "targets", Window::of(request), ""),
-    )
-    .await;
-    let shared = SharedData { nodes, traffic };
-    let next = skip(request).saturating_add(UPSTREAMS_PER_PAGE);
-    let health: Vec<Option<_>> = health.into_iter().collect::<Result<_, _>>()?;
-    let health: Vec<_> = health.into_iter().flatten().collect();
-    let is_shown = |id: &str| health.iter().any(|(upstream, _)| upstream["id"] == id);
-    let content = html! {
-        (heading("Targets", &html! { "The addresses behind each upstream, with their health and traffic." (manual_link("guides/load-balancing#health-checks")) },
-            &html! { @if request.api.may_write() { a.button href="/entities/upstreams/new" { (Icon::Add) "New upstream" } } }))
-        @if let Some((_, refused)) = refusal.filter(|(upstream, _)| !is_shown(upstream)) {
-            p.error role="alert" { (reason(refused)) }
-        }
-        @if health.is_empty() {
-            p.empty { "There are no upstreams. A service with one address needs none. An upstream spreads requests over several targets, and leaves out those that fail." }
-        }
-        // Live refresh is off after a rejected form, because it would discard the error and the user's input.
-        div #targets data-live[refusal.is_none()] data-every="5" { @for (upstream, health) in &health {
-            (section(request, &shared, upstream, &health.data, refusal))
-        } }
-        div.row {
-            @if request.query.get("upstream").is_some() { a href="/targets" { "All upstreams" } }
-            @if upstreams["total"].as_u64().is_some_and(|total| next < total) {
-                a.button.quiet href=(format!("/targets?skip={next}")) { "More" }
-            }
+/// Shows the targets with the reason why a form was rejected. The page is not refreshed, because that would discard the reason
+/// and the user's input.
+async fn refusal_page(request: &PageRequest, upstream: &str, refused: &Value) -> PageResult {
+    let upstream = request
+        .api
+        .find(&format!("/upstreams/{}", escape(upstream)))
+        .await?;
+    let content = match &upstream {
+        Some(upstream) => html! {
+            (above(&format!("/entities/upstreams/{}", text(&upstream["id"])), &text(&upstream["name"])))
+            (heading("Targets", &html! { "The change was not made." }, &html! {}))
+            (of_upstream(request, upstream, None, Some(refused)).await?)
+        },
+        None => {
+            html! { (above("/entities/upstreams", "Upstreams")) p.error role="alert" { (reason(refused)) } }
         }
     };
     Ok(Page::new("Targets", content).into())
@@ -215,54 +154,55 @@ async fn health_of(request: &PageRequest, upstream: &str) -> Result<Option<Targe
         .transpose()
 }
 
-/// Renders the health of each target for the page of its upstream. Traffic cannot show a target that gets no requests.
-pub(super) async fn of_upstream(request: &PageRequest, upstream: &str) -> Result<Markup, Refused> {
-    let (nodes, page) = join(node_names(request), health_of(request, upstream)).await;
+/// Renders the targets of an upstream. `refused` is the Admin API's error if one of the forms was just rejected.
+pub(super) async fn of_upstream(
+    request: &PageRequest,
+    upstream: &Value,
+    traffic: Option<&Report>,
+    refused: Option<&Value>,
+) -> Result<Markup, Refused> {
+    let (nodes, page) = join(node_names(request), health_of(request, &text(&upstream["id"]))).await;
     let (nodes, targets) = (nodes?, page?.unwrap_or_default().data);
     Ok(
-        html! { section #health data-live data-every="5" { @if !targets.is_empty() {
-            h2 { "Health of its targets" }
-            div.scroll { table.cards {
-                thead { tr { th scope="col" { "Target" } th scope="col" { "Health" } th scope="col" { "As the nodes see it" } th scope="col" { "Cause" } } }
-                tbody { @for target in &targets { tr {
-                    th scope="row" { span.name { (target.target) } }
-                    td data-label="Health" { (health(Some(target.cluster.health.unwrap_or(target.health)))) }
-                    td data-label="As the nodes see it" { (views(&nodes, &target.cluster.nodes)) }
-                    td.long { @if let Some(cause) = target.cluster.conditions.values().find_map(|one| one.cause.as_ref()) { (cause) } }
-                } } }
-            } }
-        } } },
+        html! { section #targets data-live[refused.is_none()] data-every="5" {
+            @if refused.is_none() { h2 { "Targets" } }
+            (section(request, &SharedData { nodes, traffic }, upstream, &targets, refused))
+        } },
     )
 }
 
 fn section(
     request: &PageRequest,
-    shared: &SharedData,
+    shared: &SharedData<'_>,
     upstream: &Value,
     targets: &[TargetWithHealth],
-    refusal: Refusal<'_>,
+    refused: Option<&Value>,
 ) -> Markup {
-    let (id, name, place) = (text(&upstream["id"]), text(&upstream["name"]), place(request));
-    let may_write = request.api.may_write();
-    let refused = refusal
-        .filter(|(upstream, _)| *upstream == id)
-        .map(|(_, document)| document);
+    let (id, name, may_write) = (
+        text(&upstream["id"]),
+        text(&upstream["name"]),
+        request.api.may_write(),
+    );
+    let is_sticky = upstream["algorithm"] == "sticky-sessions";
     html! {
-        h2 { (Icon::Upstream) a.name href=(format!("/entities/upstreams/{id}")) { (name) } }
         @if targets.is_empty() { p.warn { "No targets: requests to it fail with 503." } }
         @else {
             div.scroll { table.cards {
                 thead { tr {
                     th scope="col" { "Target" } th scope="col" { "Weight" } th scope="col" { "Health" } th scope="col" { "As the nodes see it" }
+                    th.number scope="col" title="Requests that are in flight" { "Open" }
                     @if let Some(report) = &shared.traffic { (figures::heads(report)) }
                     @if may_write { th.number scope="col" { "Actions" } }
                 } }
-                tbody { @for target in targets { (row(shared, (&id, &place), target, may_write)) } }
+                tbody { @for target in targets { (row(shared, &id, target, may_write)) } }
             } }
+            @if is_sticky && targets.iter().any(|target| target.weight == 0) {
+                p.hint { "A drained target gets no new clients, but the clients that have its cookie keep coming." }
+            }
             @if targets.len() == TARGETS_SHOWN { p.hint { "The first " (TARGETS_SHOWN) " targets." } }
         }
         @if may_write && targets.iter().any(|target| target.health == HealthState::HealthchecksOff) {
-            (without_checks(&id, &place))
+            (without_checks(&id))
         }
         @if let Some(refused) = refused { p.field-error role="alert" { (reason(refused)) } }
         @if may_write { (new_target(request, &id, &name, refused.is_some())) }
@@ -270,9 +210,9 @@ fn section(
 }
 
 /// Renders a small form that enables active health checks. Of their many settings, it asks only for the path.
-fn without_checks(upstream: &str, place: &str) -> Markup {
+fn without_checks(upstream: &str) -> Markup {
     html! {
-        form.row method="post" action=(format!("/targets/{upstream}/checks{place}")) {
+        form.row method="post" action=(format!("/targets/{upstream}/checks")) {
             span.hint { "Targets that fail get requests all the same. Ask them every " (CHECK_SECONDS) " seconds for" }
             input name="path" value="/" size="12" required aria-label="Path of the health checks";
             button.quiet.small { "Check them" }
@@ -308,7 +248,7 @@ fn new_target(request: &PageRequest, upstream: &str, name: &str, is_refused: boo
     let is_refused = is_refused && request.form.get("target").is_some();
     let typed = |field| request.form.get(field).filter(|_| is_refused);
     html! {
-        form.row.add method="post" action=(format!("/targets/{upstream}/new{}", place(request))) {
+        form.row.add method="post" action=(format!("/targets/{upstream}/new")) {
             input name="target" value=[typed("target")] placeholder="10.0.0.7:8080" required aria-label=(format!("New target of {name}"));
             input.small name="weight" value=(typed("weight").map_or_else(|| WEIGHT.to_string(), str::to_owned)) inputmode="numeric" aria-label="Its weight";
             label.inline title="It only gets requests while no other target is healthy" {
@@ -319,13 +259,8 @@ fn new_target(request: &PageRequest, upstream: &str, name: &str, is_refused: boo
     }
 }
 
-fn row(
-    shared: &SharedData,
-    (upstream, place): (&str, &str),
-    target: &TargetWithHealth,
-    may_write: bool,
-) -> Markup {
-    let address = |action: &str| format!("/targets/{upstream}/{}/{action}{place}", escape(&target.id));
+fn row(shared: &SharedData<'_>, upstream: &str, target: &TargetWithHealth, may_write: bool) -> Markup {
+    let address = |action: &str| format!("/targets/{upstream}/{}/{action}", escape(&target.id));
     let name = &target.target;
     let is_drained = target.weight == 0;
     let has_checks = target.health != HealthState::HealthchecksOff;
@@ -345,8 +280,12 @@ fn row(
                 } }
                 @else { (target.weight) @if is_drained { " " span.badge.warn { "drained" } } }
             }
-            td data-label="Health" { (health(Some(target.health))) }
+            td data-label="Health" {
+                (health(Some(target.cluster.health.unwrap_or(target.health))))
+                @if let Some(cause) = target.cluster.conditions.values().find_map(|one| one.cause.as_ref()) { div.figures { (cause) } }
+            }
             td data-label="As the nodes see it" { (views(&shared.nodes, &target.cluster.nodes)) }
+            td.number data-label="Open" { @match target.cluster.open_requests() { Some(open) => (open), None => "–" } }
             @if let Some(report) = &shared.traffic { (figures::cells(report, report.of_target(name).as_ref())) }
             @if may_write { td.actions { div.row {
                 // A target that was drained by other means has no saved weight, so it gets no button and the user must
@@ -397,17 +336,19 @@ mod tests {
                 400,
                 &json!({ "message": "m", "fields": { "target": "no valid port" } }),
             ),
-            (_, "/troop/lists/upstreams") => {
-                json_response(200, &json!({ "data": [{ "id": "1", "name": "backends" }] }))
-            }
+            (_, "/upstreams/1") => json_response(200, &json!({ "id": "1", "name": "backends" })),
             _ => json_response(200, &json!({ "data": [] })),
         };
-        let is_live = |page: &str| page.contains("<div id=\"targets\" data-live ");
-        let open = text(&response_to(respond, "/targets", None));
-        assert!(is_live(&open), "{open}");
+        let is_live = |page: &str| page.contains("<section id=\"targets\" data-live ");
+        for (former, now) in [
+            ("/targets", "/entities/upstreams"),
+            ("/targets?upstream=1", "/entities/upstreams/1"),
+        ] {
+            assert_eq!(response_to(respond, former, None).headers()["location"], now);
+        }
         let form = "target=a%3Ab&weight=7";
         let refused = text(&response_to(respond, "/targets/1/new", Some(form)));
-        for part in ["no valid port", "value=\"a:b\""] {
+        for part in ["id=\"targets\"", "no valid port", "value=\"a:b\""] {
             assert!(refused.contains(part) && !is_live(&refused), "{part}: {refused}");
         }
     }

@@ -324,7 +324,7 @@ impl RecordForm<'_> {
                 let id = record["id"].as_str().unwrap_or_default();
                 if self.kind.schema == "upstreams" && self.record.is_null() {
                     // A new upstream is useless without targets, so continue on the page that adds them.
-                    return Ok(Reply::Changed(format!("/targets?upstream={id}")));
+                    return Ok(Reply::Changed(format!("/entities/upstreams/{id}")));
                 }
                 Ok(Reply::after_change(
                     &self.kind.schema,

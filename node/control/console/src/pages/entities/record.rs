@@ -51,7 +51,7 @@ pub(crate) async fn page(request: &PageRequest, kinds: &Kinds, kind: &Kind, id: 
     sort(&fields, &shown, "", &mut set, &mut defaults);
     let parents = references::parents(&record);
     let names = Names::read(&request.api, kinds, parents.clone()).await;
-    let requests = requests::section(request, kinds, kind, &record).await?;
+    let requests = requests::section(request, kind, &record).await?;
     let of_consumer = consumer::section(request, kind, &record).await?;
     let memberships = memberships::section(request, kinds, kind, id).await?;
     let content = html! {
@@ -111,7 +111,6 @@ fn actions(
         @if kind.schema == "routes" && api.sees_all() && let Some(url) = example(request, record) {
             a.button.quiet href=(format!("/routing?method={}&url={}", record["methods"][0].as_str().unwrap_or("GET"), escape(&url))) { (Icon::Request) "Try it" }
         }
-        @if kind.schema == "upstreams" { a.button.quiet href=(format!("/targets?upstream={}", text(&record["id"]))) { (Icon::Target) "Targets" } }
         @if may_write {
             @if let Some(enabled) = record["enabled"].as_bool() { (switch(page_url, enabled)) }
             a.button href=(format!("{page_url}/edit")) { (Icon::Edit) "Edit" }

@@ -13,7 +13,7 @@ use crate::{
             tables,
         },
     },
-    schema::{Kind, Kinds},
+    schema::Kind,
 };
 use futures_util::future::join;
 use maud::{Markup, html};
@@ -21,17 +21,12 @@ use serde_json::Value;
 
 /// Renders the request flow and the traffic of a route, a service or an upstream. Renders nothing for other entity
 /// types.
-pub(super) async fn section(
-    request: &PageRequest,
-    kinds: &Kinds,
-    kind: &Kind,
-    record: &Value,
-) -> Result<Markup, Refused> {
+pub(super) async fn section(request: &PageRequest, kind: &Kind, record: &Value) -> Result<Markup, Refused> {
     let (api, window, id) = (&request.api, Window::of(request), text(&record["id"]));
     let (selection, service) = match kind.schema.as_str() {
         "routes" => (format!("route={id}"), record["service"]["id"].as_str()),
         "services" => (format!("service={id}"), Some(id.as_str())),
-        "upstreams" => return of_upstream(request, kinds, &id).await,
+        "upstreams" => return of_upstream(request, record).await,
         _ => return Ok(html! {}),
     };
     // The two reports are fetched concurrently, because each may wait for unresponsive nodes.
@@ -73,12 +68,12 @@ pub(super) async fn section(
     })
 }
 
-async fn of_upstream(request: &PageRequest, kinds: &Kinds, id: &str) -> Result<Markup, Refused> {
-    let (api, window) = (&request.api, Window::of(request));
-    let report = Report::with_series(api, "targets", window, &format!("upstream={id}")).await?;
-    let health = crate::pages::targets::of_upstream(request, id).await?;
+async fn of_upstream(request: &PageRequest, upstream: &Value) -> Result<Markup, Refused> {
+    let (api, window, id) = (&request.api, Window::of(request), text(&upstream["id"]));
+    let report = Report::with_series(api, "targets", window, &format!("upstream={id}&size=1000")).await?;
+    let health = crate::pages::targets::of_upstream(request, upstream, report.as_ref(), None).await?;
     Ok(html! { (health) @if let Some(report) = &report {
         div.title { h2 { "Traffic of its targets, with retries" } (window.switch(request)) }
-        section #traffic data-live data-every="5" { (graphs::shown(api, report).await) (tables::rows(api, kinds, report).await) }
+        section #traffic data-live data-every="5" { (graphs::shown(api, report).await) (tables::causes(report)) }
     } })
 }
