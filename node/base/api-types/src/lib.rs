@@ -26,3 +26,4 @@ pub mod tail;
 pub mod targets;
 pub mod traffic;
 pub mod usage;
+pub mod usage_csv;

@@ -39,6 +39,7 @@ mod schema;
 mod service_url;
 mod sessions;
 mod sign_in;
+mod sorting;
 mod titles;
 mod traffic;
 mod typed_record;

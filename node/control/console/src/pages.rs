@@ -52,6 +52,7 @@ pub(crate) async fn reply(request: &PageRequest) -> PageResult {
         ["targets", rest @ ..] => targets::reply(request, rest).await,
         ["cluster", rest @ ..] => cluster::reply(request, rest).await,
         ["usage"] if !is_post => usage::page(request).await,
+        ["usage", "csv"] if !is_post => usage::csv(request).await,
         ["traffic"] if !is_post => traffic::page(request, None).await,
         ["traffic", "live"] if !is_post => traffic::live_page(request).await,
         ["traffic", group] if !is_post => traffic::page(request, Some(group)).await,

@@ -1,18 +1,16 @@
 //! `troop usage`: requests, bytes, tokens and cost by consumer, service, route or model. JSON and CSV are written page by
 //! page, so a report on a million consumers needs little memory.
 
-mod csv;
-
 use std::io::{self, Write};
 
 use serde_json::{Value, json};
 use troop_api_types::traffic::MissingNode;
+use troop_api_types::usage_csv::{Csv, number};
 
 use crate::args::{Output, UsageArgs};
 use crate::columns::{Column, described, print, render};
 use crate::error::CommandError;
 use crate::records::with_query;
-use csv::{Csv, number};
 
 const PAGE_ROWS: &str = "5000";
 

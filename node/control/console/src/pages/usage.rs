@@ -1,23 +1,32 @@
 //! The Usage page, and what a consumer's page shows of its usage, quotas and budgets.
 
+mod table;
+
 use crate::{
-    admin_api::{AdminApi, escape, typed},
-    badges::{gap_interval, time_at},
+    admin_api::{AdminApi, Refused, escape, typed},
+    badges::time_at,
     headings::{heading, manual_link},
     json::{rows, text},
-    page_request::{Page, PageRequest, PageResult, Reply},
+    page_request::{Page, PageError, PageRequest, PageResult, Reply},
+    sorting::Sorting,
     titles::capitalized,
 };
-use http::Method;
+use http::{HeaderValue, Method, header};
 use maud::{Markup, html};
 use serde_json::{Value, json};
+use troop_admin::{Body, Response};
 use troop_api_types::{
-    traffic::TrafficEntity,
-    usage::{QuotaCount, QuotaList, UsageReport, UsageRow},
+    traffic::MissingNode,
+    usage::{QuotaCount, QuotaList, UsageReport},
+    usage_csv::{Csv, FIGURES},
 };
 use troop_ledger::calendar::Day;
 use troop_stdx::clock::now_s;
 
+/// The Admin API's largest page, and the number of pages that are read. The rows are sorted in memory, where 50,000 of them take
+/// about 15 MiB.
+const PAGE_ROWS: usize = 5_000;
+const PAGES_MAX: usize = 10;
 /// How many months the Usage page offers, and a consumer's page shows.
 const MONTHS: usize = 4;
 
@@ -27,44 +36,91 @@ fn months() -> Vec<String> {
     days.take(MONTHS).map(Day::month_text).collect()
 }
 
+/// The month and the kind of rows that the address of the page selects.
+fn selection(request: &PageRequest) -> (String, &str) {
+    let month = request
+        .query
+        .get("month")
+        .map_or_else(|| months().swap_remove(0), |month| escape(month).to_string());
+    let by = request.query.get("by").filter(|by| *by == "service");
+    (month, by.unwrap_or("consumer"))
+}
+
+/// Reads up to [`PAGES_MAX`] pages of the report. Its `offset` is still set if it has more.
+async fn whole_report(api: &AdminApi, month: &str, by: &str) -> Result<Option<UsageReport>, Refused> {
+    let path = format!("/troop/usage?by={by}&from={month}&to={month}&size={PAGE_ROWS}");
+    let Some(mut report) = api.find_as::<UsageReport>(&path).await? else {
+        return Ok(None);
+    };
+    for _ in 1..PAGES_MAX {
+        let Some(offset) = &report.offset else { break };
+        let next: UsageReport = api.get_as(&format!("{path}&offset={}", escape(offset))).await?;
+        report.data.extend(next.data);
+        report.offset = next.offset;
+        let is_new = |node: &MissingNode| !report.missing.contains(node);
+        let missing = Vec::from_iter(next.missing.into_iter().filter(is_new));
+        report.missing.extend(missing);
+    }
+    Ok(Some(report))
+}
+
 pub(super) async fn page(request: &PageRequest) -> PageResult {
-    let (api, months) = (&request.api, months());
-    let month = escape(request.query.get("month").unwrap_or(&months[0])).to_string();
-    let by = request
-        .query
-        .get("by")
-        .filter(|by| *by == "service")
-        .unwrap_or("consumer");
-    let offset = request
-        .query
-        .get("offset")
-        .map(|offset| format!("&offset={}", escape(offset)));
-    let path = format!(
-        "/troop/usage?by={by}&from={month}&to={month}{}",
-        offset.unwrap_or_default()
+    let (api, (month, by)) = (&request.api, selection(request));
+    let filter = format!("by={by}&month={month}");
+    let (mut report, sorting) = (
+        whole_report(api, &month, by).await?,
+        Sorting::of(request, &filter, "requests"),
     );
-    let report: Option<UsageReport> = api.find_as(&path).await?;
-    let switch = html! { nav.switch aria-label="Month" { @for offered in months.iter().rev() {
-        a href=(format!("/usage?by={by}&month={offered}")) aria-current=[(escape(offered) == month).then_some("true")] { (offered) }
-    } } };
+    let is_whole = report.as_ref().is_some_and(|report| report.offset.is_none());
+    let switch = html! { div.row {
+        nav.switch aria-label="Month" { @for offered in months().iter().rev() {
+            a href=(format!("/usage?by={by}&month={offered}")) aria-current=[(escape(offered) == month).then_some("true")] { (offered) }
+        } }
+        @if is_whole { a.button.quiet href=(format!("/usage/csv?{filter}")) download { "Download CSV" } }
+    } };
     let about =
         html! { "What consumers and services have used in a month, in UTC." (manual_link("guides/usage")) };
+    let is_large = report
+        .as_ref()
+        .is_some_and(|report| report.data.len() > PAGE_ROWS);
     let content = html! {
         (heading("Usage", &about, &switch))
         nav.tabs aria-label="Rows" { @for tab in ["consumer", "service"] {
             a href=(format!("/usage?by={tab}&month={month}")) aria-current=[(tab == by).then_some("page")] { (capitalized(tab)) "s" }
         } }
-        section #usage data-live data-every="10" { @match &report {
+        section #usage data-live[!is_large] data-every="10" { @match &mut report {
             None => p.empty { "This node keeps no usage, because " code { "usage_retention" } " is 0." },
-            Some(report) => {
-                (table(report, &capitalized(by), |row| link(by, row.consumer.as_ref().or(row.service.as_ref()))))
-                @if let Some(offset) = &report.offset { p { a href=(format!("/usage?by={by}&month={month}&offset={offset}")) { "Next page" } } }
-                p.hint { code { "troop usage --output csv" } " exports the whole report." }
-            },
+            Some(report) => (table::sorted(report, by, &sorting)),
         } }
         (budgets(api, "").await)
     };
     Ok(Page::new("Usage", content).into())
+}
+
+/// Responds with the same file as `troop usage --output csv`.
+pub(super) async fn csv(request: &PageRequest) -> PageResult {
+    let (month, by) = selection(request);
+    let report = whole_report(&request.api, &month, by).await?;
+    let report = report
+        .filter(|report| report.offset.is_none())
+        .ok_or(PageError::NotFound)?;
+    let (mut csv, mut file) = (Csv::new(&[by], &FIGURES), Vec::new());
+    report.data.iter().for_each(|row| csv.add(&json!(row)));
+    csv.write(true, &mut file)
+        .expect("invariant: writing to memory cannot fail");
+    let mut response = Response::new(Body::Whole(file.into()));
+    let name = format!("attachment; filename=\"usage-{month}-by-{by}.csv\"");
+    let headers = response.headers_mut();
+    headers.insert(
+        header::CONTENT_TYPE,
+        HeaderValue::from_static("text/csv; charset=utf-8"),
+    );
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    headers.insert(
+        header::CONTENT_DISPOSITION,
+        name.try_into().expect("invariant: the month is percent-encoded"),
+    );
+    Ok(Reply::Raw(Box::new(response)))
 }
 
 /// Renders the sections of a consumer's page. One that cannot be read is left out, so that the consumer is still shown.
@@ -84,7 +140,7 @@ pub(super) async fn of_consumer(api: &AdminApi, id: &str) -> Markup {
     html! {
         section #usage data-live { @if let Some(report) = &report {
             h2 { "Usage" }
-            (table(report, "Month and service", |row| html! { (row.period) " " (link("service", row.service.as_ref())) }))
+            (table::by_month(report))
         } }
         section #quotas data-live { @if !quotas.is_empty() { h2 { "Quotas" } (quota_table(api, id, &quotas)) } }
         (budgets(api, &format!("?consumer={id}")).await)
@@ -102,66 +158,6 @@ pub(super) async fn reset_quotas(request: &PageRequest, id: &str) -> PageResult 
         )
         .await?;
     Ok(Reply::SeeOther(format!("/entities/consumers/{id}")))
-}
-
-fn link(kind: &str, entity: Option<&TrafficEntity>) -> Markup {
-    html! { @match entity {
-        Some(TrafficEntity { id, name }) => a.name href=(format!("/entities/{kind}s/{id}")) { (name.clone().unwrap_or_else(|| id.to_string())) },
-        None => span.soft { "No " (kind) },
-    } }
-}
-
-fn table(report: &UsageReport, title: &str, name: impl Fn(&UsageRow) -> Markup) -> Markup {
-    let has_tokens = report
-        .data
-        .iter()
-        .any(|row| row.prompt_tokens > 0 || row.completion_tokens > 0);
-    let cells = |row: &UsageRow| {
-        let of_models = [
-            ("Tokens in", row.prompt_tokens.to_string()),
-            ("Tokens out", row.completion_tokens.to_string()),
-            ("Cost", format!("{:.4}", row.cost)),
-        ];
-        let counts = [
-            ("Requests", row.requests),
-            ("Refused", row.refused),
-            ("4xx", row.client_errors),
-            ("Failed", row.failed),
-        ];
-        let counts = counts
-            .into_iter()
-            .map(|(label, count)| (label, count.to_string()));
-        let sizes = [
-            ("Received", size(row.bytes_received)),
-            ("Sent", size(row.bytes_sent)),
-        ];
-        Vec::from_iter(
-            counts
-                .chain(sizes)
-                .chain(of_models.into_iter().filter(|_| has_tokens)),
-        )
-    };
-    html! {
-        @if report.data.is_empty() { p.empty { "No requests were counted in this period." } }
-        @else { div.scroll { table.cards {
-            thead { tr { th scope="col" { (title) } @for (label, _) in cells(&UsageRow::default()) { th.number scope="col" { (label) } } } }
-            tbody { @for row in &report.data { tr {
-                th scope="row" { (name(row)) } @for (label, value) in cells(row) { td.number data-label=(label) { (value) } }
-            } } }
-        } } }
-        @for node in &report.missing { p.warn { "These figures may lack requests of " (node.name) ", which " (node.reason) (gap_interval(node)) "." } }
-    }
-}
-
-fn size(bytes: u64) -> String {
-    match (bytes.max(1).ilog2() / 10).min(4) {
-        0 => format!("{bytes} B"),
-        power => format!(
-            "{:.1} {}",
-            bytes as f64 / 1_024_f64.powi(power as i32),
-            ["KiB", "MiB", "GiB", "TiB"][power as usize - 1]
-        ),
-    }
 }
 
 fn quota_table(api: &AdminApi, consumer: &str, quotas: &[QuotaCount]) -> Markup {

@@ -11,7 +11,21 @@ const BYTE_ORDER_MARK: &str = "\u{feff}";
 /// How much text is held back to see whether it needs the mark. This is about half a million rows; a larger file gets the mark.
 const HELD_MAX_BYTES: usize = 64 << 20;
 
-pub(super) struct Csv {
+/// The members of a row that every file has as columns.
+pub const FIGURES: [&str; 10] = [
+    "requests",
+    "succeeded",
+    "refused",
+    "client_errors",
+    "failed",
+    "bytes_received",
+    "bytes_sent",
+    "prompt_tokens",
+    "completion_tokens",
+    "cost",
+];
+
+pub struct Csv {
     /// The JSON pointer of each column's value in a row.
     pointers: Vec<String>,
     unwritten: String,
@@ -67,7 +81,7 @@ impl Csv {
 }
 
 /// Formats a number without an exponent, which JSON would use for a small cost.
-pub(super) fn number(value: &Value) -> String {
+pub fn number(value: &Value) -> String {
     value.as_u64().map_or_else(
         || value.as_f64().unwrap_or_default().to_string(),
         |count| count.to_string(),
