@@ -11,13 +11,13 @@ use troop_tests::{
     wire::{self, Request},
 };
 
-struct Console {
-    node: Node,
+pub struct Console {
+    pub node: Node,
     address: SocketAddr,
 }
 
 impl Console {
-    fn start(settings: &[(&str, &str)]) -> Self {
+    pub fn start(settings: &[(&str, &str)]) -> Self {
         let address = ports::free();
         let listen = address.to_string();
         let all: Vec<_> = settings
@@ -32,7 +32,7 @@ impl Console {
     }
 
     #[track_caller]
-    fn get(&self, path: &str) -> Response {
+    pub fn get(&self, path: &str) -> Response {
         wire::send(self.address, &Request::get(path)).expect("the console answers")
     }
 
@@ -732,7 +732,7 @@ fn a_tried_request_names_the_cause_of_a_plugins_error() {
     for part in [
         "result bad",
         "<strong>openid-connect</strong>",
-        "identity provider",
+        "discovery document",
     ] {
         assert!(page.contains(part), "{part}: {page}");
     }

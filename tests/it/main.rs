@@ -160,6 +160,7 @@ mod skipped_input;
 mod socket_activation;
 mod startup_errors;
 mod state_digests;
+mod stated_effects;
 mod status_api;
 mod stepping_down;
 mod stored_sessions;
