@@ -657,3 +657,47 @@ fn errors_about_a_secrets_file_do_not_quote_it() {
         );
     }
 }
+
+#[test]
+fn apply_waits_while_the_node_loads_the_stored_changes() {
+    let (file, listener) = (
+        TempFile::new("loading.yaml", ONE_SERVICE),
+        TcpListener::bind("127.0.0.1:0").unwrap(),
+    );
+    let (address, is_served) = (
+        listener.local_addr().unwrap().to_string(),
+        Arc::new(AtomicBool::new(false)),
+    );
+    let serves = Arc::clone(&is_served);
+    std::thread::spawn(move || {
+        let mut served_revisions = [7, 7].into_iter();
+        for mut connection in listener.incoming().flatten() {
+            let line = request(&mut connection);
+            let (status, body) = match line.split(' ').take(2).collect::<Vec<_>>()[..] {
+                ["GET", path] if path.starts_with("/troop/status") => {
+                    let revision = served_revisions.next().unwrap_or(8);
+                    serves.store(revision == 8, Ordering::SeqCst);
+                    (200, format!(r#"{{"served_revision":{revision}}}"#))
+                }
+                ["GET", "/troop/changes/a"] => (200, r#"{"state":"made","revision":8}"#.to_owned()),
+                ["POST", "/troop/changes/a/commit"] => (504, "{}".to_owned()),
+                ["POST", "/troop/changes" | "/troop/changes/a"] => (200, r#"{"id":"a"}"#.to_owned()),
+                [_, path] if path.starts_with("/troop/records") => (200, EMPTY.to_owned()),
+                _ => (404, "{}".to_owned()),
+            };
+            write!(
+                connection,
+                "HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n{body}",
+                body.len()
+            )
+            .unwrap();
+        }
+    });
+    let result = run_command(&["config", "apply", file.path(), "--yes", "--admin", &address]);
+    assert_eq!(result.code, exit::OK, "{}", result.errors);
+    assert!(
+        is_served.load(Ordering::SeqCst) && result.errors.contains("was lost"),
+        "{}",
+        result.errors
+    );
+}

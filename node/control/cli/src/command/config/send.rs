@@ -27,9 +27,11 @@ const BATCH_MAX_BYTES: usize = 2 << 20;
 /// The maximum time to wait for a commit, even if the node still reports progress.
 const COMMIT_MAX: Duration = Duration::from_secs(3_600);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long to wait for the commit response, which contains the warnings, once the changes are known to be committed.
-/// The node responds only when it serves the new configuration, and may first wait a few seconds for a vault.
+/// How long to wait for the commit response, which contains the warnings, once the node is known to serve the changes. It may
+/// first wait a few seconds for a vault.
 const SERVED_WAIT: Duration = Duration::from_secs(5);
+const LOST_WARNINGS: &str =
+    "the node's response to the change was lost, and with it any warnings about the change";
 /// If the commit response was lost and the change set is still unknown after this time, it is considered not applied.
 /// By then, a new leader would have applied it.
 const LOST_AFTER: Duration = Duration::from_secs(10);
@@ -157,7 +159,7 @@ fn commit(target: &Target, id: &str, path: &str) -> Result<CommittedChangeSet, C
     thread::spawn(move || sender.send(patient_target.post(&commit, &json!({}))));
     let started = Instant::now();
     let mut progress = Progress::start();
-    let (mut last_contact, mut lost) = (started, None);
+    let (mut last_contact, mut lost, mut made) = (started, None, None);
     loop {
         match response.recv_timeout(POLL_INTERVAL) {
             Ok(Ok(applied)) => return target.parse(&applied),
@@ -167,16 +169,20 @@ fn commit(target: &Target, id: &str, path: &str) -> Result<CommittedChangeSet, C
             Err(RecvTimeoutError::Timeout) => {}
         }
         match target.get(path).and_then(|state| target.parse(&state)) {
-            Ok(ChangeSetState::Made { revision }) => {
-                return match response.recv_timeout(SERVED_WAIT) {
-                    Ok(Ok(applied)) => target.parse(&applied),
-                    _ => Ok(CommittedChangeSet {
-                        revision,
-                        changes: 0,
-                        warnings: Vec::new(),
-                    }),
-                };
-            }
+            Ok(ChangeSetState::Made { revision }) => match is_served(target, revision, lost.is_some()) {
+                Ok(true) => {
+                    return match response.recv_timeout(SERVED_WAIT) {
+                        Ok(Ok(applied)) => target.parse(&applied),
+                        _ => Ok(CommittedChangeSet {
+                            revision,
+                            changes: 0,
+                            warnings: vec![LOST_WARNINGS.to_owned()],
+                        }),
+                    };
+                }
+                Ok(false) => (last_contact, made) = (Instant::now(), Some(revision)),
+                Err(_) => made = Some(revision),
+            },
             Ok(ChangeSetState::Unknown) => {
                 if lost.is_some_and(|lost| lost.elapsed() > LOST_AFTER) {
                     return Err(CommandError::Inapplicable(
@@ -188,12 +194,28 @@ fn commit(target: &Target, id: &str, path: &str) -> Result<CommittedChangeSet, C
             Err(_) => {}
         }
         if last_contact.elapsed() > target.timeout || started.elapsed() > COMMIT_MAX {
-            return Err(CommandError::UnknownChanges { id: id.to_owned() });
+            return Err(match made {
+                Some(revision) => CommandError::Unfinished(format!(
+                    "the changes are stored at revision {revision}, but the node is not known to serve them yet; `troop status` shows when it does"
+                )),
+                None => CommandError::UnknownChanges { id: id.to_owned() },
+            });
         }
-        progress.show(&format!(
-            "applying the changes: {} s",
-            started.elapsed().as_secs()
-        ));
+        let step = if made.is_some() {
+            "the node is loading the changes"
+        } else {
+            "applying the changes"
+        };
+        progress.show(&format!("{step}: {} s", started.elapsed().as_secs()));
+    }
+}
+
+/// Returns whether the node serves a revision, which it does only after it has compiled it. A role that may not read the status
+/// can only wait for the response to the commit, unless that `is_lost`.
+fn is_served(target: &Target, revision: u64, is_lost: bool) -> Result<bool, CommandError> {
+    match target.get("/troop/status?consistency=local") {
+        Err(CommandError::Refused { status: 403, .. }) => Ok(is_lost),
+        status => Ok(status?["served_revision"].as_u64() >= Some(revision)),
     }
 }
 
