@@ -1,5 +1,7 @@
 //! Reads entities through the Admin API.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 use troop_web::query::encoded;
 
@@ -20,6 +22,9 @@ pub(crate) struct Stored {
     /// The revision at which the entity was last changed.
     pub(crate) revision: u64,
 }
+
+/// Up to this number of entities, reading each takes less time than listing a collection of some thousands.
+const SINGLE_READS_MAX: usize = 100;
 
 impl Target {
     /// The entity with this name or id in a collection such as `/routes`.
@@ -98,6 +103,22 @@ impl Target {
             }) => self.check_is_troop().map(|()| None),
             Err(error) => Err(error),
         }
+    }
+
+    /// Fetches the entities of a collection that have these ids, and perhaps others. A few are fetched one by one, so that naming
+    /// them costs the same in a large cluster as in a small one. Those that do not exist are left out.
+    pub(crate) fn with_ids(
+        &self,
+        collection: &str,
+        ids: &BTreeSet<&str>,
+    ) -> Result<Vec<Value>, CommandError> {
+        // A cluster can have millions of consumers, so they are never listed.
+        if ids.len() > SINGLE_READS_MAX && collection != "/consumers" {
+            return self.all(collection);
+        }
+        ids.iter()
+            .filter_map(|id| self.find(collection, id).transpose())
+            .collect()
     }
 
     /// Fetches all pages of a collection and returns its entities.

@@ -113,7 +113,10 @@ fn name_references(entity: &Entity, records: &mut [Value], target: &Target) -> R
         if COLUMNS.iter().all(|(_, field)| *field != foreign.field) {
             continue;
         }
-        let others = target.all(&format!("/{}", foreign.reference))?;
+        let ids = records
+            .iter()
+            .filter_map(|record| record[foreign.field]["id"].as_str());
+        let others = target.with_ids(&format!("/{}", foreign.reference), &ids.collect())?;
         let names: HashMap<&str, &str> = others
             .iter()
             .map(|other| (id_of(other), name_of(other)))

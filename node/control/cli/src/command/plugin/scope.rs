@@ -119,16 +119,7 @@ pub(super) fn add_names(instances: &mut [Value], target: &Target) -> Result<(), 
             .iter()
             .filter_map(|instance| instance[field]["id"].as_str())
             .collect();
-        let collection = format!("/{field}s");
-        // A cluster can have millions of consumers, so they are fetched by id instead of being listed.
-        let entities = if field == "consumer" || ids.is_empty() {
-            ids.iter()
-                .filter_map(|id| target.find(&collection, id).transpose())
-                .collect()
-        } else {
-            target.all(&collection)
-        };
-        let entities = match entities {
+        let entities = match target.with_ids(&format!("/{field}s"), &ids) {
             Err(CommandError::Refused { status: 403, .. }) => continue,
             other => other?,
         };
