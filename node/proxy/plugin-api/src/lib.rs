@@ -27,7 +27,7 @@ pub mod handler;
 pub mod hash_value;
 pub mod head;
 pub mod host_names;
-mod identity;
+pub mod identity;
 pub mod keys;
 pub mod loader;
 pub mod log;
