@@ -5,7 +5,7 @@
 //! secret.
 
 use crate::{
-    background::{self, REPORT_DELAY},
+    failure::{REPORT_DELAY, shortened},
     incident::HOLD,
 };
 use std::{
@@ -143,7 +143,7 @@ impl State {
         if (before_ms == 0 || before_ms / 1_000 != now_ms / 1_000)
             && let Ok(mut text) = self.cause.try_lock()
         {
-            *text = background::shortened(cause);
+            *text = shortened(cause);
         }
     }
 

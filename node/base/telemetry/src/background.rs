@@ -4,7 +4,11 @@
 //! `what` identifies a failure, and is a clause such as `the audit log cannot be written`. Neither `what` nor the cause
 //! may contain a secret. Beyond [`FAILURES_MAX`], further failures appear only in the log.
 
-use crate::{attempts, incident::HOLD};
+use crate::{
+    attempts,
+    failure::{REPORT_DELAY, shortened},
+    incident::HOLD,
+};
 use std::{
     collections::BTreeMap,
     fmt::Display,
@@ -12,18 +16,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How long retries must keep failing before they are reported. It is longer than a Raft election or a server restart,
-/// which retries are meant to bridge.
-pub(crate) const REPORT_DELAY: Duration = Duration::from_secs(5);
 /// The maximum number of tracked failures. It is enough for a large site on which the certificate of every host name
 /// fails.
 const FAILURES_MAX: usize = 1_024;
 /// The maximum number of failures that the health status describes; the rest are only counted. Nodes send their status
 /// to each other every second, so it must stay small.
 const NAMED_MAX: usize = 8;
-/// Causes are truncated to this length to keep the health status small. The cause for one file may list thousands of
-/// errors.
-const CAUSE_MAX_CHARS: usize = 500;
 
 static FAILURES: Mutex<Failures> = Mutex::new(Failures(BTreeMap::new()));
 
@@ -67,15 +65,6 @@ fn described(lasting: &[(String, String)]) -> Vec<String> {
         lines.push(format!("{} more, which the log names", lasting.len() - NAMED_MAX));
     }
     lines
-}
-
-/// Returns a cause as one short line, without the credentials in its URLs.
-pub(crate) fn shortened(cause: &dyn Display) -> String {
-    let cause: String = troop_stdx::with_masked_urls(&cause.to_string())
-        .chars()
-        .take(CAUSE_MAX_CHARS)
-        .collect();
-    cause.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 fn failures() -> MutexGuard<'static, Failures> {

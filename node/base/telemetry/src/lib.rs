@@ -11,6 +11,7 @@ pub mod background;
 mod calendar;
 pub mod captured;
 mod exposition;
+mod failure;
 pub mod field;
 mod histogram;
 pub mod incident;
