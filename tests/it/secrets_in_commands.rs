@@ -21,7 +21,7 @@ const READING: &str = "access; access --consumer ann; admin-role list; admin-tok
     audit verify; block list; cert list; \
     config diff FILE; config export; config export --minimal; config history; config history diff 1; \
     config history show REVISION; config rollback --only REVISION --dry-run; consumer list; consumer show ann; \
-    credential list ann; encryption status; guard list; health; key list ann; node list; plugin list; \
+    credential list ann; encryption status; rollout list; key list; health; key list ann; node list; plugin list; \
     plugin show openid-connect --route login; plugin show request-transformer --route app; \
     route explain GET http://localhost/login; route explain GET http://localhost/login --send; route list; \
     route show app; service list; service show app; snapshot save SNAPSHOT; status; target list; token list; \
@@ -32,13 +32,14 @@ const READING: &str = "access; access --consumer ann; admin-role list; admin-tok
 const WRITING: &str = "consumer set ann custom_id=7; plugin set request-transformer --route app add.headers+=B:c; \
     plugin disable openid-connect --route login --dry-run; plugin enable openid-connect --route login scopes+=a; \
     plugin remove request-transformer --route app --dry-run; route set app strip_path=false; \
+    plugin exempt cors --route app; \
     route remove login --dry-run; service set app retries=1; upstream set pool slots=99; \
     upstream remove pool --dry-run; consumer remove ann --dry-run; config apply FILE --dry-run; quota reset ann";
 
 /// The commands that print no stored entity, only the entity that their arguments describe, or only what a file holds.
 const OTHERS: &str = "admin-role admin-token block cert completions config-from-openapi config-history-purge \
-    config-result config-schema config-validate consumer-add credential downgrade encryption guard import key \
-    manual-pages node plugin-add plugin-check recover route-add route-split service-add service-remove settings \
+    config-result config-schema config-validate consumer-add credential downgrade encryption import key \
+    manual-pages node plugin-add plugin-check recover rollout route-add route-split service-add service-remove settings \
     snapshot start stop target token upstream-add version";
 
 fn node_with_secrets() -> Node {

@@ -39,7 +39,7 @@ fn a_server_is_replaced_without_a_failed_request() {
         let text = run(&node, line).expecting(0).stdout;
         assert!(
             text.lines()
-                .any(|row| row.starts_with(&old.to_string()) && row.ends_with("drained")),
+                .any(|row| row.starts_with(&old.to_string()) && row.contains(" drained ")),
             "{text}"
         );
     }
