@@ -21,6 +21,7 @@ mod node;
 mod plugin;
 mod route;
 mod route_access;
+mod settings_help;
 mod snapshot;
 mod tail;
 mod target;
@@ -56,6 +57,7 @@ pub(crate) use self::plugin::{
 };
 pub(crate) use self::route::{AddArgs, ExplainArgs, RouteCommand, SplitArgs};
 pub(crate) use self::route_access::AccessArgs;
+pub(crate) use self::settings_help::with_fitting_settings;
 pub(crate) use self::snapshot::{KeyArgs, SnapshotCommand, UsageChoice};
 pub(crate) use self::tail::TailArgs;
 pub(crate) use self::target::{TargetArgs, TargetCommand};

@@ -4,15 +4,13 @@
 mod examples;
 mod guesses;
 mod plugin_fields;
-mod settings;
 
 use clap::Command;
 
 pub(crate) use self::examples::EXAMPLES;
 pub(crate) use self::guesses::with_right_command;
 pub(crate) use self::plugin_fields::plugin_fields;
-pub(crate) use self::settings::with_fitting_settings;
-use crate::args::EDITS;
+use crate::args::{EDITS, with_fitting_settings};
 
 /// The headings of the top-level help, each with the names of its commands. A command that is not listed here appears
 /// in the last group.

@@ -10,9 +10,8 @@ use std::path::Path;
 use clap::{Command, CommandFactory};
 use clap_mangen::Man;
 
-use crate::args::Cli;
+use crate::args::{Cli, with_fitting_settings};
 use crate::error::CommandError;
-use crate::help::with_fitting_settings;
 
 pub(super) fn run(directory: &Path) -> Result<(), CommandError> {
     // The `help` subcommand would add a second page for each command.
