@@ -13,7 +13,7 @@ use std::{
     collections::BTreeMap,
     fmt::Display,
     sync::{Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 /// The maximum number of tracked failures. It is enough for a large site on which the certificate of every host name

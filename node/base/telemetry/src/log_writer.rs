@@ -2,7 +2,7 @@
 //! cannot be written are dropped and counted. When the last clone is dropped, the thread writes the remaining lines and
 //! ends.
 
-use crate::Attempts;
+use crate::attempts::Attempts;
 use crate::write_watch::WriteWatch;
 use std::{
     io,
