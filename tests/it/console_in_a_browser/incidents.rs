@@ -96,7 +96,7 @@ fn when_a_backend_dies_the_open_first_page_names_service_and_cause() {
         );
         assert!(!browser.text("#attention").contains("in order"));
         browser.wait_text("#traffic tbody tr", "502");
-        browser.wait_text("#attention", "Look at the targets");
+        browser.wait_text("#attention", "Look at the upstreams");
         wait_for_pictures(50);
         console.picture("overview");
 

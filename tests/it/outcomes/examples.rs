@@ -109,7 +109,7 @@ fn the_console_has_one_banner_for_one_dead_target_and_shows_it_at_its_upstream()
         );
     });
     let upstream = page("/entities/upstreams/pool").to_lowercase();
-    let health = upstream.split("health of its targets").nth(1).unwrap_or_default();
+    let health = upstream.split("id=\"targets\"").nth(1).unwrap_or_default();
     assert!(
         health.contains(&dead) && health.contains("unhealthy"),
         "{upstream}"
