@@ -57,9 +57,9 @@ impl RequestState<'_> {
                 .map(|picked| picked.id)
                 .unwrap_or_default();
         }
-        target
-            .check_host()
-            .inspect_err(|_| self.hide_secrets_of(found.payload, config))?;
+        if let Err(error) = target.check_host() {
+            return Err(self.refuse_unseen(found.payload, config, error));
+        }
         if found.payload.settings.has_rare_settings {
             self.use_rare_settings(found.payload, config, target.raw_path)?;
         }
@@ -70,14 +70,17 @@ impl RequestState<'_> {
             .rewritten
             .as_ref()
             .map_or(&request.headers, |head| &head.headers);
-        check_protocol(found.payload, self.client, host, request, headers)
-            .inspect_err(|_| self.hide_secrets_of(found.payload, config))?;
+        if let Err(error) = check_protocol(found.payload, self.client, host, request, headers) {
+            return Err(self.refuse_unseen(found.payload, config, error));
+        }
         Ok(found)
     }
 
-    /// Keeps the credentials that the route's plugins expect out of the logs, for a request that those plugins never see.
+    /// Keeps the credentials that the route's plugins expect out of the logs, for a request that is refused before those
+    /// plugins see it. Returns `error`.
     #[cold]
-    fn hide_secrets_of(&mut self, route: &Route, config: &CompiledConfig) {
+    #[inline(never)]
+    fn refuse_unseen(&mut self, route: &Route, config: &CompiledConfig, error: ProxyError) -> ProxyError {
         let scope = troop_plugin_api::Scope {
             route: Some(route.settings.id),
             service: route.service.as_ref().map(|service| service.id),
@@ -87,6 +90,7 @@ impl RequestState<'_> {
         if of_route.secrets != self.chain.secrets {
             self.chain = self.chain.with_secrets_of(&of_route);
         }
+        error
     }
 
     #[inline(never)]
@@ -98,8 +102,7 @@ impl RequestState<'_> {
     ) -> Result<(), ProxyError> {
         self.access_log = route.settings.record.access_log.unwrap_or_default();
         if route.settings.preserve_path && has_parent_segment(raw_path) {
-            self.hide_secrets_of(route, config);
-            return Err(ProxyError::BadRequest);
+            return Err(self.refuse_unseen(route, config, ProxyError::BadRequest));
         }
         Ok(())
     }
