@@ -194,7 +194,7 @@ impl Case<'_> {
                     .expecting(200)
             }
         }
-        // The client's own credential shows when the gateway knows of the change.
+        // Wait until the gateway refuses the credential itself, which shows that it has applied the revocation.
         let is_known = try_within(DEADLINE, || (!victim.is_admitted()).then_some(()).ok_or(()));
         assert!(
             is_known.is_ok(),

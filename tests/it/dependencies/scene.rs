@@ -98,7 +98,7 @@ impl Scene {
         self.dependency.change()
     }
 
-    /// Returns `None` if the client has given up.
+    /// Sends one request through the gateway. Returns `None` if no response arrives within `PATIENCE`.
     fn response(&self) -> Option<String> {
         let mut client = TcpStream::connect(self.node.addresses().proxy).expect("a connection");
         client.set_read_timeout(Some(PATIENCE)).expect("a timeout");

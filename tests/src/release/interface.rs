@@ -119,7 +119,7 @@ pub fn add_unlisted(binary: &Path, recorded: &Interface, lines: &mut Interface) 
     }
     for (command, mut flags) in flags {
         let words = Vec::from_iter(command.split(' '));
-        // Most of them are settings, which take any value and can be tried at once.
+        // Most flags accept any value, so one run tries them all. If that run fails, each flag is tried alone.
         let with_values = Vec::from_iter(flags.iter().flat_map(|flag| [*flag, "on"]));
         if flags.len() == 1 || !is_accepted(&[&words[..], &with_values].concat()) {
             flags.retain(|flag| is_accepted(&[&words[..], &[*flag]].concat()));

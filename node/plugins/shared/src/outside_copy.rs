@@ -48,7 +48,7 @@ pub trait Source: Send + Sync + 'static {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Freshness {
     Fresh,
-    /// The value is used, and renewed in the background.
+    /// Requests still use the cached value, while a new one is fetched in the background.
     Due,
     /// Requests wait for the renewal, and use the value only if that fails.
     Ending,

@@ -72,7 +72,7 @@ pub struct OpenCaller {
     pub stored_as: Option<(&'static str, u64)>,
     /// When the credential expires, in milliseconds since 1970.
     pub expires_at_ms: Option<u64>,
-    /// The id of the OAuth 2.0 token that the client has shown.
+    /// The id of the OAuth 2.0 token with which the request was authenticated.
     pub token: Option<Uuid>,
     /// For how many reviews that token has been missing.
     pub reviews_without_token: u8,

@@ -212,7 +212,7 @@ impl PluginComparison<'_> {
         }
         let counts_no_more =
             old.is_some_and(|old| is_within(new.scope, old.scope) && old.traffic == new.traffic);
-        // The nodes do not measure how many requests each caller has in flight.
+        // No statistics count a caller's requests in flight, so a limit that may be stricter is reported as unchecked.
         if let Some(limit) = &after.concurrency
             && !(counts_no_more && after.key == before.key && limit.is_at_least(before.concurrency.as_ref()))
         {

@@ -29,7 +29,7 @@ impl SignedIn {
         SignedIn(Arc::new(Mutex::new(Some((grant.login.clone(), grant.expires_s)))))
     }
 
-    /// Takes over a renewed grant, unless the session has ended.
+    /// Replaces the session's login and expiry with those of `grant`. A session that has ended stays ended.
     pub fn renew(&self, grant: &Grant) {
         if let Some(current) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
             *current = (grant.login.clone(), grant.expires_s);
