@@ -30,6 +30,19 @@ pub fn named(view: &dyn ReadView, entity: &Entity, name: &str) -> Result<Vec<Uui
         .collect())
 }
 
+/// Returns up to `limit` records whose compound key begins with `first`, such as the instances of a plugin.
+pub fn with_first(
+    view: &dyn ReadView,
+    entity: &str,
+    first: &str,
+    limit: usize,
+) -> Result<Vec<Uuid>, CatalogError> {
+    let prefix = layout::together(entity, &[&first.into()]);
+    let rows = scan_all(view, &prefix, ROWS_PER_READ.min(limit)).take(limit);
+    rows.map(|row| Ok(Uuid::from_slice(&row?.1.value).unwrap_or_default()))
+        .collect()
+}
+
 /// Returns up to `limit` records whose `field` refers to `parent`.
 pub fn children(
     view: &dyn ReadView,

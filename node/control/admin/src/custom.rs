@@ -28,6 +28,7 @@ mod key_rotations;
 mod lint;
 mod lists;
 mod log_level;
+mod lookup;
 mod lua_plugins;
 mod members;
 pub(crate) mod metrics;
@@ -82,6 +83,7 @@ pub(crate) fn table() -> impl Iterator<Item = &'static EndpointDef> {
         impact::ENDPOINTS,
         lists::ENDPOINTS,
         log_level::ENDPOINTS,
+        lookup::ENDPOINTS,
         lua_plugins::ENDPOINTS,
         members::ENDPOINTS,
         metrics::ENDPOINTS,

@@ -22,6 +22,7 @@ mod history;
 mod judged_traffic;
 mod lint;
 mod lists;
+mod lookup;
 mod many_consumers;
 mod masked_values;
 #[path = "../support/member_control.rs"]
