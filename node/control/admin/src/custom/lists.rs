@@ -1,6 +1,6 @@
 //! `GET /troop/counts` returns how many entities of each type the caller's role can see. `GET /troop/lists/{entity}`
-//! returns a page of entities sorted by a field, with the total count. The store is ordered by id, so every page
-//! request reads all entities of that type.
+//! returns a page of entities sorted by a field, with the total count. The store is ordered by id, so a page
+//! request reads all entities of that type, unless it sorts by names that the model has.
 
 use crate::{
     access::Needs,
@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_api_types::lists::{Counts, SortedPage, label};
 use troop_catalog::{Catalog, CatalogError, PageQuery, Parent, Selector};
+use troop_model::Model;
 use troop_runtime::blocking;
 use troop_schema::{Entity, Record};
 use troop_stdx::clock::now_ms;
@@ -37,6 +38,8 @@ pub(super) const ENDPOINTS: &[EndpointDef] = &[
 
 const SORTS: [&str; 3] = ["name", "created_at", "updated_at"];
 const ORDERS: [&str; 2] = ["asc", "desc"];
+/// The entity types whose names are in the model, and whose label is their name if they have one.
+const NAMED_IN_MODEL: [&str; 3] = ["routes", "services", "upstreams"];
 /// The maximum page size. It is small because a single entity can be as large as a megabyte.
 const SIZE_MAX: usize = 100;
 /// How much of a name is used for sorting. The limit exists because the sort keys of all entities are held in memory.
@@ -78,11 +81,16 @@ async fn list(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let entity = entity.filter(|entity| entity.has_endpoints());
     let query = ListQuery::parse(entity.ok_or(ApiError::NotFound)?, request)?;
     api.ready_to_read(request).await?;
-    let (store, catalog) = (Arc::clone(&api.store), Arc::clone(&api.catalog));
+    let api = api.clone();
     let permit = Arc::clone(&api.inventory.scans).acquire_owned().await;
     let page = blocking::spawn(move || {
         let _permit = permit;
-        read(&*store, |view| query.page(&catalog, view, now_ms()))
+        read(&*api.store, |view| {
+            // The model does not know what a role may see.
+            let sees_all = api.role.limits().is_none_or(|rights| rights.all);
+            let model = api.served_model(view.revision()).filter(|_| sees_all);
+            query.page(&api.catalog, (view, model.as_ref()), now_ms())
+        })
     });
     Ok(response::ok(&json!(joined(page.await)?)))
 }
@@ -121,7 +129,12 @@ impl ListQuery {
         })
     }
 
-    fn page(&self, catalog: &Catalog, view: &dyn ReadView, now_ms: u64) -> Result<SortedPage, CatalogError> {
+    fn page(
+        &self,
+        catalog: &Catalog,
+        (view, model): (&dyn ReadView, Option<&Model>),
+        now_ms: u64,
+    ) -> Result<SortedPage, CatalogError> {
         let (mut keys, mut total) = (Vec::new(), 0);
         let needed = self.skip.saturating_add(self.size);
         let keep_needed = |keys: &mut Vec<((u64, String), Uuid)>| {
@@ -134,17 +147,31 @@ impl ListQuery {
             });
             keys.truncate(needed);
         };
-        let mut take = |id: Uuid, record: Record| {
-            keys.push((self.key(&record), id));
+        let mut add = |id: Uuid, key: (u64, String)| {
+            keys.push((key, id));
             total += 1;
             if keys.len() / 2 > needed {
                 keep_needed(&mut keys);
             }
-            Ok(())
         };
-        match self.parent {
-            Some(parent) => each_child(catalog, view, (self.entity, parent), now_ms, &mut take)?,
-            None => catalog.each(view, self.entity, now_ms, &mut take)?,
+        let model = model.filter(|_| self.sort == "name" && NAMED_IN_MODEL.contains(&self.entity));
+        if let (None, Some(model)) = (self.parent, model) {
+            for id in model.ids(self.entity) {
+                if let Some(name) = model.name((self.entity, id)) {
+                    add(id, (0, natural_sort_key(name)));
+                } else if let Some(found) = catalog.find(view, self.entity, &Selector::Id(id), now_ms)? {
+                    add(id, self.key(&found.record));
+                }
+            }
+        } else {
+            let mut take = |id: Uuid, record: Record| {
+                add(id, self.key(&record));
+                Ok(())
+            };
+            match self.parent {
+                Some(parent) => each_child(catalog, view, (self.entity, parent), now_ms, &mut take)?,
+                None => catalog.each(view, self.entity, now_ms, &mut take)?,
+            }
         }
         keep_needed(&mut keys);
         let mut data = Vec::new();
@@ -193,12 +220,17 @@ pub(super) fn each_child(
 /// Returns a natural sort key for `name`: the name in lower case, with its numbers zero-padded.
 fn natural_sort_key(name: &str) -> String {
     let name = name[..name.floor_char_boundary(KEY_MAX_BYTES)].to_lowercase();
-    let (mut key, mut rest) = (String::new(), name.as_str());
+    let (mut key, mut rest) = (String::with_capacity(name.len() + NUMBER_DIGITS), name.as_str());
     while let Some(start) = rest.find(|letter: char| letter.is_ascii_digit()) {
         let (before, after) = rest.split_at(start);
         let end = after.find(|letter: char| !letter.is_ascii_digit());
         let (number, after) = after.split_at(end.unwrap_or(after.len()));
-        key += &format!("{before}{number:0>NUMBER_DIGITS$}");
+        key += before;
+        key.extend(std::iter::repeat_n(
+            '0',
+            NUMBER_DIGITS.saturating_sub(number.len()),
+        ));
+        key += number;
         rest = after;
     }
     key + rest
