@@ -53,7 +53,7 @@ impl Console {
     }
 }
 
-fn links(page: &str) -> impl Iterator<Item = String> {
+pub fn links(page: &str) -> impl Iterator<Item = String> {
     let links = page
         .split("href=\"")
         .skip(1)
@@ -61,6 +61,46 @@ fn links(page: &str) -> impl Iterator<Item = String> {
     links
         .filter(|link| link.starts_with('/'))
         .map(|link| link.split('#').next().unwrap_or_default().replace("&amp;", "&"))
+}
+
+#[test]
+fn a_list_is_sorted_by_names_and_by_what_stands_for_a_missing_name() {
+    let console = Console::start(&[]);
+    for name in [json!("route-10"), json!("Route-9"), Value::Null, json!("z-route")] {
+        let route = json!({"name": name, "hosts": [if name.is_null() { "unnamed.test" } else { "a.test" }]});
+        console
+            .node
+            .admin()
+            .post("/routes?wait=all", &route)
+            .expecting(201);
+    }
+    let page = console.get("/entities/routes").expecting(200).text();
+    let places =
+        [">Route-9<", ">route-10<", ">unnamed.test", ">z-route<"].map(|name| page.find(name).expect(name));
+    assert!(places.is_sorted() && page.contains("4 in all"), "{page}");
+}
+
+#[test]
+fn the_page_of_an_entity_has_its_last_change_and_a_link_to_all() {
+    let console = Console::start(&[]);
+    for line in [
+        "service add shop host=a.test --comment first-comment",
+        "service set shop retries=1 --comment second-comment",
+        "service add blog host=a.test --comment third-comment",
+    ] {
+        console
+            .node
+            .run_command(&Vec::from_iter(line.split(' ')))
+            .expecting(0);
+    }
+    let comments =
+        |page: &str| ["first", "second", "third"].map(|which| page.contains(&format!("{which}-comment")));
+    let page = console.get("/entities/services/shop").expecting(200).text();
+    assert_eq!(comments(&page), [false, true, false], "{page}");
+    let all = links(&page)
+        .find(|link| link.starts_with("/history?entity="))
+        .expect("a link");
+    assert_eq!(comments(&console.get(&all).text()), [true, true, false]);
 }
 
 #[test]

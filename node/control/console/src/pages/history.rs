@@ -25,8 +25,6 @@ use troop_api_types::history::{
 const REVISIONS_PER_PAGE: usize = 50;
 /// The maximum number of entities that the history list names for each revision.
 const RECORDS_NAMED: usize = 3;
-/// The number of recent revisions that are shown on an entity's page.
-const RECORD_CHANGES: usize = 5;
 
 pub(crate) async fn reply(request: &PageRequest, segments: &[&str]) -> PageResult {
     let is_post = request.method == Method::POST;
@@ -147,31 +145,42 @@ fn author(head: &RevisionHead) -> Markup {
     }
 }
 
-/// Renders the recent changes of one entity, for that entity's page.
+/// Renders the last change of one entity, which was made at `revision`, for that entity's page. Earlier changes are
+/// behind a link, because the history has no index by entity and is read whole to find them.
 pub(crate) async fn of_record(
     request: &PageRequest,
     kinds: &Kinds,
-    schema: &str,
-    id: &str,
+    (schema, id): (&str, &str),
+    revision: Option<u64>,
 ) -> Result<Markup, Refused> {
-    let name = format!("{schema}/{id}");
-    let path = format!("/troop/history?size={RECORD_CHANGES}&entity={}", escape(&name));
     // The section is omitted if the user's role may not read the history.
-    let Some(mut history) = request.api.find_as::<HistoryPage>(&path).await? else {
+    if !request.api.sees_all() {
         return Ok(html! {});
-    };
+    }
+    let mut last = Vec::new();
+    if let Some(revision) = revision {
+        let since = revision.saturating_sub(1);
+        let path = format!(
+            "/troop/history?size=1&run_time=1&since={since}&before={}",
+            revision + 1
+        );
+        let history = request.api.find_as::<HistoryPage>(&path).await?;
+        last.extend(history.into_iter().flat_map(|history| history.data));
+    }
     // For a large revision, list only this entity. The first few entities of that revision would be unrelated to it.
-    for entry in history
-        .data
+    for entry in last
         .iter_mut()
         .filter(|entry| entry.changes > RECORDS_NAMED as u64)
     {
         entry.records.retain(|record| record.id.as_deref() == Some(id));
     }
     Ok(html! {
-        h2 { "Last changes" }
-        (entries(&request.api, kinds, &history.data).await)
-        @if history.next.is_some() { a href=(format!("/history?entity={}", escape(&name))) { "All changes" } }
+        div.title {
+            h2 { "Last change" }
+            a href=(format!("/history?entity={}", escape(&format!("{schema}/{id}")))) { "All changes" }
+        }
+        @if last.is_empty() { p.empty { "The history does not have it any more." } }
+        @else { (entries(&request.api, kinds, &last).await) }
     })
 }
 

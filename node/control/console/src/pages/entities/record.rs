@@ -1,5 +1,5 @@
-//! The detail page of an entity: its fields, the entities that it refers to, the entities that use it, and its recent
-//! changes.
+//! The detail page of an entity: its fields, the entities that it refers to, the entities that use it, and its last
+//! change.
 
 use super::{
     consumer,
@@ -33,7 +33,7 @@ const LINES_SHOWN: usize = 4;
 const MADE_BY_PLUGINS: [&str; 2] = ["oauth2_tokens", "sessions"];
 
 pub(crate) async fn page(request: &PageRequest, kinds: &Kinds, kind: &Kind, id: &str) -> PageResult {
-    let record = request.api.get(&kind.record(id)).await?;
+    let (record, revision) = request.api.get_with_revision(&kind.record(id)).await?;
     let Schema { fields, plugin, .. } = Schema::of(&request.api, kind, &record).await?;
     let with_secrets = request.query.get("secrets") == Some("1");
     let shown = if with_secrets {
@@ -45,7 +45,8 @@ pub(crate) async fn page(request: &PageRequest, kinds: &Kinds, kind: &Kind, id: 
     let page_url = kind.address(id);
     let others = others(request, kinds, &fields, &record).await;
     let used_by = used_by(request, kinds, kind, id).await?;
-    let changes = history::of_record(request, kinds, &kind.schema, id).await?;
+    let revision = revision.and_then(|revision| revision.parse().ok());
+    let changes = history::of_record(request, kinds, (&kind.schema, id), revision).await?;
     let mut set = Vec::new();
     let mut defaults = Vec::new();
     sort(&fields, &shown, "", &mut set, &mut defaults);
