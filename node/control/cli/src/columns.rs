@@ -4,6 +4,7 @@
 //! A table that is wider than the terminal is narrowed: long cells are truncated with `…`, except for ids and numbers.
 //! Output to files and pipes, and JSON and YAML output, is never truncated.
 
+use std::borrow::Borrow;
 use std::io::{IsTerminal, Write};
 use std::sync::OnceLock;
 
@@ -101,38 +102,52 @@ pub(crate) fn render(columns: &[Column], rows: &[Value]) -> String {
 
 /// Renders a table, narrowing its columns to a total width of `limit` if possible.
 pub(crate) fn render_within(limit: Option<usize>, columns: &[Column], rows: &[Value]) -> String {
-    let cells: Vec<Vec<String>> = rows
-        .iter()
-        .map(|row| columns.iter().map(|(_, member)| cell(row.get(*member))).collect())
-        .collect();
-    let is_number = |member: &str| {
-        let mut values = rows.iter().filter_map(|row| row.get(member)).peekable();
-        values.peek().is_some()
-            && values.clone().any(Value::is_number)
-            && values.all(|value| value.is_number() || value.is_null())
-    };
-    let mut layout: Vec<Layout> = columns
-        .iter()
-        .enumerate()
-        .map(|(index, (heading, member))| {
-            let is_number = is_number(member);
-            let widths = cells.iter().map(|row| row[index].width());
-            Layout {
-                width: widths.max().unwrap_or(0).max(heading.width()),
-                is_number,
-                // The id column is never truncated, because users copy ids from it.
-                min: (!is_number && *member != "id").then(|| heading.width().max(COLUMN_WIDTH_MIN)),
+    lines_within(limit, columns, rows.iter()).collect()
+}
+
+/// Renders a table line by line. It goes through `rows` twice, and holds one row at a time.
+pub(crate) fn table_lines(
+    columns: &[Column],
+    rows: impl Iterator<Item = Value> + Clone,
+) -> impl Iterator<Item = String> {
+    lines_within(TERMINAL_WIDTH.get().copied(), columns, rows)
+}
+
+fn lines_within(
+    limit: Option<usize>,
+    columns: &[Column],
+    rows: impl Iterator<Item = impl Borrow<Value>> + Clone,
+) -> impl Iterator<Item = String> {
+    let mut widths = Vec::from_iter(columns.iter().map(|(heading, _)| heading.width()));
+    // A column has no verdict as long as all of its cells are empty.
+    let mut are_numbers = vec![None; columns.len()];
+    for row in rows.clone() {
+        for (at, (_, member)) in columns.iter().enumerate() {
+            let value = row.borrow().get(*member);
+            widths[at] = widths[at].max(cell(value).width());
+            if let Some(value) = value.filter(|value| !value.is_null()) {
+                are_numbers[at] = Some(value.is_number() && are_numbers[at] != Some(false));
             }
-        })
-        .collect();
+        }
+    }
+    let mut layout = Vec::from_iter(columns.iter().enumerate().map(|(at, (heading, member))| {
+        let is_number = are_numbers[at] == Some(true);
+        Layout {
+            width: widths[at],
+            is_number,
+            // The id column is never truncated, because users copy ids from it.
+            min: (!is_number && *member != "id").then(|| heading.width().max(COLUMN_WIDTH_MIN)),
+        }
+    }));
     if let Some(limit) = limit {
         narrow(&mut layout, limit);
     }
-    let headings: Vec<String> = columns.iter().map(|(heading, _)| (*heading).to_owned()).collect();
-    std::iter::once(&headings)
-        .chain(&cells)
-        .map(|row| line(row, &layout))
-        .collect()
+    let headings = Vec::from_iter(columns.iter().map(|(heading, _)| (*heading).to_owned()));
+    let cells =
+        rows.map(|row| Vec::from_iter(columns.iter().map(|(_, member)| cell(row.borrow().get(*member)))));
+    std::iter::once(headings)
+        .chain(cells)
+        .map(move |row| line(&row, &layout))
 }
 
 struct Layout {

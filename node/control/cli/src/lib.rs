@@ -22,6 +22,7 @@ mod http;
 mod import;
 mod kong;
 mod listeners;
+mod listing;
 mod node_name;
 mod progress;
 mod records;

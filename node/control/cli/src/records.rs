@@ -1,6 +1,7 @@
 //! Reads entities through the Admin API.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
+use std::ops::ControlFlow;
 
 use serde_json::Value;
 use troop_web::query::encoded;
@@ -26,10 +27,50 @@ pub(crate) struct Stored {
 /// Up to this number of entities, reading each takes less time than listing a collection of some thousands.
 const SINGLE_READS_MAX: usize = 100;
 
+/// A question to `GET /troop/lookup`, which finds the entities that are related to one entity. A node of 0.5.0 lacks
+/// that endpoint and sends the whole collection instead, so the caller must check each entity that it gets.
+#[derive(Clone, Copy)]
+pub(crate) enum Lookup<'a> {
+    /// The routes that use the service with this name or id.
+    RoutesOf(&'a str),
+    /// The routes that may match a host of the route with this id, other than routes without hosts.
+    RoutesSharingHosts(&'a str),
+    RoutesWithoutHost,
+    /// The services that use the upstream with this name.
+    ServicesOf(&'a str),
+    /// The plugin instances that may send requests to the upstream with this name.
+    PluginsNaming(&'a str),
+    InstancesOf(&'a str),
+    GlobalPlugins,
+}
+
+impl Lookup<'_> {
+    /// Returns the path of the question, and that of the collection in which its answers are.
+    pub(crate) fn paths(self) -> (String, &'static str) {
+        let (name, value, collection) = match self {
+            Lookup::RoutesOf(service) => ("routes_of", service, "/routes"),
+            Lookup::RoutesSharingHosts(route) => ("routes_sharing_hosts", route, "/routes"),
+            Lookup::RoutesWithoutHost => ("routes_without_host", "1", "/routes"),
+            Lookup::ServicesOf(upstream) => ("services_of", upstream, "/services"),
+            Lookup::PluginsNaming(upstream) => ("plugins_naming", upstream, "/plugins"),
+            Lookup::InstancesOf(plugin) => ("instances_of", plugin, "/plugins"),
+            Lookup::GlobalPlugins => ("global_plugins", "1", "/plugins"),
+        };
+        (with_query("/troop/lookup", &[(name, Some(value))]), collection)
+    }
+}
+
 impl Target {
     /// The entity with this name or id in a collection such as `/routes`.
     pub(crate) fn find(&self, collection: &str, name: &str) -> Result<Option<Value>, CommandError> {
-        match self.get(&member(collection, name)) {
+        let found = match collection {
+            // Kong: a group comes wrapped in an object, by default together with all its consumers.
+            "/consumer_groups" => self
+                .get(&(member(collection, name) + "?list_consumers=false"))
+                .map(|wrapped| wrapped["consumer_group"].clone()),
+            _ => self.get(&member(collection, name)),
+        };
+        match found {
             // An empty name makes the request return the whole collection, which has no `id`.
             Ok(record) => Ok(Some(record).filter(|record| record["id"].is_string())),
             Err(CommandError::Refused { status: 404, .. }) => self.check_is_troop().map(|()| None),
@@ -105,34 +146,115 @@ impl Target {
         }
     }
 
-    /// Fetches the entities of a collection that have these ids, and perhaps others. A few are fetched one by one, so that naming
-    /// them costs the same in a large cluster as in a small one. Those that do not exist are left out.
-    pub(crate) fn with_ids(
+    /// Returns the names of the entities of a collection that have these ids, by id. A few are fetched one by one, so
+    /// that naming them costs the same in a large cluster as in a small one. Those that do not exist are left out.
+    pub(crate) fn names(
         &self,
         collection: &str,
-        ids: &BTreeSet<&str>,
-    ) -> Result<Vec<Value>, CommandError> {
+        ids: &BTreeSet<String>,
+    ) -> Result<HashMap<String, String>, CommandError> {
+        let mut names = HashMap::new();
+        let mut add = |record: &Value| names.insert(id_of(record).to_owned(), name_of(record).to_owned());
         // A cluster can have millions of consumers, so they are never listed.
         if ids.len() > SINGLE_READS_MAX && collection != "/consumers" {
-            return self.all(collection);
+            self.each_page(collection, |page| {
+                for record in page.iter().filter(|record| ids.contains(id_of(record))) {
+                    add(record);
+                }
+                Ok(())
+            })?;
+        } else {
+            for id in ids {
+                if let Some(record) = self.find(collection, id)? {
+                    add(&record);
+                }
+            }
         }
-        ids.iter()
-            .filter_map(|id| self.find(collection, id).transpose())
-            .collect()
+        Ok(names)
     }
 
-    /// Fetches all pages of a collection and returns its entities.
+    /// Returns the entities that answer a question and that `keeps` accepts.
+    pub(crate) fn related(
+        &self,
+        lookup: Lookup<'_>,
+        keeps: impl Fn(&Value) -> bool,
+    ) -> Result<Vec<Value>, CommandError> {
+        let mut found = Vec::new();
+        self.look_up(lookup, |page| {
+            found.extend(page.into_iter().filter(&keeps));
+            ControlFlow::Continue(())
+        })?;
+        Ok(found)
+    }
+
+    /// Returns the first entity that answers a question and that `keeps` accepts.
+    pub(crate) fn first_related(
+        &self,
+        lookup: Lookup<'_>,
+        keeps: impl Fn(&Value) -> bool,
+    ) -> Result<Option<Value>, CommandError> {
+        let mut found = None;
+        self.look_up(lookup, |page| {
+            found = page.into_iter().find(&keeps);
+            match found {
+                Some(_) => ControlFlow::Break(()),
+                None => ControlFlow::Continue(()),
+            }
+        })?;
+        Ok(found)
+    }
+
+    /// Passes the answers to a question to `take`, a page at a time, until `take` breaks.
+    pub(crate) fn look_up(
+        &self,
+        lookup: Lookup<'_>,
+        mut take: impl FnMut(Vec<Value>) -> ControlFlow<()>,
+    ) -> Result<(), CommandError> {
+        let (question, collection) = lookup.paths();
+        match self.pages(&question, &mut |page| Ok(take(page))) {
+            Err(CommandError::Refused { status: 404, .. }) => {
+                self.pages(collection, &mut |page| Ok(take(page)))
+            }
+            done => done,
+        }
+    }
+
+    /// Fetches all pages of a collection and returns its entities. For a collection that grows with the cluster, use
+    /// [`Target::each_page`] and keep only what is needed.
     pub(crate) fn all(&self, collection: &str) -> Result<Vec<Value>, CommandError> {
+        let mut records = Vec::new();
+        self.each_page(collection, |page| {
+            records.extend(page);
+            Ok(())
+        })?;
+        Ok(records)
+    }
+
+    pub(crate) fn each_page(
+        &self,
+        collection: &str,
+        mut take: impl FnMut(Vec<Value>) -> Result<(), CommandError>,
+    ) -> Result<(), CommandError> {
+        self.pages(collection, &mut |page| take(page).map(ControlFlow::Continue))
+    }
+
+    fn pages(
+        &self,
+        collection: &str,
+        take: &mut dyn FnMut(Vec<Value>) -> Result<ControlFlow<()>, CommandError>,
+    ) -> Result<(), CommandError> {
         let separator = if collection.contains('?') { '&' } else { '?' };
         let first = format!("{collection}{separator}size={PAGE_SIZE}");
-        let (mut path, mut records) = (first.clone(), Vec::new());
+        let mut path = first.clone();
         for _ in 0..PAGES_MAX {
             let mut page = self.get(&path)?;
             let data = page.get_mut("data").and_then(Value::as_array_mut);
-            records.append(data.ok_or_else(|| self.unexpected("a list has no `data`"))?);
-            match page["offset"].as_str() {
-                Some(offset) => path = format!("{first}&offset={}", encoded(offset)),
-                None => return Ok(records),
+            let data = data.ok_or_else(|| self.unexpected("a list has no `data`"))?;
+            match (take(std::mem::take(data))?, page["offset"].as_str()) {
+                (ControlFlow::Continue(()), Some(offset)) => {
+                    path = format!("{first}&offset={}", encoded(offset))
+                }
+                _ => return Ok(()),
             }
         }
         Err(self.unexpected("a list does not end"))

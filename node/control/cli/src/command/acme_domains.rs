@@ -1,24 +1,26 @@
 //! Maintains the domain lists of the `acme` plugin. All routes share one instance of that plugin.
 
 use std::collections::HashSet;
+use std::ops::ControlFlow;
 
 use serde_json::{Value, json};
 
 use crate::args::Target;
 use crate::batch::Batch;
 use crate::error::CommandError;
-use crate::records::Stored;
+use crate::records::{Lookup, Stored, id_of};
+
+const DOMAIN_LISTS: [&str; 2] = ["domains", "local_domains"];
 
 /// The stored instance of the `acme` plugin, if one is configured.
 pub(super) struct Acme(Option<Stored>);
 
 impl Acme {
     pub(super) fn read(target: &Target) -> Result<Self, CommandError> {
-        let all = target.all("/plugins")?;
-        let plugin = all.iter().find(|plugin| plugin["name"] == "acme");
+        let plugin = target.first_related(Lookup::InstancesOf("acme"), |plugin| plugin["name"] == "acme")?;
         Ok(Acme(
             plugin
-                .map(|plugin| target.read_again("/plugins", plugin))
+                .map(|plugin| target.read_again("/plugins", &plugin))
                 .transpose()?,
         ))
     }
@@ -44,28 +46,19 @@ impl Acme {
         mut hosts: Vec<String>,
         config: &mut Value,
     ) -> Result<Vec<String>, CommandError> {
-        // If the route was not created with `--https`, its domains may have been listed for a route that matches any
-        // host.
-        let is_published = route["protocols"] == json!(["https"]);
-        let mut used = Vec::new();
-        for other in target
-            .all("/routes")?
+        let listed =
+            |config: &Value, field: &str| names(config.get(field).unwrap_or(&self.plugin()["config"][field]));
+        let all: HashSet<String> = DOMAIN_LISTS
             .iter()
-            .filter(|other| other["id"] != route["id"])
-        {
-            let named = [names(&other["hosts"]), names(&other["snis"])].concat();
-            let may_need_any = other["expression"].is_string() || (named.is_empty() && !is_published);
-            if may_need_any {
-                hosts.clear();
-            }
-            used.extend(named);
-        }
-        let hosts: HashSet<String> = without_overlap(hosts, &used).into_iter().collect();
+            .flat_map(|field| listed(config, field))
+            .collect();
+        hosts.retain(|host| all.contains(host));
+        let hosts: HashSet<String> = needed_by_no_other(target, route, hosts)?.into_iter().collect();
         let mut released = Vec::new();
-        for field in ["domains", "local_domains"] {
-            let listed = names(config.get(field).unwrap_or(&self.plugin()["config"][field]));
-            let (gone, remaining): (Vec<String>, Vec<String>) =
-                listed.into_iter().partition(|name| hosts.contains(name));
+        for field in DOMAIN_LISTS {
+            let (gone, remaining): (Vec<String>, Vec<String>) = listed(config, field)
+                .into_iter()
+                .partition(|name| hosts.contains(name));
             if !gone.is_empty() {
                 config[field] = if remaining.is_empty() {
                     Value::Null
@@ -101,6 +94,41 @@ pub(super) fn release(
         acme.write(&config, batch);
     }
     Ok(released)
+}
+
+/// Returns those of a stored route's `hosts` for which no other route may need a certificate.
+fn needed_by_no_other(
+    target: &Target,
+    route: &Value,
+    mut hosts: Vec<String>,
+) -> Result<Vec<String>, CommandError> {
+    if hosts.is_empty() {
+        return Ok(hosts);
+    }
+    let is_other = |other: &Value| other["id"] != route["id"];
+    let named = |other: &Value| [names(&other["hosts"]), names(&other["snis"])].concat();
+    // If the route was not created with `--https`, its domains may have been listed for a route that matches any host.
+    let matches_any = |other: &Value| is_other(other) && named(other).is_empty();
+    if route["protocols"] != json!(["https"])
+        && target
+            .first_related(Lookup::RoutesWithoutHost, matches_any)?
+            .is_some()
+    {
+        return Ok(Vec::new());
+    }
+    target.look_up(Lookup::RoutesSharingHosts(id_of(route)), |mut others| {
+        others.retain(is_other);
+        if others.iter().any(|other| other["expression"].is_string()) {
+            hosts.clear();
+        }
+        let used = Vec::from_iter(others.iter().flat_map(named));
+        hosts = without_overlap(std::mem::take(&mut hosts), &used);
+        match hosts.is_empty() {
+            true => ControlFlow::Break(()),
+            false => ControlFlow::Continue(()),
+        }
+    })?;
+    Ok(hosts)
 }
 
 pub(super) fn names(list: &Value) -> Vec<String> {

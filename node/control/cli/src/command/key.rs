@@ -10,11 +10,12 @@ use troop_stdx::escaped;
 use super::change::Changer;
 use super::last_use::{self, LAST_USED};
 use super::pending;
-use crate::args::{KeyCommand, NewKeyArgs, Tables, Target};
+use crate::args::{KeyCommand, NewKeyArgs, Output, Tables, Target};
 use crate::batch::Batch;
-use crate::columns::{Column, cell, minute, print, render};
+use crate::columns::{Column, cell, minute, print};
 use crate::error::CommandError;
 use crate::http::Request;
+use crate::listing::Listing;
 use crate::records::{id_of, member, name_of};
 
 const ENTITY: &str = "keyauth_credentials";
@@ -57,35 +58,44 @@ fn list(
     let path = consumer.map_or(Ok("/key-auths".to_owned()), |consumer| {
         collection(target, consumer)
     })?;
-    let mut keys = target.all(&path)?;
-    keys.sort_by_key(|key| key["created_at"].as_u64());
-    for key in keys.iter_mut().filter_map(Value::as_object_mut) {
-        key.remove("key");
-    }
-    let (mut rows, mut columns) = (keys.clone(), COLUMNS.to_vec());
-    last_use::add(target, &mut keys, &mut rows, errors)?;
+    let mut columns = COLUMNS.to_vec();
+    let mut owners = HashMap::new();
     if consumer.is_none() {
-        let consumers = target.all("/consumers")?;
-        let names: HashMap<&str, &str> = consumers.iter().map(|one| (id_of(one), name_of(one))).collect();
-        for (key, row) in keys.iter_mut().zip(&mut rows) {
-            let id = id_of(&key["consumer"]);
-            row["owner"] = json!(names.get(id).copied().unwrap_or(id));
-            row["created"] = json!(key["created_at"].as_u64().map(minute));
-            row["last_used_at"] = key["last_used_at"].clone();
-            key["consumer"]["name"] = row["owner"].clone();
-        }
-        for list in [&mut keys, &mut rows] {
-            list.sort_by_key(|key| key["last_used_at"].as_u64());
-        }
         columns.insert(0, ("CONSUMER", "owner"));
         columns.insert(2, ("CREATED (UTC)", "created"));
+        target.each_page("/consumers", |page| {
+            owners.extend(
+                page.iter()
+                    .map(|one| (id_of(one).to_owned(), name_of(one).to_owned())),
+            );
+            Ok(())
+        })?;
     }
-    print(
-        target.output,
-        &json!({"data": keys}),
-        |_| render(&columns, &rows),
-        output,
-    )
+    let mut listing = Listing::new();
+    let mut missing = Vec::new();
+    target.each_page(&path, |mut keys| {
+        for key in keys.iter_mut().filter_map(Value::as_object_mut) {
+            key.remove("key");
+        }
+        let mut rows = Vec::from_iter(keys.iter().map(|key| json!({"id": key["id"], "ttl": key["ttl"]})));
+        missing = last_use::add_quietly(target, &mut keys, &mut rows)?;
+        for (mut key, mut row) in keys.into_iter().zip(rows) {
+            let created = key["created_at"].as_u64();
+            // The list of all keys begins with those that have been unused the longest.
+            let last_used = key["last_used_at"].as_u64().filter(|_| consumer.is_none());
+            if consumer.is_none() {
+                let id = id_of(&key["consumer"]);
+                row["owner"] = json!(owners.get(id).map_or(id, String::as_str));
+                row["created"] = json!(created.map(minute));
+                key["consumer"]["name"] = row["owner"].clone();
+            }
+            let entry = if target.output == Output::Text { row } else { key };
+            listing.push((last_used, created), &entry);
+        }
+        Ok(())
+    })?;
+    last_use::warn(missing, errors)?;
+    listing.print(target.output, &columns, output)
 }
 
 fn remove(consumer: &str, name: &str, changer: &mut Changer<'_>) -> Result<(), CommandError> {

@@ -24,6 +24,15 @@ pub(super) fn add(
     rows: &mut [Value],
     errors: &mut dyn Write,
 ) -> Result<(), CommandError> {
+    warn(add_quietly(target, credentials, rows)?, errors)
+}
+
+/// Works like [`add`], but returns the nodes that did not report instead of warning of them.
+pub(super) fn add_quietly(
+    target: &Target,
+    credentials: &mut [Value],
+    rows: &mut [Value],
+) -> Result<Vec<MissingNode>, CommandError> {
     let mut missing = Vec::new();
     for (credentials, rows) in credentials.chunks_mut(IDS_MAX).zip(rows.chunks_mut(IDS_MAX)) {
         let ids = Vec::from_iter(credentials.iter().map(id_of)).join(",");
@@ -51,6 +60,10 @@ pub(super) fn add(
         }
         missing = report.missing;
     }
+    Ok(missing)
+}
+
+pub(super) fn warn(missing: Vec<MissingNode>, errors: &mut dyn Write) -> Result<(), CommandError> {
     for MissingNode { name, reason, .. } in missing {
         writeln!(
             errors,

@@ -6,7 +6,7 @@ use troop_schema::{backend_services, mirror_services};
 
 use crate::args::Target;
 use crate::error::CommandError;
-use crate::records::{id_of, name_of};
+use crate::records::{Lookup, id_of, name_of};
 
 /// Returns the name of the upstream that `route add` creates for a service. It has a suffix, because an upstream named
 /// exactly like the service would also capture the requests of all other services with that host name.
@@ -21,10 +21,13 @@ pub(super) fn exclusive_upstream(target: &Target, service: &Value) -> Result<Opt
     if service["host"] != name || user_of_upstream(target, &name, Some(service))?.is_some() {
         return Ok(None);
     }
-    // A plugin can reroute requests to the upstream. Any mention of its name in a plugin's configuration counts as a
-    // use, because keeping an unused upstream is harmless.
+    // A plugin can reroute requests to the upstream. Any mention of its name in the configuration of such a plugin
+    // counts as a use, because keeping an unused upstream is harmless.
     let mentions = |plugin: &Value| plugin["config"].to_string().contains(&name);
-    if user(target, "plugin", None, mentions)?.is_some() {
+    if target
+        .first_related(Lookup::PluginsNaming(&name), mentions)?
+        .is_some()
+    {
         return Ok(None);
     }
     target.find("/upstreams", &name)
@@ -37,13 +40,18 @@ pub(super) fn user_of_service(
     except: Option<&Value>,
 ) -> Result<Option<String>, CommandError> {
     let names = [id_of(service), name_of(service)];
-    user(target, "route", except, |route| {
-        route["service"]["id"] == service["id"]
-            || route.as_object().is_some_and(|route| {
-                let mut named = backend_services(route).chain(mirror_services(route));
-                named.any(|name| names.contains(&name))
-            })
-    })
+    user(
+        target,
+        ("route", Lookup::RoutesOf(id_of(service))),
+        except,
+        |route| {
+            route["service"]["id"] == service["id"]
+                || route.as_object().is_some_and(|route| {
+                    let mut named = backend_services(route).chain(mirror_services(route));
+                    named.any(|name| names.contains(&name))
+                })
+        },
+    )
 }
 
 pub(super) fn user_of_upstream(
@@ -51,18 +59,19 @@ pub(super) fn user_of_upstream(
     name: &str,
     except: Option<&Value>,
 ) -> Result<Option<String>, CommandError> {
-    user(target, "service", except, |service| service["host"] == name)
+    user(target, ("service", Lookup::ServicesOf(name)), except, |service| {
+        service["host"] == name
+    })
 }
 
 fn user(
     target: &Target,
-    noun: &str,
+    (noun, lookup): (&str, Lookup<'_>),
     except: Option<&Value>,
     uses: impl Fn(&Value) -> bool,
 ) -> Result<Option<String>, CommandError> {
-    let all = target.all(&format!("/{noun}s"))?;
-    let found = all
-        .iter()
-        .find(|record| except.map(id_of) != Some(id_of(record)) && uses(record));
-    Ok(found.map(|record| format!("the {noun} {}", name_of(record))))
+    let found = target.first_related(lookup, |record| {
+        except.map(id_of) != Some(id_of(record)) && uses(record)
+    })?;
+    Ok(found.map(|record| format!("the {noun} {}", name_of(&record))))
 }

@@ -9,9 +9,10 @@ use troop_schema::Flavor;
 use uuid::Uuid;
 
 use super::config;
-use crate::args::{AccessArgs, DocumentArgs, KnownPlugins, Tables};
-use crate::columns::{Column, print, render};
+use crate::args::{AccessArgs, DocumentArgs, KnownPlugins, Output, Tables};
+use crate::columns::Column;
 use crate::error::CommandError;
+use crate::listing::Listing;
 use crate::records::id_of;
 
 const COLUMNS: [Column; 4] = [
@@ -27,31 +28,42 @@ pub(super) fn run(
     output: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let mut routes = if args.paths.is_empty() {
-        of_cluster(args)?
-    } else {
-        of_files(args, tables, errors)?
+    let format = args.target.output;
+    let mut listing = Listing::new();
+    let mut take = |page: Vec<RouteAccess>| {
+        for one in &page {
+            let entry = if format == Output::Text {
+                row(one)
+            } else {
+                json!(one)
+            };
+            listing.push(one.route.name_or_id(), &entry);
+        }
     };
-    routes.sort_by_cached_key(|one| one.route.name_or_id());
-    let text = |_: &Value| render(&COLUMNS, &Vec::from_iter(routes.iter().map(row)));
-    print(args.target.output, &json!({ "data": routes }), text, output)
+    if args.paths.is_empty() {
+        of_cluster(args, take)?;
+    } else {
+        take(of_files(args, tables, errors)?);
+    }
+    listing.print(format, &COLUMNS, output)
 }
 
-fn of_cluster(args: &AccessArgs) -> Result<Vec<RouteAccess>, CommandError> {
+/// Passes the routes of the cluster to `take`, a page at a time.
+fn of_cluster(args: &AccessArgs, mut take: impl FnMut(Vec<RouteAccess>)) -> Result<(), CommandError> {
     let target = &args.target;
     let filter = match &args.consumer {
         Some(name) => format!("&consumer={}", id_of(&target.existing("consumer", name)?)),
         None if args.open => "&open=1".to_owned(),
         None => String::new(),
     };
-    let (mut routes, mut next) = (Vec::new(), Some(Uuid::nil()));
+    let mut next = Some(Uuid::nil());
     while let Some(offset) = next {
         let page: AccessPage =
             target.parse(&target.get(&format!("/troop/access?size=1000&offset={offset}{filter}"))?)?;
-        routes.extend(page.data);
+        take(page.data);
         next = page.offset;
     }
-    Ok(routes)
+    Ok(())
 }
 
 fn of_files(

@@ -13,11 +13,12 @@ use super::change::Changer;
 use super::fields::Fields;
 use super::references::upstream_name;
 use super::{schemas, target_health};
-use crate::args::{Tables, Target, TargetArgs, TargetCommand};
+use crate::args::{Output, Tables, Target, TargetArgs, TargetCommand};
 use crate::batch::Batch;
-use crate::columns::{cell, print};
+use crate::columns::cell;
 use crate::edit::Edit;
 use crate::error::CommandError;
+use crate::listing::Listing;
 use crate::records::{id_of, name_of, targets_path};
 
 pub(super) fn run(
@@ -64,31 +65,38 @@ enum Owner {
 }
 
 fn list(name: Option<&str>, node: &Target, output: &mut dyn Write) -> Result<(), CommandError> {
-    let mut upstreams = match name {
-        Some(name) => vec![upstream(node, name)?],
-        None => node.all("/upstreams")?,
-    };
-    upstreams.sort_by(|a, b| name_of(a).cmp(name_of(b)));
-    let (mut all, mut sections) = (Vec::new(), Vec::new());
-    for upstream in &upstreams {
-        let targets = target_health::targets(id_of(upstream), node)?;
+    let named = |upstream: &Value| (name_of(upstream).to_owned(), id_of(upstream).to_owned());
+    let mut upstreams = Vec::new();
+    match name {
+        Some(name) => upstreams.push(named(&upstream(node, name)?)),
+        None => node.each_page("/upstreams", |page| {
+            upstreams.extend(page.iter().map(named));
+            Ok(())
+        })?,
+    }
+    upstreams.sort();
+    let (mut all, mut sections) = (Listing::new(), Vec::new());
+    for (name, id) in &upstreams {
+        let targets = target_health::targets(id, node)?;
+        if node.output != Output::Text {
+            targets.iter().for_each(|target| all.push((), target));
+            continue;
+        }
         let end = if targets.is_empty() {
             " has no targets"
         } else {
             ":"
         };
-        sections.push(line(&format!("upstream {}{end}", name_of(upstream))) + &target_health::text(&targets));
-        all.extend(targets);
+        sections.push(line(&format!("upstream {name}{end}")) + &target_health::text(&targets));
+    }
+    if node.output != Output::Text {
+        return all.print(node.output, &[], output);
     }
     if upstreams.is_empty() {
         sections.push(line("there are no upstreams"));
     }
-    print(
-        node.output,
-        &json!({"data": all}),
-        |_| sections.join("\n"),
-        output,
-    )
+    output.write_all(sections.join("\n").as_bytes())?;
+    Ok(output.flush()?)
 }
 
 fn add(args: &TargetArgs, edits: &[Edit], changer: &mut Changer<'_>) -> Result<(), CommandError> {

@@ -58,7 +58,10 @@ fn a_role_that_cannot_wait_for_a_certificate_gets_a_warning() {
     let (address, node) = node(vec![
         (200, "{}"), // response to `GET /`
         (200, "{}"), // no service has this name
-        (200, r#"{"data":[]}"#),
+        (404, "{}"), // the four SNIs that could cover the host
+        (404, "{}"),
+        (404, "{}"),
+        (404, "{}"),
         (200, r#"{"data":[]}"#),
         (403, "{}"), // lookup of uploaded code for the acme plugin
         (200, "{}"), // check that the server is troop

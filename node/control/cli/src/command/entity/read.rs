@@ -1,7 +1,7 @@
 //! The `list` and `show` subcommands for entities. Text output replaces ids with names, and `show` prints the fields in
 //! the `NAME=VALUE` form that `set` accepts.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::io::Write;
 
 use serde_json::{Value, json};
@@ -11,10 +11,11 @@ use troop_web::query::encoded;
 
 use super::effects;
 use crate::args::{Output, Target};
-use crate::columns::{Column, cell, print, render};
+use crate::columns::{Column, cell, print};
 use crate::command::{schemas, target_health};
 use crate::edit::words;
 use crate::error::CommandError;
+use crate::listing::Listing;
 use crate::records::{id_of, name_of};
 
 /// All possible columns of `list`. A column is shown only if at least one entity has a value in it.
@@ -52,22 +53,34 @@ pub(super) fn list(
     if !tags.is_empty() {
         path += &format!("?tags={}", encoded(&tags.join(",")));
     }
-    let masked = |record: &Value| schemas::masked(registry, entity.name(), record);
-    let mut records = Vec::from_iter(target.all(&path)?.iter().map(masked));
-    records.sort_by(|a, b| name_of(a).cmp(name_of(b)));
-    if target.output != Output::Text {
-        return print(
-            target.output,
-            &json!({"data": records}),
-            |_| String::new(),
-            output,
-        );
+    let mut listing = Listing::new();
+    let mut filled = BTreeSet::from(["name"]);
+    let mut services = BTreeSet::new();
+    target.each_page(&path, |page| {
+        for record in &page {
+            let record = schemas::masked(registry, entity.name(), record);
+            let name = Box::<str>::from(name_of(&record));
+            if target.output == Output::Text {
+                let cells = Vec::from_iter(cells(&record));
+                filled.extend(cells.iter().map(|(field, _)| *field));
+                services.extend(service_of(&record));
+                listing.push(name, &Value::from_iter(cells));
+            } else {
+                listing.push(name, &record);
+            }
+        }
+        Ok(())
+    })?;
+    if !services.is_empty() {
+        let names = target.names("/services", &services)?;
+        listing = listing.map(|name, mut row| {
+            name_service(&mut row, &names);
+            (name, row)
+        });
     }
-    name_references(entity, &mut records, target)?;
-    let rows: Vec<Value> = records.iter().map(row).collect();
     let mut columns = COLUMNS.to_vec();
-    columns.retain(|(_, field)| *field == "name" || rows.iter().any(|row| !row[*field].is_null()));
-    Ok(output.write_all(render(&columns, &rows).as_bytes())?)
+    columns.retain(|(_, field)| filled.contains(field));
+    listing.print(target.output, &columns, output)
 }
 
 pub(super) fn show(
@@ -81,7 +94,8 @@ pub(super) fn show(
     let path = format!("/{}/{}", entity.admin_path(), id_of(&record));
     let mut lines = Vec::new();
     if target.output == Output::Text {
-        name_references(entity, std::slice::from_mut(&mut record), target)?;
+        let names = target.names("/services", &service_of(&record).into_iter().collect())?;
+        name_service(&mut record, &names);
         let schema = schemas::of_entity(target, entity.name())?;
         let fields = record.as_object().into_iter().flatten();
         lines.extend(fields.flat_map(|(name, value)| words(name, schema.member(name), value)));
@@ -107,31 +121,19 @@ pub(super) fn show(
     print(target.output, &record, |_| text, output)
 }
 
-fn name_references(entity: &Entity, records: &mut [Value], target: &Target) -> Result<(), CommandError> {
-    for foreign in entity.foreigns() {
-        // Skip references that have no column, such as certificates, which have no names.
-        if COLUMNS.iter().all(|(_, field)| *field != foreign.field) {
-            continue;
-        }
-        let ids = records
-            .iter()
-            .filter_map(|record| record[foreign.field]["id"].as_str());
-        let others = target.with_ids(&format!("/{}", foreign.reference), &ids.collect())?;
-        let names: HashMap<&str, &str> = others
-            .iter()
-            .map(|other| (id_of(other), name_of(other)))
-            .collect();
-        for record in &mut *records {
-            if let Some(id) = record[foreign.field]["id"].as_str() {
-                let name = json!(names.get(id).copied().unwrap_or(id));
-                record[foreign.field] = name;
-            }
-        }
-    }
-    Ok(())
+/// Returns the id of a route's service. The other references of entities lead to certificates, which have no names.
+fn service_of(record: &Value) -> Option<String> {
+    record["service"]["id"].as_str().map(str::to_owned)
 }
 
-fn row(record: &Value) -> Value {
+fn name_service(record: &mut Value, names: &HashMap<String, String>) {
+    if let Some(id) = service_of(record) {
+        record["service"] = json!(names.get(&id).unwrap_or(&id));
+    }
+}
+
+/// Returns the cells of an entity's row that are not empty, each with its field.
+fn cells(record: &Value) -> impl Iterator<Item = (&'static str, Value)> {
     let cells = COLUMNS.iter().map(|&(_, field)| {
         let value = match (field, &record[field]) {
             ("name", _) => json!(name_of(record)),
@@ -150,7 +152,7 @@ fn row(record: &Value) -> Value {
         };
         (field, value)
     });
-    cells.collect()
+    cells.filter(|(_, value)| !value.is_null())
 }
 
 fn joined(list: &[Value]) -> String {

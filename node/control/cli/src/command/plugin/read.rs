@@ -9,12 +9,13 @@ use troop_api_types::plugins::{Plugin, PluginList, PluginWithCode};
 use troop_stdx::escaped;
 
 use super::names::typed_name;
-use super::scope::{self, Scope};
-use crate::args::{ScopeArgs, ShowPluginArgs, Tables, Target};
+use super::scope::{self, Scope, ScopeIds};
+use crate::args::{Output, ScopeArgs, ShowPluginArgs, Tables, Target};
 use crate::columns::{Column, print, render, with_escaped_strings};
 use crate::command::schemas;
 use crate::edit::{FieldSchema, words};
 use crate::error::CommandError;
+use crate::listing::Listing;
 use crate::records::{member, name_of};
 
 const INSTANCES: [Column; 3] = [
@@ -32,32 +33,54 @@ const PLUGINS: [Column; 5] = [
 ];
 
 pub(super) fn list(scope: &ScopeArgs, target: &Target, output: &mut dyn Write) -> Result<(), CommandError> {
-    let (mut instances, uploads) = match Scope::read(scope, target)? {
-        Some(scope) => (scope.instances(target)?, None),
-        None => (target.all("/plugins")?, target.get_if_visible("/troop/plugins")?),
+    let mut instances = Listing::new();
+    let mut ids = ScopeIds::default();
+    let is_text = target.output == Output::Text;
+    let mut take = |page: Vec<Value>| {
+        for mut instance in page {
+            ids.add(&instance);
+            if let Some(fields) = instance.as_object_mut() {
+                // `list` drops the configuration, because it may contain secrets and only `show` can mask them.
+                fields.remove("config");
+                let is_shown =
+                    |field: &str| matches!(field, "name" | "enabled") || scope::FIELDS.contains(&field);
+                fields.retain(|field, _| !is_text || is_shown(field));
+            }
+            instances.push((), &instance);
+        }
+        Ok(())
     };
-    scope::add_names(&mut instances, target)?;
-    // `list` drops the configuration, because it may contain secrets and only `show` can mask them.
-    for instance in instances.iter_mut().filter_map(Value::as_object_mut) {
-        instance.remove("config");
+    let uploads = if let Some(scope) = Scope::read(scope, target)? {
+        take(scope.instances(target)?)?;
+        None
+    } else {
+        target.each_page("/plugins", take)?;
+        target.get_if_visible("/troop/plugins")?
+    };
+    let names = ids.names(target)?;
+    let instances = instances.map(|(), mut instance| {
+        names.add_to(&mut instance);
+        let key = scope::sort_key(&instance);
+        if is_text {
+            instance = json!({"name": instance["name"], "enabled": instance["enabled"], "scope": key.1});
+        }
+        (key, instance)
+    });
+    if !is_text {
+        let document = uploads.unwrap_or_else(|| json!({}));
+        return instances.print_in(target.output, (document, "instances"), output);
     }
-    let mut sections = Vec::new();
     if let Some(uploads) = &uploads {
         let uploads: PluginList = target.parse(&with_escaped_strings(uploads))?;
         if !uploads.plugins.is_empty() || !uploads.missing.is_empty() {
-            sections.push(uploads_text(&uploads));
+            output.write_all(uploads_text(&uploads).as_bytes())?;
+            if instances.is_empty() {
+                return Ok(output.flush()?);
+            }
+            writeln!(output)?;
         }
     }
-    if !instances.is_empty() || sections.is_empty() {
-        let row = |instance: &Value| json!({"name": instance["name"], "enabled": instance["enabled"], "scope": scope::text_of(instance)});
-        sections.push(render(&INSTANCES, &instances.iter().map(row).collect::<Vec<_>>()));
-    }
-    print(
-        target.output,
-        &document(uploads, instances),
-        |_| sections.join("\n"),
-        output,
-    )
+    instances.print_table(&INSTANCES, output)
 }
 
 pub(super) fn list_uploads(target: &Target, output: &mut dyn Write) -> Result<(), CommandError> {

@@ -9,7 +9,7 @@ use troop_stdx::escaped;
 use super::names;
 use crate::args::{ScopeArgs, Target};
 use crate::error::CommandError;
-use crate::records::{id_of, name_of};
+use crate::records::{Lookup, id_of, name_of};
 
 pub(super) const FIELDS: [&str; 4] = ["route", "service", "consumer", "consumer_group"];
 
@@ -30,9 +30,8 @@ impl Scope {
             }
         }
         if let Some(name) = &args.consumer_group {
-            let mut groups = target.all("/consumer_groups")?.into_iter();
-            let group = groups.find(|group| name_of(group) == name || id_of(group) == name);
-            let group = group
+            let group = target
+                .find("/consumer_groups", name)?
                 .ok_or_else(|| CommandError::Document(format!("there is no consumer group '{name}'")))?;
             entities.push(("consumer_group", group));
         }
@@ -54,16 +53,16 @@ impl Scope {
     /// Returns the plugin instances that are attached to all entities of this scope, including instances that are also
     /// attached to other entities.
     pub(super) fn instances(&self, target: &Target) -> Result<Vec<Value>, CommandError> {
-        let parent = self
-            .0
-            .first()
-            .map(|(noun, entity)| format!("/{noun}s/{}", id_of(entity)));
-        let mut instances = target.all(&(parent.unwrap_or_default() + "/plugins"))?;
+        let Some((noun, parent)) = self.0.first() else {
+            return target.related(Lookup::GlobalPlugins, |instance| {
+                references(instance).count() == 0
+            });
+        };
+        let mut instances = target.all(&format!("/{noun}s/{}/plugins", id_of(parent)))?;
         instances.retain(|instance| {
             self.0
                 .iter()
                 .all(|(field, entity)| instance[*field]["id"] == entity["id"])
-                && (!self.0.is_empty() || references(instance).count() == 0)
         });
         Ok(instances)
     }
@@ -98,9 +97,7 @@ impl Scope {
 
 /// The instances of a plugin in all scopes.
 pub(super) fn instances_of(plugin: &str, target: &Target) -> Result<Vec<Value>, CommandError> {
-    let mut instances = target.all("/plugins")?;
-    instances.retain(|instance| instance["name"] == plugin);
-    Ok(instances)
+    target.related(Lookup::InstancesOf(plugin), |instance| instance["name"] == plugin)
 }
 
 pub(super) fn not_configured(plugin: &str, target: &Target) -> CommandError {
@@ -111,30 +108,54 @@ pub(super) fn not_configured(plugin: &str, target: &Target) -> CommandError {
     CommandError::Document(format!("the plugin {plugin} is not configured anywhere; {hint}"))
 }
 
-/// Adds a `name` next to the `id` in each foreign key of the plugin instances, and sorts them by plugin and scope. If
-/// the caller's role cannot read an entity, its reference keeps only the id.
+/// Adds the names of their scopes to plugin instances, and sorts them by plugin and scope.
 pub(super) fn add_names(instances: &mut [Value], target: &Target) -> Result<(), CommandError> {
-    for field in FIELDS {
-        let ids: BTreeSet<&str> = instances
-            .iter()
-            .filter_map(|instance| instance[field]["id"].as_str())
-            .collect();
-        let entities = match target.with_ids(&format!("/{field}s"), &ids) {
-            Err(CommandError::Refused { status: 403, .. }) => continue,
-            other => other?,
-        };
-        let names: HashMap<&str, &str> = entities
-            .iter()
-            .map(|entity| (id_of(entity), name_of(entity)))
-            .collect();
-        for instance in &mut *instances {
-            if let Some(name) = names.get(id_of(&instance[field])).map(|name| json!(name)) {
-                instance[field]["name"] = name;
+    let mut ids = ScopeIds::default();
+    instances.iter().for_each(|instance| ids.add(instance));
+    let names = ids.names(target)?;
+    instances.iter_mut().for_each(|instance| names.add_to(instance));
+    instances.sort_by_cached_key(sort_key);
+    Ok(())
+}
+
+pub(super) fn sort_key(instance: &Value) -> (String, String) {
+    (name_of(instance).to_owned(), text_of(instance))
+}
+
+/// The ids of the entities to which some plugin instances are attached, for each of [`FIELDS`].
+#[derive(Default)]
+pub(super) struct ScopeIds([BTreeSet<String>; FIELDS.len()]);
+
+/// The names of the entities in [`ScopeIds`] that the caller's role can read, by id, for each of [`FIELDS`].
+pub(super) struct ScopeNames(Vec<HashMap<String, String>>);
+
+impl ScopeIds {
+    pub(super) fn add(&mut self, instance: &Value) {
+        for (field, ids) in FIELDS.into_iter().zip(&mut self.0) {
+            ids.extend(instance[field]["id"].as_str().map(str::to_owned));
+        }
+    }
+
+    pub(super) fn names(self, target: &Target) -> Result<ScopeNames, CommandError> {
+        let names = FIELDS.into_iter().zip(self.0).map(|(field, ids)| {
+            match target.names(&format!("/{field}s"), &ids) {
+                Err(CommandError::Refused { status: 403, .. }) => Ok(HashMap::new()),
+                names => names,
+            }
+        });
+        Ok(ScopeNames(names.collect::<Result<_, _>>()?))
+    }
+}
+
+impl ScopeNames {
+    /// Adds a `name` next to the `id` in each foreign key of a plugin instance, if the name is known.
+    pub(super) fn add_to(&self, instance: &mut Value) {
+        for (field, names) in FIELDS.into_iter().zip(&self.0) {
+            if let Some(name) = names.get(id_of(&instance[field])) {
+                instance[field]["name"] = json!(name);
             }
         }
     }
-    instances.sort_by_cached_key(|instance| (name_of(instance).to_owned(), text_of(instance)));
-    Ok(())
 }
 
 /// The scope of an instance in words, such as "the route shop".

@@ -29,6 +29,9 @@ const CA_FILE: &str = "troop-ca.crt";
 /// order.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(190);
 
+/// For up to this number of hosts, looking up the four SNIs that may cover each takes less than reading a page of SNIs.
+const SINGLE_HOSTS_MAX: usize = 10;
+
 pub(super) struct Https {
     port: u64,
     /// The hosts that have no uploaded certificate, and therefore need one from the `acme` plugin.
@@ -229,7 +232,13 @@ fn published_ports(configuration: &Value, is_tls: bool) -> Vec<u64> {
 }
 
 pub(super) fn without_certificate(target: &Target, hosts: &[String]) -> Result<Vec<String>, CommandError> {
-    let (page, mut names) = (target.get("/snis?size=1000")?, Vec::new());
+    let page = match hosts.len() > SINGLE_HOSTS_MAX {
+        true => Some(target.get("/snis?size=1000")?),
+        false => None,
+    };
+    let is_complete = page.as_ref().is_some_and(|page| page["offset"].is_null());
+    let page = page.unwrap_or_default();
+    let mut names = Vec::new();
     let first_snis: HashSet<&str> = page["data"]
         .as_array()
         .into_iter()
@@ -237,7 +246,7 @@ pub(super) fn without_certificate(target: &Target, hosts: &[String]) -> Result<V
         .filter_map(|sni| sni["name"].as_str())
         .collect();
     // A cluster can have hundreds of pages of SNIs, so the names beyond the first page are looked up one by one.
-    let has_sni = |name: &str| match first_snis.contains(name) || page["offset"].is_null() {
+    let has_sni = |name: &str| match first_snis.contains(name) || is_complete {
         true => Ok(first_snis.contains(name)),
         false => match target.get(&member("/snis", name)) {
             Err(CommandError::Refused {
