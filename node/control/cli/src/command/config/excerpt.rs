@@ -1,32 +1,112 @@
 //! Cuts one route or service out of a configuration, with all that it refers to, for another cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use troop_api_types::changes::RecordsQuery;
 use troop_declarative::{Excerpt, PROMOTED_TAG, Records};
 use troop_model::{Model, Scope, Subject};
 use troop_schema::{Record, Registry};
 use uuid::Uuid;
 
 use super::file::with_context;
-use crate::args::ExcerptArgs;
+use super::inventory::{Extent, Inventory};
+use crate::args::{ExcerptArgs, Tables, Target};
 use crate::error::CommandError;
+use crate::records::{Lookup, id_of};
 
-/// Returns the entities of the excerpt, what its file says about them, and warnings about what is not among them.
-pub(super) fn of(
+/// The names and ids of entities, by entity type.
+type Names = BTreeMap<String, BTreeSet<String>>;
+
+/// The longest chain of references by name, from a service over a route and its mirror to an upstream, takes four
+/// downloads. More are needed only while somebody changes these entities, and then all entities are downloaded at once.
+const DOWNLOADS_MAX: usize = 8;
+
+pub(super) struct Cut {
+    pub(super) records: Records,
+    /// What the file says about the entities.
+    pub(super) info: Excerpt,
+    /// Warnings about what is not among the entities.
+    pub(super) warnings: Vec<String>,
+    /// What the entities refer to, and the configuration did not have.
+    absent: Vec<(&'static str, String)>,
+}
+
+/// Downloads the entities that the excerpt needs, all at one revision. The node adds what foreign keys lead to. What is
+/// referred to by name is added to the query, until a download brings no new name.
+pub(super) fn download(
     args: &ExcerptArgs,
-    registry: &Registry,
-    mut all: Records,
-) -> Result<(Records, Excerpt, Vec<String>), CommandError> {
+    target: &Target,
+    tables: Tables<'_>,
+    extent: Extent,
+) -> Result<Inventory, CommandError> {
+    let probed = Inventory::probe(target, tables, extent.clone())?;
+    if !probed.is_selection {
+        return Ok(probed);
+    }
+    let (entity, name) = subject(args);
+    // A query that names targets, even none, gets the targets of its upstreams.
+    let mut names = Names::from([
+        (entity.to_owned(), [name.to_owned()].into()),
+        ("targets".to_owned(), [].into()),
+    ]);
+    let mut inventory: Option<Inventory> = None;
+    for _ in 0..DOWNLOADS_MAX {
+        let mut wanted = match entity {
+            "services" => match routes_of(name, target, extent.local) {
+                // A node of 0.5.0 cannot find the routes of a service.
+                Err(CommandError::Refused { status: 404, .. }) => break,
+                routes => routes?,
+            },
+            _ => Vec::new(),
+        };
+        if let Some(inventory) = &inventory {
+            wanted.extend(of(args, &inventory.registry, inventory.records.clone())?.absent);
+        }
+        let mut has_news = false;
+        for (entity, name) in wanted {
+            has_news |= names.entry(entity.to_owned()).or_default().insert(name);
+        }
+        if let Some(complete) = inventory.filter(|inventory| !has_news || !inventory.is_selection) {
+            return Ok(complete);
+        }
+        let query = RecordsQuery {
+            names: names.clone(),
+            ..RecordsQuery::default()
+        };
+        inventory = Some(probed.selecting(target, tables, query)?);
+    }
+    Inventory::of(target, tables, extent)
+}
+
+fn routes_of(
+    service: &str,
+    target: &Target,
+    local: bool,
+) -> Result<Vec<(&'static str, String)>, CommandError> {
+    let consistency = if local { "&consistency=local" } else { "" };
+    let mut routes = Vec::new();
+    target.each_page(&(Lookup::RoutesOf(service).paths().0 + consistency), |page| {
+        routes.extend(page.iter().map(|route| ("routes", id_of(route).to_owned())));
+        Ok(())
+    })?;
+    Ok(routes)
+}
+
+/// Returns the type and the name or id of the entity that the user has asked for.
+fn subject(args: &ExcerptArgs) -> (&'static str, &str) {
+    match &args.route {
+        Some(route) => ("routes", route),
+        None => ("services", args.service.as_deref().unwrap_or_default()),
+    }
+}
+
+pub(super) fn of(args: &ExcerptArgs, registry: &Registry, mut all: Records) -> Result<Cut, CommandError> {
     let mut model = Model::new(registry.descriptors().clone());
     for (entity, id, record) in all.iter() {
         apply(&mut model, (entity, *id), &record);
     }
-    let (entity, name) = args
-        .route
-        .as_ref()
-        .map_or(("services", &args.service), |_| ("routes", &args.route));
-    let name = name.as_deref().unwrap_or_default();
+    let (entity, name) = subject(args);
     let missing =
         || CommandError::Inapplicable(format!("there is no {} '{name}'", entity.trim_end_matches('s')));
     let id = model.find(entity, name).ok_or_else(missing)?;
@@ -56,6 +136,7 @@ pub(super) fn of(
         excerpt,
         seen,
         mut warnings,
+        absent,
     } = collect(
         registry,
         (&all, &model),
@@ -89,7 +170,12 @@ pub(super) fn of(
         whole_services: name.iter().filter(|_| entity == "services").cloned().collect(),
         with_url: name.iter().filter(|_| args.url.is_some()).cloned().collect(),
     };
-    Ok((excerpt, info, Vec::from_iter(warnings)))
+    Ok(Cut {
+        records: excerpt,
+        info,
+        warnings: Vec::from_iter(warnings),
+        absent,
+    })
 }
 
 struct Collected {
@@ -97,6 +183,7 @@ struct Collected {
     /// The entities that are in `excerpt`.
     seen: BTreeSet<Subject>,
     warnings: BTreeSet<String>,
+    absent: Vec<(&'static str, String)>,
 }
 
 /// Collects the entities in `due`, everything that they refer to, and the plugins that are bound to them. `whole` is the
@@ -108,6 +195,7 @@ fn collect(
     whole: Option<Uuid>,
 ) -> Collected {
     let (mut excerpt, mut seen, mut warnings) = (Records::new(), BTreeSet::new(), BTreeSet::new());
+    let mut absent = Vec::new();
     while let Some(subject @ (name, id)) = due.pop() {
         if let Some((entity, record)) = registry
             .entity(name)
@@ -116,7 +204,11 @@ fn collect(
         {
             _ = excerpt.insert(entity, for_another_cluster(name, record, whole));
             for reference in model.references(subject) {
-                match find(model, all, reference.entity, &reference.name) {
+                let found = find(model, all, reference.entity, &reference.name);
+                if found.is_none_or(|id| all.get(reference.entity, &id).is_none()) {
+                    absent.push((reference.entity, reference.name.clone()));
+                }
+                match found {
                     // A vault says where one environment keeps its secrets.
                     Some(_) if reference.entity == "vaults" => {
                         warnings.insert(format!(
@@ -148,6 +240,7 @@ fn collect(
         excerpt,
         seen,
         warnings,
+        absent,
     }
 }
 

@@ -74,10 +74,10 @@ pub(super) fn run(
     }
     let mut inventory = download(selection, tables, target, errors)?;
     if let Some(args) = selection.excerpt {
-        let (info, warnings);
-        (inventory.records, info, warnings) = excerpt::of(args, &inventory.registry, inventory.records)?;
-        warn(&warnings, errors)?;
-        return write_minimal(&inventory, (&[], Some(&info)), destination, output, errors);
+        let cut = excerpt::of(args, &inventory.registry, inventory.records)?;
+        inventory.records = cut.records;
+        warn(&cut.warnings, errors)?;
+        return write_minimal(&inventory, (&[], Some(&cut.info)), destination, output, errors);
     }
     if !selection.select_tags.is_empty() {
         left_out::report(&inventory, selection.select_tags, errors)?;
@@ -206,6 +206,9 @@ fn download(
             skips_consumers: selection.skip_consumers,
             query: None,
         };
+        if let Some(args) = selection.excerpt {
+            return excerpt::download(args, target, tables, extent);
+        }
         if selection.select_tags.is_empty() {
             return Inventory::of(target, tables, extent);
         }
