@@ -15,7 +15,7 @@ use crate::{
 };
 use std::collections::BTreeSet;
 use troop_model::{Model, Plugin, Subject};
-use troop_schema::Effect;
+use troop_schema::{Effect, Meaning};
 use uuid::Uuid;
 
 /// Returns every way in which the change may admit a request that was refused before.
@@ -38,6 +38,7 @@ pub fn compare(proposal: &Proposal<'_>) -> Report {
                 _ = subjects.insert(("services", change.id))
             }
             "upstreams" | "targets" => subjects.extend(upstreams_with_other_servers(proposal, change)),
+            "plugins" if changes_only_server_names(proposal, change.id) => {}
             "plugins" => {
                 client_plugins::compare(&protections, change.id, &mut report);
                 subjects.extend(plugin_subjects(&sides, change.id));
@@ -74,6 +75,26 @@ fn leads_elsewhere(proposal: &Proposal<'_>, id: Uuid) -> bool {
         ))
     };
     facts(proposal.before) != facts(proposal.after)
+}
+
+/// Returns whether a plugin instance changes in nothing but the names for which it obtains certificates, which admit nobody.
+/// Each route with a certificate changes these names in a global instance, and comparing all routes for that takes seconds.
+fn changes_only_server_names(proposal: &Proposal<'_>, id: Uuid) -> bool {
+    let (Some(old), Some(new)) = (proposal.before.plugin(id), proposal.after.plugin(id)) else {
+        return false;
+    };
+    let lists = Vec::from_iter(new.descriptor.paths(Meaning::ServerName));
+    let others = |plugin: &Plugin| {
+        let mut config = plugin.config.to_record();
+        config.retain(|field, _| !lists.contains(&field.as_str()));
+        config
+    };
+    !lists.is_empty()
+        && !concerns_access(proposal.after, new)
+        && (&old.name, old.enabled, old.scope, old.traffic)
+            == (&new.name, new.enabled, new.scope, new.traffic)
+        && (old.is_unreadable, &old.ordering) == (new.is_unreadable, &new.ordering)
+        && others(old) == others(new)
 }
 
 /// Returns the upstreams whose name stands for other servers because of a changed upstream or target.
