@@ -96,8 +96,10 @@ fn the_page_of_an_entity_has_its_last_change_and_a_link_to_all() {
     let comments =
         |page: &str| ["first", "second", "third"].map(|which| page.contains(&format!("{which}-comment")));
     let page = console.get("/entities/services/shop").expecting(200).text();
-    assert_eq!(comments(&page), [false, true, false], "{page}");
-    let all = links(&page)
+    // The graphs above that section mark the changes of all entities.
+    let (_, section) = page.split_once("id=\"record-changes\"").expect("a section");
+    assert_eq!(comments(section), [false, true, false], "{section}");
+    let all = links(section)
         .find(|link| link.starts_with("/history?entity="))
         .expect("a link");
     assert_eq!(comments(&console.get(&all).text()), [true, true, false]);
