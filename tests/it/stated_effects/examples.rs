@@ -131,11 +131,16 @@ fn usage_and_access_are_sorted_and_unused_keys_come_first() {
         .expecting(0)
         .stdout;
     assert_eq!(console.get("/usage/csv").text(), file);
-    let month = console.get("/traffic?window=30d").expecting(200).text();
-    assert!(
-        month.contains("data-label=\"Requests\">3 ") && !month.contains(">0.00 "),
-        "{month}"
-    );
+    // The ledger receives a node's traffic on a timer of its own, which can fire after the one for usage.
+    let month = eventually(DEADLINE, "the month's traffic is counted", || {
+        let page = console.get("/traffic?window=30d").expecting(200).text();
+        if page.contains("data-label=\"Requests\">3 ") {
+            Ok(page)
+        } else {
+            Err(page)
+        }
+    });
+    assert!(!month.contains(">0.00 "), "{month}");
     let keys = node
         .run_command(&["key", "list", "--output", "json"])
         .expecting(0)
