@@ -31,6 +31,8 @@ enum Full {
     Entries(u64, u64),
     /// The part always gets its whole share.
     Unbounded,
+    /// The part always gets its whole share, and fills it with entries of this estimated size.
+    AnyEntries(u64),
 }
 
 struct Row {
@@ -53,7 +55,7 @@ macro_rules! parts {
             pub const ALL: &[Part] = &[$(Part::$part),+];
 
             const fn row(self) -> Row {
-                use Full::{Bytes, Entries, Unbounded};
+                use Full::{AnyEntries, Bytes, Entries, Unbounded};
                 match self {
                     $(Part::$part => Row { label: $label, kind: Kind::$kind, permille: $permille, full: $full }),+
                 }
@@ -82,11 +84,14 @@ parts! {
     /// The sample of recent requests for previews. An entry with very long strings takes up to 3 KB.
     RequestSample = "request_sample", Shrinks, 10, Entries(10_000, 400);
     /// The consumers, credentials and groups that requests have looked up.
-    Lookups = "lookups", Shrinks, 50, Entries(100_000, KIB);
+    Lookups = "lookups", Shrinks, 50, AnyEntries(KIB);
     /// The tokens that the `jwt` plugin has verified. The full size fits about 2,000 typical tokens.
     VerifiedTokens = "verified_tokens", ShrinksPerWorker, 20, Bytes(4 * MIB);
-    /// The authentication results, or the sessions, of one instance of an OpenID Connect plugin.
-    OpenidResults = "openid_results", Shrinks, 15, Entries(4_096, 4 * KIB);
+    /// The authentication results, or the sessions, of all instances of the OpenID Connect plugins.
+    OpenidResults = "openid_results", Shrinks, 15, AnyEntries(4 * KIB);
+    /// The tokens that the OpenID Connect plugins have just renewed. They cannot be fetched again, because a provider may accept
+    /// a refresh token only once.
+    OpenidRenewals = "openid_renewals", Stays, 20, Entries(8_192, 4 * KIB);
     /// The verified chains, or the revocation statuses, of client certificates.
     ClientCertificates = "client_certificates", Shrinks, 25, Entries(16_384, 3 * KIB);
     /// The results of LDAP binds. Most gateways have fewer active users than the full size.
@@ -146,14 +151,14 @@ impl Part {
         match self.row().full {
             Full::Bytes(bytes) => bytes as usize,
             Full::Entries(count, bytes) => (count * bytes) as usize,
-            Full::Unbounded => usize::MAX,
+            Full::Unbounded | Full::AnyEntries(_) => usize::MAX,
         }
     }
 
     /// Returns the estimated size of one entry, or 1 for a part that counts its bytes itself.
     pub const fn entry_bytes(self) -> usize {
         match self.row().full {
-            Full::Entries(_, bytes) => bytes as usize,
+            Full::Entries(_, bytes) | Full::AnyEntries(bytes) => bytes as usize,
             Full::Bytes(_) | Full::Unbounded => 1,
         }
     }
@@ -183,7 +188,7 @@ impl Sizes {
         let row = part.row();
         let limit = match row.full {
             Full::Unbounded => self.limit_bytes,
-            Full::Bytes(_) | Full::Entries(..) => self.limit_bytes.max(LIMIT_MIN_BYTES),
+            Full::Bytes(_) | Full::Entries(..) | Full::AnyEntries(_) => self.limit_bytes.max(LIMIT_MIN_BYTES),
         };
         let share = limit / 1_000 * row.permille + limit % 1_000 * row.permille / 1_000;
         let share = usize::try_from(share).unwrap_or(usize::MAX);
@@ -268,7 +273,7 @@ mod tests {
             let full = match part.row().full {
                 Full::Bytes(bytes) => format!("{} MiB", bytes / MIB),
                 Full::Entries(count, _) => format!("{},{:03} entries", count / 1_000, count % 1_000),
-                Full::Unbounded => "none".to_owned(),
+                Full::Unbounded | Full::AnyEntries(_) => "none".to_owned(),
             };
             let shrinks = if part.shrinks() { "yes" } else { "no" };
             let start = format!("| `{}` |", part.label());
