@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::{
     config::{anonymous, hide_credentials, realm, refuse_foreign},
-    secret_cache::SecretCache,
+    secret_cache::{SecretCache, SecretTable},
 };
 use troop_schema::{Category, Descriptor, Effect, Field, Message, PluginSchema, TrafficEffect};
 use users::Users;
@@ -17,9 +17,8 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authe
     .summary("Passwords are in an htpasswd file.")
     .level(4);
 
-/// The capacity of the cache of verified passwords, which all instances of the plugin share. An entry takes about 60
-/// bytes.
-const VERIFIED_MAX: usize = 16 * 1024;
+/// The verified passwords of all instances of the plugin. An entry takes about 60 bytes.
+static VERIFIED: SecretTable<()> = SecretTable::new(16 * 1024);
 
 #[derive(Default)]
 pub struct HtpasswdAuth {
@@ -63,9 +62,7 @@ impl Plugin for HtpasswdAuth {
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         refuse_foreign(setup.config, self)?;
-        let verified = self
-            .verified
-            .get_or_init(|| Arc::new(SecretCache::new(VERIFIED_MAX)));
+        let verified = self.verified.get_or_init(|| Arc::new(VERIFIED.cache()));
         Ok(Arc::new(handler::FileCheck::configure(
             setup.read(self)?,
             verified,

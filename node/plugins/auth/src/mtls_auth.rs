@@ -20,7 +20,7 @@ use std::sync::{Arc, OnceLock};
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::{
     config::{anonymous, flag, refuse_foreign},
-    secret_cache::SecretCache,
+    secret_cache::SecretTable,
 };
 use troop_schema::{
     Access, Category, Check, Descriptor, Effect, Entries, Field, Masking, Meaning, PluginSchema, Property,
@@ -38,8 +38,10 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authe
     .essential("ca_certificates consumer_by skip_consumer_lookup anonymous")
     .properties(&[Property::AffectsHandshakes]);
 
-/// The number of recent CRL downloads that all instances of the plugin remember together. An entry holds only a hash.
-const DOWNLOADS_MAX: usize = 16 * 1024;
+static CHAINS: SecretTable<Arc<handler::Verified>> = SecretTable::in_budget(Part::ClientCertificates);
+static STATUSES: SecretTable<revocation::CachedStatus> = SecretTable::in_budget(Part::ClientCertificates);
+/// The recent CRL downloads of all instances of the plugin. An entry holds only a hash.
+static DOWNLOADS: SecretTable<()> = SecretTable::new(16 * 1024);
 
 /// The upper limit for the cache TTL settings: thirty days.
 const CACHE_MAX_S: u32 = 30 * 86_400;
@@ -87,10 +89,10 @@ impl Plugin for MtlsAuth {
         refuse_foreign(setup.config, self)?;
         let caches = self.caches.get_or_init(|| {
             Arc::new(handler::Caches {
-                chains: SecretCache::in_budget(Part::ClientCertificates),
+                chains: CHAINS.cache(),
                 revocation: Arc::new(revocation::Caches {
-                    statuses: SecretCache::in_budget(Part::ClientCertificates),
-                    downloads: SecretCache::new(DOWNLOADS_MAX),
+                    statuses: STATUSES.cache(),
+                    downloads: DOWNLOADS.cache(),
                     memory: memory::RevocationStore::default(),
                 }),
             })

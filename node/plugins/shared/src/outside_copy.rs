@@ -4,7 +4,7 @@
 //! background, and the node's status names a failure that lasts. A value that the other side refuses is dropped.
 
 use crate::{
-    secret_cache::{SecretCache, SecretHash},
+    secret_cache::SecretHash,
     shared_calls::{Call, SharedCalls},
 };
 use arc_swap::ArcSwapOption;
@@ -89,7 +89,7 @@ impl<S: Source> OutsideCopy<S> {
             attempts: Attempts::of(failure),
             tasks: Arc::clone(tasks),
             calls: SharedCalls::new(tasks),
-            call_key: SecretCache::<()>::new(1).hash("copy", &[]),
+            call_key: SecretHash::random(),
         }))
     }
 

@@ -1,10 +1,13 @@
 //! A bounded cache for values that are derived from secrets, such as the claims of a token. Keys are salted hashes, so
 //! the secrets are not stored. The cache is set-associative: a new entry replaces the entry of its set that expires
 //! first. Every request with a token reads it, so it does not use `quick_cache`, whose reads take a lock.
+//!
+//! A node has one table for each purpose. The plugin instances that share it have salts of their own, so none of them finds the
+//! entries of another.
 
 use arc_swap::ArcSwapOption;
 use aws_lc_rs::digest::{Context, SHA256};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use troop_stdx::{
     clock::Deadline,
     memory::{self, Part},
@@ -12,21 +15,35 @@ use troop_stdx::{
 
 /// The number of entries in a set. Each key maps to exactly one set.
 const GROUP: usize = 4;
+/// The most entries of a table, however much memory the node has. Its empty slots take 2 MiB, and each scrape of the metrics
+/// counts them.
+const ENTRIES_MAX: usize = 1 << 18;
 
 /// The salted hash of a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct SecretHash([u8; 32]);
 
-pub struct SecretCache<T> {
-    salt: [u8; 32],
-    entries: Arc<[ArcSwapOption<Entry<T>>]>,
-    /// The cache's place in the memory budget, which it leaves when it is dropped.
-    share: Option<Arc<Share<T>>>,
+/// The entries of one purpose on a node. It is meant for a `static`, and takes no memory before its first entry.
+pub struct SecretTable<T> {
+    size: Size,
+    slots: OnceLock<Arc<Slots<T>>>,
 }
 
-struct Share<T> {
-    part: Part,
-    entries: Arc<[ArcSwapOption<Entry<T>>]>,
+#[derive(Clone, Copy)]
+enum Size {
+    Entries(usize),
+    InBudget(Part),
+}
+
+struct Slots<T> {
+    entries: Box<[ArcSwapOption<Entry<T>>]>,
+    entry_bytes: usize,
+}
+
+/// One user's view of a [`SecretTable`].
+pub struct SecretCache<T: 'static> {
+    salt: [u8; 32],
+    table: &'static SecretTable<T>,
 }
 
 pub struct Entry<T> {
@@ -35,29 +52,51 @@ pub struct Entry<T> {
     pub value: T,
 }
 
-impl<T> SecretCache<T> {
-    /// Creates a cache with room for `max` entries, rounded down to a power of two.
-    pub fn new(max: usize) -> Self {
-        let groups = (max / GROUP).max(1).ilog2();
-        SecretCache {
-            salt: rand::random(),
-            entries: (0..GROUP << groups).map(|_| ArcSwapOption::empty()).collect(),
-            share: None,
+impl SecretHash {
+    /// Returns a key that stands for no secret.
+    pub fn random() -> Self {
+        SecretHash(rand::random())
+    }
+}
+
+impl<T: Send + Sync + 'static> SecretTable<T> {
+    /// Declares a table with room for `max` entries, rounded down to a power of two.
+    pub const fn new(max: usize) -> Self {
+        SecretTable {
+            size: Size::Entries(max),
+            slots: OnceLock::new(),
         }
     }
 
-    /// Creates a cache whose size follows the node's memory budget.
-    pub fn in_budget(part: Part) -> Self
-    where
-        T: Send + Sync + 'static,
-    {
-        let mut cache = SecretCache::new(memory::usual_bytes(part) / part.entry_bytes());
-        let entries = Arc::clone(&cache.entries);
-        let share = cache.share.insert(Arc::new(Share { part, entries }));
-        memory::track_resizable(part, share, Share::held_bytes, Share::evict_beyond);
-        cache
+    /// Declares a table whose size follows the node's memory budget.
+    pub const fn in_budget(part: Part) -> Self {
+        SecretTable {
+            size: Size::InBudget(part),
+            slots: OnceLock::new(),
+        }
     }
 
+    /// Returns a cache that starts empty.
+    pub fn cache(&'static self) -> SecretCache<T> {
+        SecretCache {
+            salt: rand::random(),
+            table: self,
+        }
+    }
+
+    fn slots(&self) -> &Slots<T> {
+        self.slots.get_or_init(|| match self.size {
+            Size::Entries(max) => Slots::new(max, 1),
+            Size::InBudget(part) => {
+                let slots = Slots::new(memory::usual_bytes(part) / part.entry_bytes(), part.entry_bytes());
+                memory::track_resizable(part, &slots, Slots::held_bytes, Slots::evict_beyond);
+                slots
+            }
+        })
+    }
+}
+
+impl<T: Send + Sync + 'static> SecretCache<T> {
     /// Computes the cache key for `parts`. `kind` is a namespace, so that equal texts with different meanings get
     /// different keys.
     pub fn hash(&self, kind: &str, parts: &[&str]) -> SecretHash {
@@ -77,7 +116,7 @@ impl<T> SecretCache<T> {
     }
 
     pub fn get(&self, key: SecretHash) -> Option<Arc<Entry<T>>> {
-        let found = self.group(key).iter().find_map(|entry| {
+        let found = self.table.slots.get()?.group(key).iter().find_map(|entry| {
             let entry = entry.load();
             entry.as_ref().filter(|entry| entry.key == key).cloned()
         });
@@ -90,7 +129,15 @@ impl<T> SecretCache<T> {
         if ends.has_passed() {
             return;
         }
-        let group = self.group(key);
+        let group = self.table.slots().group(key);
+        // Expired entries are freed here, so that a large table holds little more than what is in use.
+        let has_expired = |entry: &&ArcSwapOption<Entry<T>>| {
+            entry.load().as_ref().is_some_and(|entry| entry.ends.has_passed())
+        };
+        group
+            .iter()
+            .filter(has_expired)
+            .for_each(|entry| entry.store(None));
         let rank = |entry: &&ArcSwapOption<Entry<T>>| match &*entry.load() {
             Some(entry) if entry.key != key => Some(entry.ends),
             _ => None,
@@ -104,6 +151,16 @@ impl<T> SecretCache<T> {
             place.store(Some(Arc::new(Entry { key, ends, value })));
         }
     }
+}
+
+impl<T> Slots<T> {
+    fn new(max: usize, entry_bytes: usize) -> Arc<Self> {
+        let groups = (max.min(ENTRIES_MAX) / GROUP).max(1).ilog2();
+        Arc::new(Slots {
+            entries: (0..GROUP << groups).map(|_| ArcSwapOption::empty()).collect(),
+            entry_bytes,
+        })
+    }
 
     fn group(&self, key: SecretHash) -> &[ArcSwapOption<Entry<T>>] {
         let groups = self.entries.len() / GROUP;
@@ -111,19 +168,17 @@ impl<T> SecretCache<T> {
         let start = number % groups * GROUP;
         &self.entries[start..start + GROUP]
     }
-}
 
-impl<T> Share<T> {
     fn used(&self) -> impl Iterator<Item = &ArcSwapOption<Entry<T>>> {
         self.entries.iter().filter(|entry| entry.load().is_some())
     }
 
     fn held_bytes(&self) -> usize {
-        self.used().count() * self.part.entry_bytes()
+        self.used().count() * self.entry_bytes
     }
 
     fn evict_beyond(&self, max_bytes: usize) {
-        let excess = self.used().skip(max_bytes / self.part.entry_bytes());
+        let excess = self.used().skip(max_bytes / self.entry_bytes);
         excess.for_each(|entry| entry.store(None));
     }
 }
@@ -135,7 +190,8 @@ mod tests {
 
     #[test]
     fn an_entry_is_found_by_its_secret_until_it_ends() {
-        let cache = SecretCache::new(64);
+        static TABLE: SecretTable<u32> = SecretTable::new(64);
+        let cache = TABLE.cache();
         let (key, other) = (cache.hash("token", &["a", "b"]), cache.hash("token", &["ab", ""]));
         cache.put(key, 1, now_s() + 60);
         assert_eq!(cache.get(key).map(|entry| entry.value), Some(1));
@@ -148,12 +204,23 @@ mod tests {
     }
 
     #[test]
+    fn a_table_is_created_by_its_first_entry_and_its_users_see_only_their_own() {
+        static TABLE: SecretTable<u32> = SecretTable::new(64);
+        let (ours, theirs) = (TABLE.cache(), TABLE.cache());
+        assert!(ours.get(ours.hash("token", &["a"])).is_none() && TABLE.slots.get().is_none());
+        ours.put(ours.hash("token", &["a"]), 1, now_s() + 60);
+        assert!(ours.get(ours.hash("token", &["a"])).is_some());
+        assert!(theirs.get(theirs.hash("token", &["a"])).is_none());
+    }
+
+    #[test]
     fn a_cache_in_the_budget_evicts_what_exceeds_its_size() {
-        let cache = SecretCache::in_budget(Part::OpenidResults);
+        static TABLE: SecretTable<u32> = SecretTable::in_budget(Part::OpenidResults);
+        let cache = TABLE.cache();
         for number in 0..100 {
             cache.put(cache.hash("token", &[&number.to_string()]), number, now_s() + 60);
         }
-        let (share, max_bytes) = (cache.share.unwrap(), 10 * Part::OpenidResults.entry_bytes());
+        let (share, max_bytes) = (TABLE.slots(), 10 * Part::OpenidResults.entry_bytes());
         assert!(share.held_bytes() > max_bytes);
         share.evict_beyond(max_bytes);
         assert_eq!(share.held_bytes(), max_bytes);
@@ -161,15 +228,12 @@ mod tests {
 
     #[test]
     fn the_number_of_entries_is_limited() {
-        let cache = SecretCache::new(64);
+        static TABLE: SecretTable<u32> = SecretTable::new(64);
+        let cache = TABLE.cache();
         for number in 0..10_000 {
             cache.put(cache.hash("token", &[&number.to_string()]), number, now_s() + 60);
         }
-        let used = cache
-            .entries
-            .iter()
-            .filter(|entry| entry.load().is_some())
-            .count();
+        let used = TABLE.slots().used().count();
         assert!(used <= 64, "{used}");
         assert!(cache.get(cache.hash("token", &["9999"])).is_some());
     }

@@ -76,7 +76,7 @@ impl<T: Clone + Send + Sync + 'static> SharedCalls<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::secret_cache::SecretCache;
+    use crate::secret_cache::SecretTable;
     use std::{
         future::{Ready, ready},
         pin::pin,
@@ -107,7 +107,7 @@ mod tests {
         let tasks: Arc<dyn BackgroundTasks> = Arc::new(TestTasks::default());
         let retry = Arc::new(Retry {
             calls: SharedCalls::new(&tasks),
-            key: SecretCache::<()>::new(1).hash("x", &["a"]),
+            key: SecretHash::random(),
             started: AtomicUsize::new(0),
         });
         let join = || {
@@ -128,7 +128,8 @@ mod tests {
         let tasks: Arc<dyn BackgroundTasks> = Arc::new(TestTasks::default());
         let calls = SharedCalls::new(&tasks);
         let (started, gate) = (Arc::new(AtomicUsize::new(0)), Arc::new(Semaphore::new(0)));
-        let hashes = SecretCache::<()>::new(1);
+        static TABLE: SecretTable<()> = SecretTable::new(1);
+        let hashes = TABLE.cache();
         let join = |secret: &str| {
             let (started, gate) = (Arc::clone(&started), Arc::clone(&gate));
             let begin = || {

@@ -28,14 +28,15 @@ use troop_client::HttpClient;
 use troop_jose::unverified_claims;
 use troop_plugin_api::BackgroundTasks;
 use troop_plugins_shared::{
-    secret_cache::{SecretCache, SecretHash},
+    secret_cache::{SecretCache, SecretHash, SecretTable},
     shared_calls::SharedCalls,
 };
 use troop_stdx::{clock::now_s, memory::Part};
 
-/// The number of renewed sessions that each plugin instance remembers on a node. This cache does not shrink, because a
-/// provider may accept a refresh token only once.
-const RENEWALS_MAX: usize = 1_024;
+static SUBJECTS: SecretTable<Outcome> = SecretTable::in_budget(Part::OpenidResults);
+static SESSIONS: SecretTable<Arc<OpenSession>> = SecretTable::in_budget(Part::OpenidResults);
+static RENEWED: SecretTable<Tokens> = SecretTable::in_budget(Part::OpenidRenewals);
+
 /// How long a refusal is cached before the provider is asked about the same credential again.
 const REFUSED_TIME: Duration = Duration::from_secs(5);
 
@@ -115,10 +116,10 @@ impl Engine {
             providers,
             cookie_keys: resources.cookie_keys,
             options,
-            subjects: SecretCache::in_budget(Part::OpenidResults),
-            sessions: SecretCache::in_budget(Part::OpenidResults),
+            subjects: SUBJECTS.cache(),
+            sessions: SESSIONS.cache(),
             session_storage: resources.session_storage,
-            renewed: SecretCache::new(RENEWALS_MAX),
+            renewed: RENEWED.cache(),
             renewals: SharedCalls::new(tasks),
             lease_storage: resources.lease_storage,
             uncoordinated_until_s: AtomicU64::new(0),
