@@ -41,8 +41,8 @@ impl BotCheck {
 
 struct Patterns {
     /// The patterns that need no backtracking. They are matched in one pass, because bot lists have hundreds of
-    /// entries.
-    linear: RegexSet,
+    /// entries. It is `None` if there are no such patterns, because even an empty set takes 7 KiB.
+    linear: Option<RegexSet>,
     backtracking: Vec<Pattern>,
 }
 
@@ -55,7 +55,10 @@ impl Patterns {
                 pattern @ Pattern::Backtracking(_) => backtracking.push(pattern),
             }
         }
-        let linear = RegexSet::new(linear).ok()?;
+        let linear = (!linear.is_empty())
+            .then(|| RegexSet::new(linear))
+            .transpose()
+            .ok()?;
         Some(Patterns { linear, backtracking })
     }
 
@@ -64,7 +67,10 @@ impl Patterns {
             .backtracking
             .iter()
             .map(move |pattern| pattern.is_match(agent));
-        std::iter::once(Ok(self.linear.is_match(agent))).chain(others)
+        self.linear
+            .iter()
+            .map(move |set| Ok(set.is_match(agent)))
+            .chain(others)
     }
 }
 
