@@ -7,6 +7,7 @@ use std::{
     collections::BTreeMap,
     sync::{Arc, atomic::Ordering::Relaxed},
 };
+use troop_schema::CALLER_BLOCKS;
 use troop_stdx::memory::Part;
 use troop_store::{ConfigBudget, Key, Op, ProposeError, ReadView, Store, ViewError, read};
 
@@ -16,6 +17,9 @@ const SHARE_PERCENT: u64 = Part::Configuration.permille() / 10;
 /// The higher percentage that applies to rollbacks, equal to the most that a node will load. The restored configuration
 /// may be older than the normal limit.
 const ROLLBACK_SHARE_PERCENT: u64 = 2 * SHARE_PERCENT;
+/// The percentage that applies to blocks. It stays well below what a node will load, because blocks are checked against a total
+/// that may be out of date.
+const BLOCKS_SHARE_PERCENT: u64 = 3 * SHARE_PERCENT / 2;
 /// The maximum number of entities named in the error message. Only entities of the change are named, because the
 /// author's role may not be allowed to see others.
 const NAMED_MAX: usize = 3;
@@ -34,6 +38,8 @@ pub struct Growth {
     /// record more than once.
     written: BTreeMap<Key, u64>,
     costliest: Vec<(u64, Op)>,
+    /// Whether the change writes a counted entity other than a block.
+    has_configuration: bool,
 }
 
 /// Reserves a change's share of the memory budget while the change is being proposed, so that concurrent changes cannot
@@ -78,6 +84,7 @@ impl Growth {
             let Some((entity, _)) = key.as_record().filter(|(entity, _)| budget.counts(entity)) else {
                 continue;
             };
+            self.has_configuration |= entity != CALLER_BLOCKS;
             let bytes = budget.bytes_of(entity, value);
             self.added_bytes += bytes;
             self.removed_bytes += match self.written.insert(key.clone(), bytes) {
@@ -114,9 +121,13 @@ impl Growth {
         let Some(budget) = store.budget().filter(|_| bytes > 0) else {
             return Ok(None);
         };
-        let total = budget.total(store).map_err(unreadable)?;
+        // A block is urgent. It does not wait for the total, which takes seconds just after a large change, and it is not refused
+        // as long as the nodes can load the configuration.
+        let (total, share) = match self.has_configuration {
+            true => (budget.total(store).map_err(unreadable)?, share_percent()),
+            false => (budget.known_bytes(), BLOCKS_SHARE_PERCENT),
+        };
         let memory = budget.memory_bytes.load(Relaxed);
-        let share = share_percent();
         let limit = memory / 100 * share;
         let with_this = |reserved: u64| (total + reserved + bytes <= limit).then_some(reserved + bytes);
         let Err(reserved) = budget.reserved_bytes.fetch_update(Relaxed, Relaxed, with_this) else {
@@ -168,4 +179,51 @@ fn size(bytes: u64) -> String {
 
 fn unreadable(error: ViewError) -> ProposeError {
     ProposeError::Refused(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ConfigStore, feature_level::NoOtherNodes};
+    use std::sync::atomic::AtomicU64;
+    use troop_store::{MemoryStore, RequestId, Revision, Txn};
+
+    #[test]
+    fn a_block_neither_waits_for_the_size_of_the_last_change_nor_needs_room_in_the_usual_share() {
+        let (memory, estimates) = (Arc::new(MemoryStore::new()), Arc::new(AtomicU64::new(0)));
+        let counter = Arc::clone(&estimates);
+        let estimate = move |_: &str, _: &[u8]| {
+            counter.fetch_add(1, Relaxed);
+            1
+        };
+        let budget = Arc::new(ConfigBudget::new(
+            100,
+            &["routes", CALLER_BLOCKS],
+            Box::new(estimate),
+        ));
+        budget.remember(Revision::ZERO, 0);
+        let store = ConfigStore::new(
+            memory.clone(),
+            Arc::new(NoOtherNodes),
+            Some(budget),
+            Default::default(),
+        );
+        let put = |entity: &str, id: u8| Op::Put {
+            key: Key::record(entity, &[id]),
+            value: "{}".into(),
+        };
+        let large_change = Txn {
+            request: RequestId {
+                client: 1,
+                sequence: 1,
+            },
+            ..store.txn("test", Vec::new(), (0..40).map(|id| put("routes", id)).collect())
+        };
+        memory.apply(&large_change).unwrap();
+        let check = |entity| Growth::of(&*store, &[put(entity, 99)]).unwrap().check(&*store);
+        check(CALLER_BLOCKS).unwrap();
+        assert_eq!(estimates.load(Relaxed), 1);
+        assert!(matches!(check("routes"), Err(ProposeError::OverBudget(_))));
+        check(CALLER_BLOCKS).unwrap();
+    }
 }
