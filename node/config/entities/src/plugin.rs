@@ -1,42 +1,53 @@
 //! An instance of a plugin.
 
-use crate::reference::Reference;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use serde_json::Value;
-use std::{borrow::Cow, fmt, sync::Arc};
-use troop_schema::Record;
+use crate::{plugin_config::PluginConfig, reference::Reference, split_record::split_record};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 use uuid::Uuid;
 
-#[derive(Clone, Debug, Default, Deserialize, Serialize)]
-pub struct PluginRecord {
-    pub id: Uuid,
-    pub name: String,
-    pub instance_name: Option<String>,
-    pub enabled: bool,
-    #[serde(default)]
-    pub config: PluginConfig,
-    pub protocols: Option<Vec<String>>,
-    pub route: Option<Reference>,
-    pub service: Option<Reference>,
-    pub consumer: Option<Reference>,
-    pub consumer_group: Option<Reference>,
-    pub ordering: Option<Arc<OrderingRecord>>,
-    pub tags: Option<Vec<String>>,
-    /// Whether only some fields could be read. Such an instance must fail the requests in its scope.
-    #[serde(skip)]
-    pub is_unreadable: bool,
+split_record! {
+    #[derive(Clone, Debug)]
+    pub struct PluginRecord {
+        pub id: Uuid,
+        #[serde(default)]
+        pub config: PluginConfig,
+        pub route: Option<Reference>,
+        pub service: Option<Reference>,
+        pub consumer: Option<Reference>,
+        pub consumer_group: Option<Reference>,
+    }
+
+    #[derive(Clone, Debug)]
+    pub struct PluginOptions {
+        pub name: String,
+        pub instance_name: Option<String>,
+        pub enabled: bool,
+        pub protocols: Option<Vec<String>>,
+        pub ordering: Option<Arc<OrderingRecord>>,
+        pub tags: Option<Vec<String>>,
+        /// Whether only some fields could be read. Such an instance must fail the requests in its scope.
+        #[serde(skip)]
+        pub is_unreadable: bool,
+    }
 }
 
 impl PluginRecord {
+    /// Parses the JSON of an instance. The members of a stored instance are sorted, so its `config` comes first and can be read
+    /// apart from the others.
+    pub(crate) fn read(json: &str) -> serde_json::Result<Self> {
+        let apart = json.strip_prefix(r#"{"config":"#).and_then(|members| {
+            let (config, rest) = PluginConfig::read_start(members)?;
+            let others = serde_json::from_str(&["{", rest.strip_prefix(',')?].concat()).ok()?;
+            Some(PluginRecord { config, ..others })
+        });
+        apart.map_or_else(|| serde_json::from_str(json), Ok)
+    }
+
     /// Returns a copy for keeping, whose `config` is packed.
     #[must_use]
     pub fn packed(&self) -> Self {
-        let config = match &self.config {
-            PluginConfig::Parsed(tree) => PluginConfig::Packed(tree.to_string().into()),
-            packed @ PluginConfig::Packed(_) => packed.clone(),
-        };
         PluginRecord {
-            config,
+            config: self.config.packed(),
             ..self.clone()
         }
     }
@@ -53,71 +64,19 @@ impl PluginRecord {
 
     /// Returns whether two instances of a plugin do the same, whatever their scopes are.
     pub fn is_configured_like(&self, other: &PluginRecord) -> bool {
-        self.ordering == other.ordering && self.config.get() == other.config.get()
-    }
-}
-
-/// The `config` of an instance. Its fields are the plugin's business, so it stays JSON.
-#[derive(Clone)]
-pub enum PluginConfig {
-    Parsed(Arc<Value>),
-    /// The JSON text, which takes an eighth of the memory.
-    Packed(Arc<str>),
-}
-
-impl PluginConfig {
-    /// Returns the configuration, which is an object or null.
-    pub fn get(&self) -> Cow<'_, Value> {
-        match self {
-            PluginConfig::Parsed(tree) => Cow::Borrowed(tree),
-            PluginConfig::Packed(text) => Cow::Owned(serde_json::from_str(text).unwrap_or_default()),
-        }
-    }
-
-    pub fn to_record(&self) -> Record {
-        match self.get().into_owned() {
-            Value::Object(record) => record,
-            _ => Record::new(),
-        }
-    }
-}
-
-impl Default for PluginConfig {
-    fn default() -> Self {
-        PluginConfig::Parsed(Arc::default())
-    }
-}
-
-/// A configuration may hold secrets, so none of it is shown.
-impl fmt::Debug for PluginConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("PluginConfig")
-    }
-}
-
-impl<'de> Deserialize<'de> for PluginConfig {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let record = Option::<Record>::deserialize(from)?;
-        Ok(PluginConfig::Parsed(Arc::new(
-            record.map_or(Value::Null, Value::Object),
-        )))
-    }
-}
-
-impl Serialize for PluginConfig {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        self.get().serialize(to)
+        self.ordering == other.ordering
+            && (self.config.text() == other.config.text() || self.config.get() == other.config.get())
     }
 }
 
 /// The plugins that an instance must run before and after.
-#[derive(Debug, Default, Deserialize, Serialize, PartialEq)]
+#[derive(Debug, Default, Deserialize, Serialize, PartialEq, Hash)]
 pub struct OrderingRecord {
     before: Option<OrderedPlugins>,
     after: Option<OrderedPlugins>,
 }
 
-#[derive(Debug, Deserialize, Serialize, PartialEq)]
+#[derive(Debug, Deserialize, Serialize, PartialEq, Hash)]
 struct OrderedPlugins {
     access: Option<Vec<String>>,
 }

@@ -4,8 +4,12 @@
 //! is still *salvaged*, so that its name, its scope and its references keep counting.
 
 use crate::{
-    certificate::CertificateRecord, plugin::PluginRecord, route::RouteRecord, service::ServiceRecord,
-    target::TargetRecord, upstream::UpstreamRecord,
+    certificate::CertificateRecord,
+    plugin::{PluginOptions, PluginRecord},
+    route::RouteRecord,
+    service::ServiceRecord,
+    target::TargetRecord,
+    upstream::UpstreamRecord,
 };
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -47,7 +51,7 @@ impl Typed {
             "upstreams" => serde_json::from_str(text).map(|record| Typed::Upstream(Arc::new(record))),
             "targets" => serde_json::from_str(text).map(|record| Typed::Target(Arc::new(record))),
             "certificates" => serde_json::from_str(text).map(|record| Typed::Certificate(Arc::new(record))),
-            "plugins" => serde_json::from_str(text).map(|record| Typed::Plugin(Arc::new(record))),
+            "plugins" => PluginRecord::read(text).map(|record| Typed::Plugin(Arc::new(record))),
             _ => serde_json::from_str(text).map(|record| Typed::Other(Arc::new(record))),
         };
         typed.or_else(|_| match serde_json::from_slice(json) {
@@ -99,16 +103,26 @@ impl Typed {
             })),
             "plugins" => {
                 // What cannot be read restricts nothing, so that the instance fails more requests rather than fewer.
-                let widest = PluginRecord {
+                let options = Arc::new(PluginOptions {
                     name: "without a name".to_owned(),
                     enabled: true,
                     protocols: Some(vec!["http".to_owned(), "tcp".to_owned()]),
-                    ..PluginRecord::default()
-                };
-                let readable = overlaid(widest, tree);
+                    ..PluginOptions::default()
+                });
+                let readable = overlaid(
+                    PluginRecord {
+                        options,
+                        ..PluginRecord::default()
+                    },
+                    tree,
+                );
+                let options = Arc::new(PluginOptions {
+                    is_unreadable: true,
+                    ..PluginOptions::clone(&readable.options)
+                });
                 Typed::Plugin(Arc::new(PluginRecord {
                     id,
-                    is_unreadable: true,
+                    options,
                     ..readable
                 }))
             }
@@ -244,6 +258,32 @@ mod tests {
             found.is_empty(),
             "add these fields to their typed forms: {found:?}"
         );
+    }
+
+    #[test]
+    fn instances_share_what_is_equal_and_nothing_else() {
+        let read = |number: u128, limit: u32, enabled: bool| {
+            let id = Uuid::from_u128(number);
+            let tree = json!({"id": id, "name": "a", "enabled": enabled, "config": {"limit": limit}});
+            let Ok(Typed::Plugin(plugin)) = Typed::read("plugins", id, tree.to_string().as_bytes()) else {
+                panic!("a plugin");
+            };
+            assert_eq!((plugin.id, plugin.enabled), (id, enabled));
+            assert_eq!(*plugin.config.get(), tree["config"]);
+            plugin
+        };
+        let first = read(1, 5, true);
+        for (other, shares_options, shares_config) in [
+            (read(2, 5, true), true, true),
+            (read(3, 6, true), true, false),
+            (read(4, 5, false), false, true),
+        ] {
+            assert_eq!(Arc::ptr_eq(&first.options, &other.options), shares_options);
+            assert_eq!(
+                std::ptr::eq(first.config.text(), other.config.text()),
+                shares_config
+            );
+        }
     }
 
     #[test]

@@ -7,7 +7,10 @@ use self::{
     forwarding::{BackendRecord, FiltersRecord, Retry, RouteTimeouts},
     matching::{MatchFields, RuleFields},
 };
-use crate::protocols::{Protocols, Traffic};
+use crate::{
+    protocols::{Protocols, Traffic},
+    split_record::{exact_list, split_record},
+};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Number;
 use std::{borrow::Cow, collections::BTreeMap, fmt, sync::Arc};
@@ -17,54 +20,60 @@ use uuid::Uuid;
 /// The tag which declares that a route is public on purpose, although other routes to its server are protected.
 pub const PUBLIC_TAG: &str = "troop-public";
 
-#[derive(Default, Deserialize, Serialize)]
-pub struct RouteRecord {
-    pub id: Uuid,
-    pub name: Option<Arc<str>>,
-    #[serde(default, with = "crate::reference::id")]
-    pub service: Option<Uuid>,
-    pub protocols: Vec<String>,
-    pub listeners: Option<Vec<Arc<str>>>,
-    pub methods: Option<Vec<String>>,
-    pub hosts: Option<Vec<String>>,
-    pub paths: Option<Vec<String>>,
-    pub headers: Option<BTreeMap<String, Vec<String>>>,
-    pub snis: Option<Vec<String>>,
-    pub alpn: Option<Arc<[String]>>,
-    #[serde(default)]
-    pub sources: Option<Vec<EndpointRecord>>,
-    #[serde(default)]
-    pub destinations: Option<Vec<EndpointRecord>>,
-    #[serde(default, deserialize_with = "saturating")]
-    pub regex_priority: Option<i64>,
-    pub path_handling: Option<String>,
-    /// The creation time in Unix seconds, which may be stored as an integer or with a fraction.
-    #[serde(default)]
-    pub created_at: Option<f64>,
-    pub expression: Option<String>,
-    pub priority: Option<u64>,
-    pub strip_path: Option<bool>,
-    pub preserve_host: Option<bool>,
-    pub preserve_port: Option<bool>,
-    pub preserve_path: Option<bool>,
-    pub request_buffering: Option<bool>,
-    pub full_request_buffering: Option<bool>,
-    pub response_buffering: Option<bool>,
-    pub https_redirect_status_code: Option<u16>,
-    pub https_redirect_port: Option<u16>,
-    pub tags: Option<Vec<String>>,
-    /// This field and `timeouts` are boxed, because most routes have neither.
-    pub r#match: Option<Box<MatchFields>>,
-    pub backends: Option<Vec<BackendRecord>>,
-    pub filters: Option<Arc<FiltersRecord>>,
-    pub timeouts: Option<Box<RouteTimeouts>>,
-    pub retry: Option<Arc<Retry>>,
-    pub exempt_from: Option<Arc<[String]>>,
-    pub access_log: Option<AccessLogMode>,
+split_record! {
+    pub struct RouteRecord {
+        pub id: Uuid,
+        pub name: Option<Arc<str>>,
+        #[serde(default, with = "crate::reference::id")]
+        pub service: Option<Uuid>,
+        #[serde(default, deserialize_with = "exact_list")]
+        pub hosts: Option<Vec<String>>,
+        #[serde(default, deserialize_with = "exact_list")]
+        pub paths: Option<Vec<String>>,
+        /// The creation time in Unix seconds, which may be stored as an integer or with a fraction.
+        #[serde(default)]
+        pub created_at: Option<f64>,
+    }
+
+    pub struct RouteOptions {
+        pub protocols: Vec<String>,
+        pub listeners: Option<Vec<Arc<str>>>,
+        pub methods: Option<Vec<String>>,
+        pub headers: Option<BTreeMap<String, Vec<String>>>,
+        pub snis: Option<Vec<String>>,
+        pub alpn: Option<Arc<[String]>>,
+        #[serde(default)]
+        pub sources: Option<Vec<EndpointRecord>>,
+        #[serde(default)]
+        pub destinations: Option<Vec<EndpointRecord>>,
+        #[serde(default, deserialize_with = "saturating")]
+        pub regex_priority: Option<i64>,
+        pub path_handling: Option<String>,
+        pub expression: Option<String>,
+        pub priority: Option<u64>,
+        pub strip_path: Option<bool>,
+        pub preserve_host: Option<bool>,
+        pub preserve_port: Option<bool>,
+        pub preserve_path: Option<bool>,
+        pub request_buffering: Option<bool>,
+        pub full_request_buffering: Option<bool>,
+        pub response_buffering: Option<bool>,
+        pub https_redirect_status_code: Option<u16>,
+        pub https_redirect_port: Option<u16>,
+        pub tags: Option<Vec<String>>,
+        /// This field and `timeouts` are boxed, because most routes have neither.
+        pub r#match: Option<Box<MatchFields>>,
+        pub backends: Option<Vec<BackendRecord>>,
+        pub filters: Option<Arc<FiltersRecord>>,
+        pub timeouts: Option<Box<RouteTimeouts>>,
+        pub retry: Option<Arc<Retry>>,
+        pub exempt_from: Option<Arc<[String]>>,
+        pub access_log: Option<AccessLogMode>,
+    }
 }
 
 /// Which exchanges of a route get a line in the access log.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AccessLogMode {
     #[default]
@@ -168,11 +177,18 @@ impl RouteRecord {
     /// that a new one cannot be forgotten.
     pub fn matches_alike(&self, other: &RouteRecord) -> bool {
         let RouteRecord {
+            hosts,
+            paths,
+            created_at,
+            options,
+            id: _,
+            name: _,
+            service: _,
+        } = self;
+        let RouteOptions {
             protocols,
             listeners,
             methods,
-            hosts,
-            paths,
             headers,
             snis,
             alpn,
@@ -182,10 +198,6 @@ impl RouteRecord {
             expression,
             priority,
             r#match,
-            created_at,
-            id: _,
-            name: _,
-            service: _,
             path_handling: _,
             strip_path: _,
             preserve_host: _,
@@ -203,7 +215,7 @@ impl RouteRecord {
             retry: _,
             exempt_from: _,
             access_log: _,
-        } = self;
+        } = &**options;
         // Of two routes that rank alike, the older one is tried first. A proposed route may not state its age.
         let has_same_age = created_at
             .zip(other.created_at)

@@ -2,9 +2,13 @@
 //! The values of headers may be secrets, so `Debug` shows nothing of the filters.
 
 use serde::{Deserialize, Serialize};
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    hash::{Hash, Hasher},
+    sync::Arc,
+};
 
-#[derive(Clone, Debug, Deserialize, Serialize)]
+#[derive(Clone, Debug, Deserialize, Serialize, PartialEq, Hash)]
 pub struct BackendRecord {
     /// The name or id of the backend's service. The service does not have to exist.
     pub service: Option<String>,
@@ -15,7 +19,7 @@ pub struct BackendRecord {
 }
 
 /// The filters of a route or backend. They are boxed, because most routes have at most one.
-#[derive(Deserialize, Serialize, PartialEq)]
+#[derive(Deserialize, Serialize, PartialEq, Hash)]
 pub struct FiltersRecord {
     pub request_headers: Option<Box<HeaderEditsRecord>>,
     pub response_headers: Option<Box<HeaderEditsRecord>>,
@@ -31,34 +35,34 @@ impl fmt::Debug for FiltersRecord {
     }
 }
 
-#[derive(Deserialize, Serialize, PartialEq)]
+#[derive(Deserialize, Serialize, PartialEq, Hash)]
 pub struct HeaderEditsRecord {
     pub remove: Option<Vec<String>>,
     pub set: Option<Vec<HeaderRecord>>,
     pub add: Option<Vec<HeaderRecord>>,
 }
 
-#[derive(Deserialize, Serialize, PartialEq)]
+#[derive(Deserialize, Serialize, PartialEq, Hash)]
 pub struct HeaderRecord {
     pub name: String,
     pub value: String,
 }
 
-#[derive(Deserialize, Serialize, PartialEq)]
+#[derive(Deserialize, Serialize, PartialEq, Hash)]
 pub struct RewriteRecord {
     pub host: Option<String>,
     pub path: Option<NewPathRecord>,
 }
 
 /// The ways to give a new path. The schema allows only one of these fields to be set.
-#[derive(Deserialize, Serialize, PartialEq)]
+#[derive(Deserialize, Serialize, PartialEq, Hash)]
 pub struct NewPathRecord {
     pub full: Option<String>,
     pub prefix: Option<String>,
     pub template: Option<String>,
 }
 
-#[derive(Deserialize, Serialize, PartialEq)]
+#[derive(Deserialize, Serialize, PartialEq, Hash)]
 pub struct RedirectRecord {
     pub status: u16,
     pub scheme: Option<Box<str>>,
@@ -67,7 +71,7 @@ pub struct RedirectRecord {
     pub path: Option<NewPathRecord>,
 }
 
-#[derive(Deserialize, Serialize, PartialEq)]
+#[derive(Deserialize, Serialize, PartialEq, Hash)]
 pub struct CorsRecord {
     pub origins: Option<Vec<String>>,
     pub methods: Option<Vec<String>>,
@@ -84,8 +88,15 @@ pub struct Mirror {
     pub percent: f64,
 }
 
+/// The percentage is left out, because floating-point numbers have no hash.
+impl Hash for Mirror {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.service.hash(state);
+    }
+}
+
 /// The timeouts of a route, in milliseconds.
-#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, PartialEq, Hash)]
 pub struct RouteTimeouts {
     pub request: Option<u32>,
     pub attempt: Option<u32>,
@@ -94,7 +105,7 @@ pub struct RouteTimeouts {
     pub read: Option<u32>,
 }
 
-#[derive(Debug, Deserialize, Serialize, PartialEq)]
+#[derive(Debug, Deserialize, Serialize, PartialEq, Hash)]
 pub struct Retry {
     /// The maximum number of retries after the first attempt.
     pub attempts: u32,

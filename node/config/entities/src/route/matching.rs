@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The field `match` of a route, as it is stored.
-#[derive(Clone, Debug, Default, Deserialize, Serialize, PartialEq)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize, PartialEq, Hash)]
 #[serde(default)]
 pub struct MatchFields {
     /// The last tie-breaker before the route id. The route whose text sorts lower is tried first.
@@ -17,7 +17,7 @@ pub struct MatchFields {
 }
 
 /// How many DNS labels the `*` in a host pattern matches.
-#[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq, Hash)]
 #[serde(rename_all = "snake_case")]
 pub enum Wildcard {
     AnyLabels,
