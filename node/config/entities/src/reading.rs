@@ -130,16 +130,6 @@ impl Typed {
         }
     }
 
-    /// Returns the same name as [`Typed::name`], without copying it if the entity holds it in a shared form.
-    pub fn shared_name(&self) -> Option<Arc<str>> {
-        match self {
-            Typed::Route(route) => route.name.clone(),
-            Typed::Service(service) => service.name.clone(),
-            Typed::Upstream(upstream) => Some(Arc::clone(&upstream.name)),
-            _ => self.name().map(Arc::from),
-        }
-    }
-
     /// Returns the name of the entity. That of a plugin instance is the name of its plugin.
     pub fn name(&self) -> Option<&str> {
         match self {

@@ -20,7 +20,7 @@ const HOSTS_MAX: usize = 256;
 /// Returns the routes that might shadow `route`, with the shortest paths first.
 pub(crate) fn competing_routes(model: &Model, id: Uuid, route: &Route) -> Vec<Uuid> {
     let mut found = Vec::new();
-    for (path, host) in &route.prefixes {
+    for (path, host) in &route.prefixes() {
         let mut patterns = vec![String::new(), host.to_string()];
         patterns.dedup();
         for (at, _) in host.match_indices('.') {
@@ -47,7 +47,7 @@ pub(crate) fn competing_routes(model: &Model, id: Uuid, route: &Route) -> Vec<Uu
 /// hosts.
 pub(crate) fn siblings(model: &Model, route: &Route) -> Vec<Uuid> {
     let mut found = Vec::new();
-    for (path, _) in route.prefixes.iter().filter(|(_, host)| is_open(host)) {
+    for (path, _) in route.prefixes().iter().filter(|(_, host)| is_open(host)) {
         for start in starts(model, path) {
             let same = model
                 .routes_from(start, "")
@@ -64,7 +64,7 @@ pub(crate) fn siblings(model: &Model, route: &Route) -> Vec<Uuid> {
 /// preferred.
 pub(crate) fn within(model: &Model, route: &Route) -> Vec<Uuid> {
     let mut found = BTreeSet::new();
-    for (path, host) in &route.prefixes {
+    for (path, host) in &route.prefixes() {
         let mut routes = model.routes_from(path, "");
         for _ in 0..EXAMINED_MAX {
             let Some((longer, other, id)) = routes.next().filter(|(longer, ..)| longer.starts_with(&**path))

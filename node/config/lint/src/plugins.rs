@@ -27,7 +27,7 @@ pub(crate) fn protections<'m>(model: &'m Model, id: Uuid, route: &Route) -> Vec<
 }
 
 pub(crate) fn may_name_caller(plugin: &Plugin) -> bool {
-    let descriptor = plugin.descriptor;
+    let descriptor = &plugin.descriptor;
     plugin.enabled
         && (descriptor.has(Property::NamesCaller)
             || descriptor.effect == Effect::Unknown
@@ -112,7 +112,7 @@ impl<'m> PluginCheck<'m> {
         is_pair: impl Fn(&InstanceLint, &InstanceLint) -> bool,
     ) -> bool {
         self.chain_around(plugin).values().any(|other| {
-            let other = linted(other.descriptor, other);
+            let other = linted(*other.descriptor, other);
             is_pair(lint, &other) || is_pair(&other, lint)
         })
     }

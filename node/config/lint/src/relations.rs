@@ -189,7 +189,7 @@ impl<'a> Check<'a> {
             plugins.filter(|instance| instance.effect == Effect::Limits && instance.scope.route.is_none());
         let about = |plugin: &Plugin| {
             let subject = ("plugins", plugin.id);
-            let path = linted(plugin.descriptor, plugin).counted_path?;
+            let path = linted(*plugin.descriptor, plugin).counted_path?;
             let label = label(subject, Some(&plugin.name));
             counted_path::has_other_paths(route, &path).then(|| {
                 Warning::new(

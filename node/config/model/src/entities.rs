@@ -1,24 +1,22 @@
 //! What the model keeps of an entity: its shared typed form, and the facts that are derived from it once.
 
 use crate::servers::Server;
+use equivalent::{Comparable, Equivalent};
 use serde_json::Value;
-use std::{ops::Deref, sync::Arc};
+use std::{cmp::Ordering, ops::Deref, sync::Arc};
 use troop_entities::{
     PluginRecord, Protocols, Reference, RouteRecord, ServiceRecord, TargetRecord, Traffic, Typed,
     UpstreamRecord,
 };
-use troop_schema::{Descriptor, Effect, Meaning, Scope};
+use troop_schema::{Descriptor, Descriptors, Effect, Meaning, Scope};
 
 /// The maximum number of path and host pairs that are indexed for one route. A route with more pairs has no `prefixes`.
 pub const PREFIXES_MAX: usize = 1_024;
 
 pub struct Route {
     pub record: Arc<RouteRecord>,
-    /// Whether the route may match a request whose path begins with none of the route's `prefixes`.
+    /// Whether the route may match a request whose path begins with none of its [`Route::prefixes`].
     pub is_irregular: bool,
-    /// The route's literal path prefixes, each paired with each of its hosts. Hosts are in lower case and without a
-    /// port. An empty string matches any path or host.
-    pub prefixes: Box<[(Arc<str>, Arc<str>)]>,
 }
 
 pub struct Plugin {
@@ -27,7 +25,7 @@ pub struct Plugin {
     pub scope: Scope,
     /// The kinds of traffic that the instance's `protocols` cover.
     pub traffic: Protocols,
-    pub descriptor: Descriptor,
+    pub descriptor: Arc<Descriptor>,
     /// The effect from the plugin's descriptor.
     pub effect: Effect,
     pub has_anonymous: bool,
@@ -53,26 +51,28 @@ pub struct Listener {
 pub(crate) enum Kept {
     Route(Route),
     Service(Arc<ServiceRecord>),
-    Plugin(Box<Plugin>),
+    Plugin(Arc<Plugin>),
     Upstream(Arc<UpstreamRecord>),
     Target(Arc<TargetRecord>),
-    Listener(Listener),
+    Listener(Box<Listener>),
     /// An entity for which the model needs only the name and the references.
     Other,
 }
 
 impl Kept {
-    pub(crate) fn of(entity: &str, typed: &Typed, plugin: Descriptor) -> Kept {
+    pub(crate) fn of(entity: &str, typed: &Typed, descriptors: &Descriptors) -> Kept {
         match typed {
             Typed::Route(record) => Kept::Route(Route::of(record)),
             Typed::Service(record) => Kept::Service(Arc::clone(record)),
-            Typed::Plugin(record) => Kept::Plugin(Box::new(Plugin::of(record, plugin))),
+            Typed::Plugin(record) => {
+                Kept::Plugin(Arc::new(Plugin::of(record, descriptors.shared(&record.name))))
+            }
             Typed::Upstream(record) => Kept::Upstream(Arc::clone(record)),
             Typed::Target(record) => Kept::Target(Arc::clone(record)),
-            Typed::Other(tree) if entity == "listeners" => Kept::Listener(Listener {
+            Typed::Other(tree) if entity == "listeners" => Kept::Listener(Box::new(Listener {
                 protocol: tree["protocol"].as_str().unwrap_or_default().to_owned(),
                 verifies_clients: tree["verify_client"] == "on",
-            }),
+            })),
             Typed::Certificate(_) | Typed::Other(_) => Kept::Other,
         }
     }
@@ -92,18 +92,22 @@ impl Kept {
 impl Route {
     fn of(record: &Arc<RouteRecord>) -> Route {
         let is_stream = record.traffic() == Traffic::Stream;
-        let prefixes = if is_stream {
-            Box::default()
-        } else {
-            prefixes(record)
-        };
         let has_pattern =
             record.expression.is_some() || record.paths().iter().any(|path| path.contains(['~', '%']));
         Route {
             record: Arc::clone(record),
-            is_irregular: !is_stream && (prefixes.is_empty() || record.r#match.is_some() || has_pattern),
-            prefixes,
+            is_irregular: !is_stream
+                && (has_too_many_prefixes(record) || record.r#match.is_some() || has_pattern),
         }
+    }
+
+    /// Returns the route's literal path prefixes, each paired with each of its hosts. Hosts are in lower case and without a
+    /// port. An empty string matches any path or host. A stream route has no prefixes.
+    pub fn prefixes(&self) -> Vec<(Arc<str>, Arc<str>)> {
+        if self.traffic() == Traffic::Stream || has_too_many_prefixes(self) {
+            return Vec::new();
+        }
+        prefixes(self)
     }
 }
 
@@ -116,9 +120,13 @@ impl Deref for Route {
 }
 
 impl Plugin {
-    fn of(record: &PluginRecord, descriptor: Descriptor) -> Plugin {
-        let config = record.config.get();
-        let is_set = |field: &str| config[field].as_str().is_some_and(|text| !text.is_empty());
+    fn of(record: &PluginRecord, descriptor: Arc<Descriptor>) -> Plugin {
+        let is_set = |field: &str| {
+            record.config.text().contains(field)
+                && record.config.get()[field]
+                    .as_str()
+                    .is_some_and(|text| !text.is_empty())
+        };
         let id = |parent: Option<Reference>| parent.map(|parent| parent.id);
         Plugin {
             record: Arc::new(record.packed()),
@@ -129,8 +137,8 @@ impl Plugin {
                 group: id(record.consumer_group),
             },
             traffic: Protocols::of(record.protocols.as_deref()),
-            descriptor,
             effect: descriptor.effect,
+            descriptor,
             has_anonymous: is_set("anonymous"),
         }
     }
@@ -206,6 +214,45 @@ impl Plugin {
     }
 }
 
+/// An element of the index of plugin instances, which is sorted by scope and id. It points to its key, which takes 84 bytes.
+#[derive(Clone)]
+pub(crate) struct ByScope(pub(crate) Arc<Plugin>);
+
+impl Ord for ByScope {
+    fn cmp(&self, other: &Self) -> Ordering {
+        (&self.0.scope, &self.0.id).cmp(&(&other.0.scope, &other.0.id))
+    }
+}
+
+impl PartialOrd for ByScope {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for ByScope {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for ByScope {}
+
+/// The position in the index of plugin instances just before the first instance of a scope.
+pub(crate) struct ScopeStart(pub(crate) Scope);
+
+impl Comparable<ByScope> for ScopeStart {
+    fn compare(&self, key: &ByScope) -> Ordering {
+        self.0.cmp(&key.0.scope).then(Ordering::Less)
+    }
+}
+
+impl Equivalent<ByScope> for ScopeStart {
+    fn equivalent(&self, _: &ByScope) -> bool {
+        false
+    }
+}
+
 impl Deref for Plugin {
     type Target = PluginRecord;
 
@@ -214,9 +261,15 @@ impl Deref for Plugin {
     }
 }
 
+fn has_too_many_prefixes(route: &RouteRecord) -> bool {
+    let paths = route.paths().len() + route.rules().len() + usize::from(route.expression.is_some());
+    let hosts = route.hosts.as_ref().map_or(0, Vec::len);
+    paths.max(1) * hosts.max(1) > PREFIXES_MAX
+}
+
 /// Returns the path prefix and host pairs under which a route is indexed. They help to find overlapping routes: a route
 /// can take another route's requests only if one of its paths is a prefix of one of that route's paths.
-fn prefixes(route: &RouteRecord) -> Box<[(Arc<str>, Arc<str>)]> {
+fn prefixes(route: &RouteRecord) -> Vec<(Arc<str>, Arc<str>)> {
     let of_rules = route.rules().iter().map(|rule| rule.path_text().unwrap_or(""));
     let paths = route.paths().iter().map(String::as_str);
     let paths = paths.chain(of_rules).chain(route.expression.as_deref());
@@ -232,13 +285,17 @@ fn prefixes(route: &RouteRecord) -> Box<[(Arc<str>, Arc<str>)]> {
             Some((name, _)) if !name.contains(':') || name.ends_with(']') => name.to_ascii_lowercase(),
             _ => host.to_ascii_lowercase(),
         });
-    let mut paths: Vec<Arc<str>> = paths.map(Arc::from).collect();
+    let shared = |path: &str| {
+        if path.is_empty() {
+            Arc::default()
+        } else {
+            Arc::from(path)
+        }
+    };
+    let mut paths: Vec<Arc<str>> = paths.map(shared).collect();
     let mut hosts: Vec<Arc<str>> = hosts.map(Arc::from).collect();
     paths.resize_with(paths.len().max(1), Arc::default);
     hosts.resize_with(hosts.len().max(1), Arc::default);
-    if paths.len() * hosts.len() > PREFIXES_MAX {
-        return Box::default();
-    }
     let pairs = paths
         .iter()
         .flat_map(|path| hosts.iter().map(|host| (Arc::clone(path), Arc::clone(host))));

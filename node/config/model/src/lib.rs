@@ -7,6 +7,7 @@
 mod affected;
 mod destinations;
 mod entities;
+mod entry;
 mod model;
 mod places;
 mod references;

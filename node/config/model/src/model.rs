@@ -4,7 +4,8 @@
 //! result does not depend on the order in which changes are applied.
 
 use crate::{
-    entities::{Kept, Listener, Plugin, Route},
+    entities::{ByScope, Kept, Listener, Plugin, Route, ScopeStart},
+    entry::Entry,
     places::Places,
     references::{Kind, Link, Reference, Subject, may_have_loose_references, references},
     servers::Server,
@@ -15,7 +16,7 @@ use std::{
     sync::Arc,
 };
 use troop_entities::{RouteRecord, ServiceRecord, TargetRecord, Traffic, Typed, Unreadable, UpstreamRecord};
-use troop_schema::{Descriptors, Effect, Scope, mentions_vault};
+use troop_schema::{Descriptors, Effect, Scope};
 use uuid::Uuid;
 
 /// The entity types that a model contains.
@@ -32,9 +33,6 @@ pub const ENTITIES: [&str; 10] = [
     "vaults",
 ];
 
-/// The entity types whose JSON the model never keeps, because no reader needs it and it is large or secret.
-const WITHOUT_JSON: [&str; 3] = ["certificates", "ca_certificates", "vaults"];
-
 #[derive(Clone, Default)]
 pub struct Model(Arc<Tables>);
 
@@ -46,11 +44,9 @@ struct Tables {
     names: OrdSet<(Link, Uuid)>,
     /// The reverse index of references: a referenced name or id, and the type and id of the entity that refers to it.
     referrers: OrdSet<(Link, Kind, Uuid)>,
-    plugins: OrdSet<(Scope, Uuid)>,
+    plugins: OrdSet<ByScope>,
     /// Pairs of an upstream and one of its targets.
     targets: OrdSet<(Uuid, Uuid)>,
-    /// An index of routes by path prefix and host, with one entry for each of a route's [`Route::prefixes`].
-    paths: OrdSet<(Arc<str>, Arc<str>, Uuid)>,
     places: Places,
     /// The services and the targets, by the [`Server::key`] of their address. A host may also be the name of an upstream.
     servers: OrdSet<(u64, Uuid)>,
@@ -60,17 +56,6 @@ struct Tables {
     attached_routes: usize,
     /// The number of plugin instances that are limited to a consumer or a group, other than limits on traffic.
     client_plugins: usize,
-}
-
-struct Entry {
-    kept: Kept,
-    /// Whether the entity could be read whole. If not, `kept` has only what could be salvaged.
-    is_whole: bool,
-    name: Option<Arc<str>>,
-    links: Box<[Link]>,
-    /// The entity as JSON text, if it mentions a vault. Only the schema can tell in which fields that is a reference.
-    with_vault: Option<Box<[u8]>>,
-    modified: u64,
 }
 
 macro_rules! typed {
@@ -124,27 +109,10 @@ impl Model {
         if exists && let Some(old) = tables.entries[table].remove(&id) {
             tables.index((entity, id), &old, false);
         }
-        let Some((json, read)) = written else {
+        let Some(written) = written else {
             return;
         };
-        let typed = read.as_ref().unwrap_or_else(|unreadable| &unreadable.salvaged);
-        let name = match typed {
-            Typed::Other(vault) if entity == "vaults" => vault["prefix"].as_str().map(Arc::from),
-            _ if entity == "plugins" => None,
-            _ => typed.shared_name(),
-        };
-        let plugin = tables.descriptors.get(typed.name().unwrap_or_default());
-        let references = references(entity, typed, plugin).into_iter();
-        let entry = Entry {
-            kept: Kept::of(entity, typed, plugin),
-            is_whole: read.is_ok(),
-            name,
-            links: references
-                .map(|reference| Link::to(reference.entity, &reference.name))
-                .collect(),
-            with_vault: (!WITHOUT_JSON.contains(&entity) && mentions_vault(json)).then(|| json.into()),
-            modified,
-        };
+        let entry = Entry::new(entity, written, &tables.descriptors, modified);
         tables.index((entity, id), &entry, true);
         tables.entries[table].insert(id, Arc::new(entry));
     }
@@ -193,7 +161,7 @@ impl Model {
 
     /// Returns the JSON of an entity as it was stored, if some text in it mentions a vault.
     pub fn json_with_vault(&self, subject: Subject) -> Option<&[u8]> {
-        self.entry(subject)?.with_vault.as_deref()
+        self.entry(subject)?.json_with_vault()
     }
 
     /// The revision of the entity's last change; `None` if the entity does not exist.
@@ -203,7 +171,7 @@ impl Model {
 
     /// The name by which other entities can refer to this entity.
     pub fn name(&self, subject: Subject) -> Option<&str> {
-        self.entry(subject)?.name.as_deref()
+        self.entry(subject)?.name()
     }
 
     /// The entity with this name or id.
@@ -213,7 +181,7 @@ impl Model {
             name => self
                 .0
                 .names
-                .range((name.clone(), Uuid::nil())..=(name, Uuid::max()))
+                .range((name, Uuid::nil())..=(name, Uuid::max()))
                 .next()
                 .map(|(_, id)| *id),
         }
@@ -221,7 +189,7 @@ impl Model {
 
     /// Returns what an entity refers to, except for the route and service of a plugin and the upstream of a target.
     pub fn references(&self, subject: Subject) -> Vec<Reference> {
-        let plugin = self.plugin(subject.1).map(|plugin| plugin.descriptor);
+        let plugin = self.plugin(subject.1).map(|plugin| *plugin.descriptor);
         self.typed(subject).map_or_else(Vec::new, |typed| {
             references(subject.0, &typed, plugin.unwrap_or_default())
         })
@@ -233,7 +201,7 @@ impl Model {
             ("routes", _) => true,
             ("plugins", id) => self
                 .plugin(id)
-                .is_some_and(|plugin| may_have_loose_references(plugin.descriptor)),
+                .is_some_and(|plugin| may_have_loose_references(*plugin.descriptor)),
             _ => false,
         };
         if !may_have_any {
@@ -251,9 +219,11 @@ impl Model {
 
     /// Returns the entities that refer to `subject`, by its id or by its name.
     pub fn referrers_of(&self, subject: Subject) -> impl Iterator<Item = Subject> {
-        let name = self.entry(subject).and_then(|entry| entry.name.clone());
         let kind = Kind::of(subject.0);
-        let links = name.map(|name| Link::Name(name, kind)).into_iter();
+        let links = self
+            .name(subject)
+            .map(|name| Link::to_name(name, kind))
+            .into_iter();
         links
             .chain([Link::Id(subject.1, kind)])
             .flat_map(|link| self.linked_to(link))
@@ -324,27 +294,25 @@ impl Model {
         path: &str,
         host: &str,
     ) -> impl Iterator<Item = (&'m str, &'m str, Uuid)> + use<'m> {
-        let from = self
-            .0
-            .paths
-            .range((Arc::<str>::from(path), Arc::<str>::from(host), Uuid::nil())..);
-        from.map(|(path, host, id)| (&**path, &**host, *id))
+        self.0.places.from(path, host)
     }
 
     /// Returns the routes that may match some of the requests of `route`, which need not be in this model.
     pub fn routes_near(&self, route: &Route) -> BTreeSet<Uuid> {
-        self.0.places.near(route)
+        self.0.places.near(route, &|id| self.route(id))
     }
 
     /// Works like [`Model::routes_near`] for several routes, which are JSON and need only their conditions.
     pub fn routes_near_any(&self, routes: &[serde_json::Value]) -> BTreeSet<Uuid> {
-        self.0.places.near_any(routes.iter().map(RouteRecord::shown))
+        self.0
+            .places
+            .near_any(routes.iter().map(RouteRecord::shown), &|id| self.route(id))
     }
 
     /// Returns the routes that match all clients of one of the hosts of `route`, and that may match a path which begins with
     /// `prefix`.
     pub fn routes_on_path(&self, route: &Route, prefix: &str) -> BTreeSet<Uuid> {
-        self.0.places.on_path(route, prefix)
+        self.0.places.on_path(route, prefix, &|id| self.route(id))
     }
 
     /// Returns the services and the targets that may have the address of `server`.
@@ -429,17 +397,12 @@ impl Model {
 
     /// Iterates over the plugin instances sorted by route, service, consumer and group, starting at `scope`.
     pub fn plugins_from(&self, scope: Scope) -> impl Iterator<Item = &Plugin> {
-        self.0
-            .plugins
-            .range((scope, Uuid::nil())..)
-            .filter_map(|(_, id)| self.plugin(*id))
+        let from = self.0.plugins.range(ScopeStart(scope)..);
+        from.map(|instance| &*instance.0)
     }
 
     fn linked_to(&self, link: Link) -> impl Iterator<Item = Subject> {
-        let from = self
-            .0
-            .referrers
-            .range((link.clone(), Kind::default(), Uuid::nil())..);
+        let from = self.0.referrers.range((link, Kind::default(), Uuid::nil())..);
         from.take_while(move |(target, ..)| *target == link)
             .map(|(_, kind, id)| (kind.name(), *id))
     }
@@ -472,15 +435,15 @@ impl Tables {
             false => *number -= usize::from(counts),
         };
         let (kind, id) = (Kind::of(subject.0), subject.1);
-        if let Some(name) = &entry.name {
-            set(&mut self.names, (Link::Name(Arc::clone(name), kind), id), is_in);
+        if let Some(name) = entry.name() {
+            set(&mut self.names, (Link::to_name(name, kind), id), is_in);
         }
-        for link in &entry.links {
-            set(&mut self.referrers, (link.clone(), kind, id), is_in);
+        for link in entry.links(subject.0) {
+            set(&mut self.referrers, (link, kind, id), is_in);
         }
         match &entry.kept {
             Kept::Plugin(plugin) => {
-                set(&mut self.plugins, (plugin.scope, id), is_in);
+                set(&mut self.plugins, ByScope(Arc::clone(plugin)), is_in);
                 if plugin.chooses_servers() {
                     set(&mut self.rerouting, id, is_in);
                 }
@@ -507,9 +470,6 @@ impl Tables {
             Kept::Route(route) => {
                 self.places.set(id, route, is_in);
                 count(&mut self.attached_routes, route.listeners.is_some());
-                for (path, host) in route.prefixes.iter().cloned() {
-                    set(&mut self.paths, (path, host, id), is_in);
-                }
             }
             Kept::Upstream(_) | Kept::Listener(_) | Kept::Other => {}
         }

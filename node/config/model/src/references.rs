@@ -2,9 +2,12 @@
 //! check.
 
 use serde_json::Value;
-use std::sync::Arc;
+use std::{
+    hash::{BuildHasher, RandomState},
+    sync::LazyLock,
+};
 use troop_entities::{PluginRecord, RouteRecord, Typed};
-use troop_schema::{Descriptor, Effect, Meaning, Record, VaultReference, values_at};
+use troop_schema::{Descriptor, Effect, Meaning, Record, VaultReference, mentions_vault, values_at};
 use uuid::Uuid;
 
 /// Identifies an entity by its type, such as `routes`, and its id.
@@ -26,10 +29,11 @@ pub struct Reference {
 }
 
 /// The target of a reference, by id or by name, in the form of an index key.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Link {
     Id(Uuid, Kind),
-    Name(Arc<str>, Kind),
+    /// A 128-bit hash of the name, which is smaller and quicker to compare than the name.
+    Name([[u8; 8]; 2], Kind),
 }
 
 /// An entity type in one byte, which keeps the keys of the indexes small. Kinds sort like their names.
@@ -72,8 +76,14 @@ impl Link {
             Ok(id) if name.len() == 36 && !matches!(entity, "upstreams" | "vaults") => {
                 Link::Id(id, Kind::of(entity))
             }
-            _ => Link::Name(name.into(), Kind::of(entity)),
+            _ => Link::to_name(name, Kind::of(entity)),
         }
+    }
+
+    pub(crate) fn to_name(name: &str, kind: Kind) -> Link {
+        // The keys are secret, so that nobody can choose two names with the same hash. No result depends on them.
+        static KEYS: LazyLock<[RandomState; 2]> = LazyLock::new(Default::default);
+        Link::Name(KEYS.each_ref().map(|key| key.hash_one(name).to_le_bytes()), kind)
     }
 }
 
@@ -193,6 +203,11 @@ fn of_instance(instance: &PluginRecord, plugin: Descriptor, found: &mut Found) {
         "consumer_groups",
         instance.consumer_group.map(|key| key.id),
     );
+    // The configurations of most plugins can refer to nothing, and need not be parsed.
+    let may_refer = may_have_loose_references(plugin) || plugin.effect == Effect::Unknown;
+    if !may_refer && !mentions_vault(instance.config.text().as_bytes()) {
+        return;
+    }
     let config = instance.config.get();
     if instance.enabled {
         of_config(plugin, &config, found);

@@ -298,7 +298,7 @@ impl Descriptor {
 /// The descriptors of all bundled plugins, keyed by plugin name. Each comes with what the fields of its plugin declare
 /// about feature levels, access and traffic, which applies to stored instances also while the plugin is not enabled.
 #[derive(Clone, Debug, Default)]
-pub struct Descriptors(pub(crate) Arc<BTreeMap<&'static str, (Descriptor, FieldRules)>>);
+pub struct Descriptors(pub(crate) Arc<BTreeMap<&'static str, (Arc<Descriptor>, FieldRules)>>);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FieldRules {
@@ -311,7 +311,7 @@ impl FromIterator<(&'static str, Descriptor)> for Descriptors {
     fn from_iter<I: IntoIterator<Item = (&'static str, Descriptor)>>(named: I) -> Self {
         let named = named
             .into_iter()
-            .map(|(name, one)| (name, (one, FieldRules::default())));
+            .map(|(name, one)| (name, (Arc::new(one), FieldRules::default())));
         Descriptors(Arc::new(named.collect()))
     }
 }
@@ -320,7 +320,15 @@ impl Descriptors {
     pub fn get(&self, name: &str) -> Descriptor {
         self.0
             .get(name)
-            .map(|(descriptor, _)| *descriptor)
+            .map(|(descriptor, _)| **descriptor)
+            .unwrap_or_default()
+    }
+
+    /// Like [`Descriptors::get`], for a caller that keeps the descriptor for each of many instances.
+    pub fn shared(&self, name: &str) -> Arc<Descriptor> {
+        let found = self.0.get(name);
+        found
+            .map(|(descriptor, _)| Arc::clone(descriptor))
             .unwrap_or_default()
     }
 
@@ -366,6 +374,6 @@ impl Descriptors {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, Descriptor)> {
-        self.0.iter().map(|(name, (descriptor, _))| (*name, *descriptor))
+        self.0.iter().map(|(name, (descriptor, _))| (*name, **descriptor))
     }
 }

@@ -60,7 +60,7 @@ impl Descriptors {
                 access: access_rules(&schema.config),
                 traffic: traffic_rules(&schema.config, descriptor.effect.controls_access()),
             };
-            Some((schema.name, (descriptor, rules)))
+            Some((schema.name, (Arc::new(descriptor), rules)))
         };
         let named = schemas.into_iter().filter_map(|one| named(one.borrow()));
         Descriptors(Arc::new(named.collect()))

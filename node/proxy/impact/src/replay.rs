@@ -89,12 +89,12 @@ impl<'a> Replay<'a> {
                     .model
                     .route(route)
                     .into_iter()
-                    .flat_map(|changed| &changed.prefixes);
+                    .flat_map(|changed| changed.prefixes());
                 let effects = self
                     .comparison
                     .of_route(route)
                     .into_iter()
-                    .chain(hosts.filter_map(|(_, host)| lost(host)));
+                    .chain(hosts.filter_map(|(_, host)| lost(&host)));
                 effects.for_each(|effect| findings.add_route(effect, route));
             }
         }

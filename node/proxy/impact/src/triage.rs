@@ -306,7 +306,7 @@ fn lists_consumer_groups(plugin: &Plugin) -> bool {
 
 /// Returns whether an instance may act on the names of consumers or on their groups, other than by the lists of an ACL.
 pub(crate) fn may_read_names(plugin: &Plugin) -> bool {
-    let descriptor = plugin.descriptor;
+    let descriptor = *plugin.descriptor;
     match plugin.effect {
         PluginKind::Authenticates => {
             descriptor.credentials.is_none() || descriptor.paths(Meaning::Authority).next().is_some()
