@@ -33,6 +33,10 @@ impl Plugin for Acl {
             .neutral_to_access("hide_groups_header")
     }
 
+    fn shares_handlers(&self) -> bool {
+        true
+    }
+
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         Ok(Arc::new(handler::GroupCheck::configure(setup.read(self)?)?))
     }

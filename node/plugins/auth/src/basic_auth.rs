@@ -30,6 +30,10 @@ impl Plugin for BasicAuth {
             .on_traffic(TrafficEffect::None, "realm")
     }
 
+    fn shares_handlers(&self) -> bool {
+        true
+    }
+
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         setup.read::<handler::PasswordCheck>(self)?.into_handler(setup)
     }

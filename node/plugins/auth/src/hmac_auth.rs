@@ -36,6 +36,10 @@ impl Plugin for HmacAuth {
             .on_traffic(TrafficEffect::None, "realm")
     }
 
+    fn shares_handlers(&self) -> bool {
+        true
+    }
+
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         setup.read::<handler::SignatureCheck>(self)?.into_handler(setup)
     }

@@ -36,6 +36,10 @@ impl Plugin for Jwt {
             .on_traffic(TrafficEffect::None, "realm")
     }
 
+    fn shares_handlers(&self) -> bool {
+        true
+    }
+
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         handler::TokenCheck::configure(setup.read(self)?, setup.read(self)?)?.into_handler(setup)
     }

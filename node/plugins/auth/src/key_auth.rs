@@ -31,6 +31,10 @@ impl Plugin for KeyAuth {
             .on_traffic(TrafficEffect::None, "realm")
     }
 
+    fn shares_handlers(&self) -> bool {
+        true
+    }
+
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         setup.read::<handler::KeyCheck>(self)?.into_handler(setup)
     }

@@ -74,6 +74,10 @@ impl Plugin for TlsMetadataHeaders {
             .described(DESCRIPTOR)
     }
 
+    fn shares_handlers(&self) -> bool {
+        true
+    }
+
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         refuse_foreign(setup.config, self)?;
         Ok(Arc::new(handler::CertificateHeaders::configure(

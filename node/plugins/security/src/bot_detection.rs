@@ -27,6 +27,10 @@ impl Plugin for BotDetection {
         schema().described(DESCRIPTOR)
     }
 
+    fn shares_handlers(&self) -> bool {
+        true
+    }
+
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         Ok(Arc::new(handler::BotCheck::configure(setup.read(self)?)?))
     }

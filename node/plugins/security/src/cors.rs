@@ -41,6 +41,10 @@ impl Plugin for Cors {
             .neutral_to_access("max_age")
     }
 
+    fn shares_handlers(&self) -> bool {
+        true
+    }
+
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         Ok(Arc::new(handler::CorsHandler::configure(setup.read(self)?)?))
     }

@@ -31,6 +31,10 @@ impl Plugin for IpRestriction {
             .neutral_to_access("status message")
     }
 
+    fn shares_handlers(&self) -> bool {
+        true
+    }
+
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         Ok(Arc::new(handler::AddressCheck::configure(setup.read(self)?)?))
     }

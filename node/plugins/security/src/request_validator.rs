@@ -46,6 +46,10 @@ impl Plugin for RequestValidator {
             .neutral_to_access("verbose_response")
     }
 
+    fn shares_handlers(&self) -> bool {
+        true
+    }
+
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         refuse_foreign(setup.config, self)?;
         Ok(Arc::new(handler::Validation::configure(setup.read(self)?)?))

@@ -48,6 +48,10 @@ impl Plugin for StandardWebhooks {
         .described(DESCRIPTOR)
     }
 
+    fn shares_handlers(&self) -> bool {
+        true
+    }
+
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         Ok(Arc::new(handler::SignatureCheck::configure(&setup.read(self)?)?))
     }

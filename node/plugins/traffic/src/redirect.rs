@@ -27,6 +27,10 @@ impl Plugin for Redirect {
             .on_traffic(TrafficEffect::Answers, "status_code location keep_incoming_path")
     }
 
+    fn shares_handlers(&self) -> bool {
+        true
+    }
+
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         Ok(Arc::new(handler::Redirector::configure(setup.read(self)?)?))
     }

@@ -35,6 +35,10 @@ impl Plugin for RequestSizeLimiting {
             )
     }
 
+    fn shares_handlers(&self) -> bool {
+        true
+    }
+
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         Ok(Arc::new(handler::SizeCheck::configure(setup.read(self)?)?))
     }

@@ -35,6 +35,10 @@ impl Plugin for RequestTermination {
         )
     }
 
+    fn shares_handlers(&self) -> bool {
+        true
+    }
+
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         Ok(Arc::new(handler::TerminationHandler::configure(
             setup.read(self)?,

@@ -48,6 +48,10 @@ impl Plugin for RouteByHeader {
         PluginSchema::new(self.name(), vec![("rules", rules)]).described(DESCRIPTOR)
     }
 
+    fn shares_handlers(&self) -> bool {
+        true
+    }
+
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         refuse_foreign(setup.config, self)?;
         Ok(Arc::new(setup.read::<handler::Rules>(self)?))

@@ -28,6 +28,10 @@ impl Plugin for CorrelationId {
             .on_traffic(TrafficEffect::AddsToResponses, "echo_downstream")
     }
 
+    fn shares_handlers(&self) -> bool {
+        true
+    }
+
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         Ok(Arc::new(handler::Correlator::configure(setup.read(self)?)?))
     }

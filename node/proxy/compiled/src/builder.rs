@@ -8,7 +8,8 @@ mod rotation;
 use crate::{
     compile::{Route, RouteEntry, Service},
     config::CompiledConfig,
-    plugins::{PluginInstance, PluginRegistry},
+    plugin_registry::PluginRegistry,
+    plugins::PluginInstance,
     records::{AuthorityRecord, CONFIG_ENTITIES, CompileError, KeyRecord},
     route_backends::route_of,
     stream_routes::StreamEntry,

@@ -7,6 +7,7 @@
 mod blame;
 mod blocks;
 mod builder;
+mod by_scope;
 mod causes;
 mod certificate_requests;
 mod certificate_sources;
@@ -24,12 +25,14 @@ pub mod lookup;
 mod metrics;
 mod ordering;
 mod overlay;
+mod plugin_registry;
 mod plugin_set;
 mod plugins;
 pub mod policy;
 mod preview;
 pub mod recorder;
 mod records;
+mod retired;
 mod revocations;
 mod rollout;
 mod route_backends;
@@ -60,8 +63,9 @@ pub use lookup::{
     record_writer::RecordWriter,
 };
 pub use metrics::ConfigMetrics;
+pub use plugin_registry::PluginRegistry;
 pub use plugin_set::{PluginList, Plugins};
-pub use plugins::{PluginEntry, PluginInstances, PluginRegistry, Position};
+pub use plugins::{PluginEntry, PluginInstances, Position};
 pub use policy::{
     Policy,
     headers::HeaderFilter,

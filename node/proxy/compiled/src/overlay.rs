@@ -7,8 +7,8 @@ use crate::{
     builder::ConfigBuilder,
     config::CompiledConfig,
     lookup::{ConsumerLookup, pending::PendingRecords},
+    plugin_registry::PluginRegistry,
     plugin_set::PluginSet,
-    plugins::PluginRegistry,
     records::{CONFIG_ENTITIES, CompileError},
 };
 use bytes::Bytes;

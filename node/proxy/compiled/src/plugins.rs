@@ -4,29 +4,25 @@
 //! consumer and consumer groups, so workers cache it until the instances change.
 
 use crate::{
+    by_scope::{ByScope, Scoped},
     ordering::{self, Step},
     recorder::Recorder,
-    unusable::{UnusableInstance, listed},
-    vaults::{VaultSettings, Vaults},
+    retired::Retired,
+    unusable::UnusableInstance,
 };
 use imbl::{HashMap, HashSet, OrdMap};
-use rustls::crypto::CryptoProvider;
 use std::{
     cmp::Ordering,
-    collections::BTreeSet,
+    ops::Deref,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Weak,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
-use troop_backends::{CurrentKeys, UpstreamVerification};
-use troop_client::Egress;
 use troop_entities::{OrderingRecord, PluginRecord};
-use troop_expression::Flavor;
 use troop_model::{Model, Protocols, Scope as InstanceScope, Traffic};
-use troop_plugin_api::{BackgroundTasks, Handler, Phases, Plugin, Scope, Setup, gateway::Offer, runs_before};
-use troop_schema::{MessageMask, PluginSchema, Record, managed::EXTERNAL_ONLY_TAG};
-use troop_vault::Secrets;
+use troop_plugin_api::{Handler, Phases, Scope, gateway::Offer, runs_before};
+use troop_schema::PluginSchema;
 use uuid::Uuid;
 
 /// The position of a plugin in the execution order. It depends only on the plugin's priority and name, so other plugins
@@ -68,30 +64,21 @@ impl PartialOrd for Position {
     }
 }
 
-/// The plugins of this node, and the other inputs of compilation, such as the TLS provider and the router flavor.
-#[derive(Clone)]
-pub struct PluginRegistry {
-    /// Each plugin with its schema. The plugins that cannot be replaced at run time come first.
-    plugins: Vec<(Arc<dyn Plugin>, Arc<PluginSchema>)>,
-    /// The number of leading entries in `plugins` that cannot be replaced at run time.
-    fixed: usize,
-    background_tasks: Arc<dyn BackgroundTasks>,
-    provider: Arc<CryptoProvider>,
-    client_keys: Option<CurrentKeys>,
-    pub verification: UpstreamVerification,
-    vault_settings: VaultSettings,
-    flavor: Flavor,
-}
-
-/// A configured plugin, ready to run.
+/// A configured plugin with its scope, ready to run.
 #[derive(Clone)]
 pub struct PluginInstance {
     pub id: Uuid,
-    pub position: Position,
     pub scope: Scope,
     pub group: Option<Uuid>,
-    pub ordering: Option<Arc<OrderingRecord>>,
     pub protocols: Protocols,
+    pub configured: Arc<ConfiguredPlugin>,
+}
+
+/// What an instance does, whatever its scope is. Equal instances share it if their plugin
+/// [allows that](troop_plugin_api::Plugin::shares_handlers).
+pub struct ConfiguredPlugin {
+    pub position: Position,
+    pub ordering: Option<Arc<OrderingRecord>>,
     pub handler: Arc<dyn Handler>,
     /// Set if the instance could not be configured. It holds the reason, and normally also serves as `handler`.
     pub unusable: Option<Arc<UnusableInstance>>,
@@ -103,10 +90,10 @@ pub struct PluginInstance {
     pub schema: Option<Arc<PluginSchema>>,
     /// The values that the vault references had when the handler was configured. Traces mask them.
     pub vault_values: Box<[String]>,
+    /// The first of the equal instances that share this value, or `None` if it is not shared.
+    pub(crate) shared_by: Option<Box<PluginRecord>>,
+    pub(crate) retired: Weak<Retired>,
 }
-
-/// A handler, and the values of the vault references in its configuration.
-type Configured = (Arc<dyn Handler>, Box<[String]>);
 
 #[derive(Clone, Default)]
 pub struct PluginInstances {
@@ -116,7 +103,7 @@ pub struct PluginInstances {
     /// instances.
     pub is_pending: bool,
     by_id: OrdMap<Uuid, Arc<PluginInstance>>,
-    by_position: OrdMap<Position, OrdMap<InstanceScope, Arc<PluginInstance>>>,
+    by_position: OrdMap<Position, ByScope<PluginInstance>>,
     /// The number of instances scoped to each consumer. Consumers without any have no entry.
     by_consumer: HashMap<Uuid, usize>,
     /// The number of instances scoped to each consumer group.
@@ -141,215 +128,6 @@ pub struct PluginEntry {
     pub handler: Arc<dyn Handler>,
 }
 
-impl PluginRegistry {
-    pub fn new(plugins: Vec<Arc<dyn Plugin>>, background_tasks: Arc<dyn BackgroundTasks>) -> Self {
-        PluginRegistry {
-            fixed: plugins.len(),
-            plugins: plugins.into_iter().map(with_schema).collect(),
-            background_tasks,
-            provider: Arc::new(troop_client::tls_provider()),
-            client_keys: None,
-            verification: UpstreamVerification::default(),
-            vault_settings: VaultSettings::default(),
-            flavor: Flavor::default(),
-        }
-    }
-
-    /// Returns a copy in which `plugins` take the place of all plugins that can be replaced at run time.
-    pub fn with_changed(&self, plugins: impl Iterator<Item = Arc<dyn Plugin>>) -> Self {
-        let fixed = self.plugins[..self.fixed].iter().cloned();
-        PluginRegistry {
-            plugins: fixed.chain(plugins.map(with_schema)).collect(),
-            ..self.clone()
-        }
-    }
-
-    pub fn with_flavor(self, flavor: Flavor) -> Self {
-        PluginRegistry { flavor, ..self }
-    }
-
-    pub fn flavor(&self) -> Flavor {
-        self.flavor
-    }
-
-    pub fn provider(&self) -> &Arc<CryptoProvider> {
-        &self.provider
-    }
-
-    /// Sets the default client certificate for upstream connections.
-    pub fn with_client_keys(self, client_keys: Option<CurrentKeys>) -> Self {
-        PluginRegistry { client_keys, ..self }
-    }
-
-    pub fn with_verification(self, verification: UpstreamVerification) -> Self {
-        PluginRegistry { verification, ..self }
-    }
-
-    pub fn with_vaults(self, env_prefix: Option<&str>, is_on: bool) -> Self {
-        let vault_settings = VaultSettings {
-            env_prefix: env_prefix.map(Arc::from),
-            is_off: !is_on,
-            ..self.vault_settings.clone()
-        };
-        PluginRegistry {
-            vault_settings,
-            ..self
-        }
-    }
-
-    pub fn with_secrets(mut self, secrets: Option<Arc<Secrets>>) -> Self {
-        self.vault_settings.secrets = secrets;
-        self
-    }
-
-    pub fn vault_settings(&self) -> &VaultSettings {
-        &self.vault_settings
-    }
-
-    /// Returns the crypto provider and the default client certificate for upstream TLS.
-    pub fn upstream_tls(&self) -> (&Arc<CryptoProvider>, Option<&CurrentKeys>) {
-        (&self.provider, self.client_keys.as_ref())
-    }
-
-    /// Compiles a plugin instance, resolving its vault references. Returns `None` if it is disabled or applies to no
-    /// supported protocol.
-    pub fn compile(&self, record: &PluginRecord, vaults: &Vaults) -> Option<PluginInstance> {
-        let protocols = Protocols::of(record.protocols.as_deref());
-        if !record.enabled || !(protocols.cover(Traffic::WebSocket) || protocols.cover(Traffic::Stream)) {
-            return None;
-        }
-        let scope = Scope {
-            route: record.route.as_ref().map(|r| r.id),
-            service: record.service.as_ref().map(|s| s.id),
-            consumer: record.consumer.as_ref().map(|c| c.id),
-        };
-        let found = self
-            .plugins
-            .iter()
-            .find(|(plugin, _)| plugin.name() == record.name);
-        let config = || record.config.to_record();
-        let (position, configured) = match found {
-            Some(found @ (plugin, _)) => (
-                Position::new(plugin.priority(), plugin.name()),
-                self.configure(found, record, config(), scope, vaults),
-            ),
-            // A missing plugin is placed last, so that it runs after the plugins that identify the consumer to which it
-            // may be scoped.
-            None => (
-                Position::new(i32::MIN, intern(&record.name)),
-                Err("this node does not have the plugin; see the setting `plugins`".to_owned()),
-            ),
-        };
-        let ((handler, vault_values), unusable) = match configured {
-            Ok(configured) => (configured, None),
-            Err(reason) => {
-                let only_observes = found.is_some_and(|(plugin, _)| plugin.only_observes());
-                let part = found.and_then(|found| {
-                    let configure = |config: Record| self.configure(found, record, config, scope, vaults);
-                    let is_usable = |config: Record| configure(config).is_ok();
-                    configure(found.0.usable_part(&config(), &is_usable)?).ok()
-                });
-                let unusable = UnusableInstance::new(record, &reason, only_observes, part.is_some());
-                let unusable = Arc::new(unusable);
-                let configured =
-                    part.unwrap_or_else(|| (Arc::clone(&unusable) as Arc<dyn Handler>, Box::default()));
-                (configured, Some(unusable))
-            }
-        };
-        let tags = handler.offer().and_then(|_| record.tags.clone());
-        Some(PluginInstance {
-            skips_envelopes: unusable.is_none()
-                && found.is_some_and(|(_, plugin_schema)| {
-                    plugin_schema.has_property(troop_schema::Property::SkipsEnvelopes)
-                }),
-            tags: tags.unwrap_or_default().into(),
-            id: record.id,
-            position,
-            scope,
-            group: record.consumer_group.map(|group| group.id),
-            ordering: record.ordering.clone().filter(|_| !record.is_unreadable),
-            protocols,
-            handler,
-            unusable,
-            schema: found.map(|(_, schema)| Arc::clone(schema)),
-            vault_values,
-        })
-    }
-
-    /// Resolves the vault references in `config` and creates the handler. Secrets and resolved values are masked in the
-    /// error.
-    fn configure(
-        &self,
-        (plugin, schema): &(Arc<dyn Plugin>, Arc<PluginSchema>),
-        record: &PluginRecord,
-        mut config: Record,
-        scope: Scope,
-        vaults: &Vaults,
-    ) -> Result<Configured, String> {
-        if record.is_unreadable {
-            return Err("its record cannot be read".to_owned());
-        }
-        let egress = match record.tags.iter().flatten().any(|tag| tag == EXTERNAL_ONLY_TAG) {
-            false => Egress::Any,
-            true if schema.is_described() => Egress::ExternalOnly,
-            // The restriction cannot be enforced, because Lua plugins and plugin servers open their own sockets.
-            true => {
-                tracing::warn!(plugin = plugin.name(), id = %record.id, "an untrusted namespace configures a plugin whose connections are not checked");
-                Egress::Any
-            }
-        };
-        let mut resolved = Vec::new();
-        let dereferenced = schema.dereference(&mut config, &mut |field, reference| {
-            let value = vaults.resolve(field, reference);
-            value.inspect(|value| resolved.push((format!("{field} = {reference}"), value.clone())))
-        });
-        dereferenced.map_err(|references| listed(&references))?;
-        let setup = Setup {
-            id: record.id,
-            scope,
-            config: &config,
-            background_tasks: &self.background_tasks,
-        };
-        let configured = egress.scope(|| match record.consumer_group {
-            Some(group) => plugin.configure_for_group(&setup, group.id),
-            None => plugin.configure(&setup),
-        });
-        let (references, values): (Vec<String>, Vec<String>) = resolved.into_iter().unzip();
-        let handler = configured.map_err(|error| {
-            let hide = |reason: String, value: &String| reason.replace(value.trim(), "******");
-            let reason = values.iter().fold(error.reason, hide);
-            // The error may also quote part of a resolved value, or a secret written directly in the configuration.
-            let secrets = schema.traced_secrets(config.clone());
-            let mask = MessageMask::new(secrets.iter().map(String::as_str)).without_plain_words();
-            let reason = format!("config.{}: {}", error.field, mask.apply(&reason));
-            if references.is_empty() {
-                reason
-            } else {
-                format!("{reason} (with {})", references.join(", "))
-            }
-        })?;
-        Ok((handler, values.into()))
-    }
-}
-
-/// Interns the name of a plugin that this node does not have. The leak is bounded, because each name is stored once and
-/// the store only accepts names of installed plugins.
-fn intern(name: &str) -> &'static str {
-    static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
-    let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(known) = names.get(name) {
-        return known;
-    }
-    let name: &'static str = name.to_owned().leak();
-    names.insert(name);
-    name
-}
-
-fn with_schema(plugin: Arc<dyn Plugin>) -> (Arc<dyn Plugin>, Arc<PluginSchema>) {
-    let schema = Arc::new(plugin.schema().with_guessed_facts());
-    (plugin, schema)
-}
-
 /// Returns an epoch that is unique within the process, so that a rebuilt configuration is not mistaken for an older
 /// one.
 fn next_epoch() -> u64 {
@@ -366,11 +144,50 @@ fn with_group(scope: Scope, group: Option<Uuid>) -> InstanceScope {
     }
 }
 
-impl PluginInstance {
+impl ConfiguredPlugin {
+    /// Wraps a handler that has no schema, no secrets and no ordering.
+    pub(crate) fn plain(position: Position, handler: Arc<dyn Handler>) -> Self {
+        ConfiguredPlugin {
+            position,
+            ordering: None,
+            handler,
+            unusable: None,
+            tags: Box::default(),
+            skips_envelopes: false,
+            schema: None,
+            vault_values: Box::default(),
+            shared_by: None,
+            retired: Weak::new(),
+        }
+    }
+}
+
+/// The chains that workers have cached may outlive a configuration, and would then hold the last reference to its handlers.
+impl Drop for ConfiguredPlugin {
+    fn drop(&mut self) {
+        if Arc::strong_count(&self.handler) > 1
+            && let Some(retired) = self.retired.upgrade()
+        {
+            retired.keep(Arc::clone(&self.handler));
+        }
+    }
+}
+
+impl Deref for PluginInstance {
+    type Target = ConfiguredPlugin;
+
+    fn deref(&self) -> &ConfiguredPlugin {
+        &self.configured
+    }
+}
+
+impl Scoped for PluginInstance {
     fn whole_scope(&self) -> InstanceScope {
         with_group(self.scope, self.group)
     }
+}
 
+impl PluginInstance {
     /// Returns whether the instance is scoped to a consumer or a consumer group.
     fn is_consumer_scoped(&self) -> bool {
         self.scope.consumer.is_some() || self.group.is_some()
@@ -384,7 +201,7 @@ impl PluginInstance {
 }
 
 /// Returns whether a working instance of the same plugin may be selected instead, once the consumer is known.
-fn may_be_replaced(scopes: &OrdMap<InstanceScope, Arc<PluginInstance>>) -> bool {
+fn may_be_replaced(scopes: &ByScope<PluginInstance>) -> bool {
     let mut instances = scopes.values();
     instances.any(|instance| instance.is_consumer_scoped() && !instance.fails_requests())
 }
@@ -394,7 +211,7 @@ impl PluginInstances {
         self.remove(instance.id);
         let instance = Arc::new(instance);
         let scopes = self.by_position.entry(instance.position).or_default();
-        scopes.insert(instance.whole_scope(), Arc::clone(&instance));
+        scopes.insert(Arc::clone(&instance));
         if let Some(consumer) = instance.scope.consumer {
             *self.by_consumer.entry(consumer).or_default() += 1;
         }
@@ -424,10 +241,10 @@ impl PluginInstances {
         };
         // Within one batch of changes, another instance may already have taken over this scope.
         if scopes
-            .get(&instance.whole_scope())
+            .get(instance.whole_scope())
             .is_some_and(|held| held.id == id)
         {
-            scopes.remove(&instance.whole_scope());
+            scopes.remove(instance.whole_scope());
         }
         if scopes.is_empty() {
             self.by_position.remove(&instance.position);
@@ -487,18 +304,14 @@ impl PluginInstances {
     pub fn recorded(&self, recorder: Recorder) -> Self {
         let mut recorded = self.clone();
         recorded.put(PluginInstance {
-            skips_envelopes: false,
             id: Uuid::nil(),
-            position: Position::new(i32::MIN, ""),
             scope: Scope::GLOBAL,
             group: None,
-            ordering: None,
             protocols: Protocols::of(None),
-            handler: recorder.last_handler(),
-            unusable: None,
-            tags: Box::default(),
-            schema: None,
-            vault_values: Box::default(),
+            configured: Arc::new(ConfiguredPlugin::plain(
+                Position::new(i32::MIN, ""),
+                recorder.last_handler(),
+            )),
         });
         recorded.recorder = Some(recorder);
         recorded
@@ -520,9 +333,12 @@ impl PluginInstances {
     pub fn offers(&self, plugin: &str, tag: &str) -> Vec<Offer> {
         let plugins = self.by_position.iter();
         let matching = plugins.filter(|(position, _)| position.plugin == plugin);
-        matching
-            .flat_map(|(_, scopes)| scopes.values())
-            .filter(|instance| instance.tags.iter().any(|matching| matching == tag))
+        let instances = matching.flat_map(|(_, scopes)| scopes.values());
+        let mut tagged =
+            Vec::from_iter(instances.filter(|instance| instance.tags.iter().any(|own| own == tag)));
+        tagged.sort_by_key(|instance| instance.whole_scope());
+        tagged
+            .into_iter()
             .filter_map(|instance| instance.handler.offer())
             .collect()
     }
@@ -647,7 +463,7 @@ impl PluginInstances {
     /// request's route, and from which the route is not exempt.
     fn choose<'i>(
         &self,
-        scopes: &'i OrdMap<InstanceScope, Arc<PluginInstance>>,
+        scopes: &'i ByScope<PluginInstance>,
         preferred: &[InstanceScope],
         request: Scope,
     ) -> Option<&'i Arc<PluginInstance>> {
@@ -660,7 +476,7 @@ impl PluginInstances {
         let is_waived = |instance: &PluginInstance| {
             exemptions.is_some_and(|names| instance.whole_scope().is_waived(instance.position.plugin, names))
         };
-        let found = preferred.iter().filter_map(|scope| scopes.get(scope));
+        let found = preferred.iter().filter_map(|scope| scopes.get(*scope));
         let mut found = found.filter(|instance| !is_waived(instance));
         found.find(|instance| instance.protocols.cover(Traffic::Http) || is_websocket())
     }

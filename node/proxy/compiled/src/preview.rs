@@ -6,7 +6,7 @@ use crate::{
     builder::ConfigBuilder,
     compile::{Route, RouteProtocols},
     config::CompiledConfig,
-    plugins::PluginRegistry,
+    plugin_registry::PluginRegistry,
     policy::{Policy, path::OldTarget},
     records::CompileError,
 };

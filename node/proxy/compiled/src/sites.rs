@@ -5,7 +5,7 @@
 use crate::config::CompiledConfig;
 use rustc_hash::FxHashMap;
 use std::sync::{Arc, Weak};
-use troop_plugin_api::Handler;
+use troop_plugin_api::{Handler, Scope};
 use uuid::Uuid;
 
 /// The route tag for plugins that run before routing.
@@ -41,8 +41,19 @@ impl Site {
 
     pub fn is_in(&self, config: &CompiledConfig) -> bool {
         let mut instances = config.instances.all().chain(config.streams.instances.all());
+        let route = config.model.route(self.route);
+        let services = route
+            .map(|route| config.model.named_services(route))
+            .unwrap_or_default();
+        // An equal instance on another route or service may have the same handler.
+        let applies = |scope: Scope| {
+            scope.route.is_none_or(|route| route == self.route)
+                && (scope.service.is_none() || services.contains(&scope.service))
+        };
         (self.route.is_nil() || config.routes.contains_key(&self.route))
-            && instances.any(|one| std::ptr::addr_eq(Arc::as_ptr(&one.handler), self.handler.as_ptr()))
+            && instances.any(|one| {
+                std::ptr::addr_eq(Arc::as_ptr(&one.handler), self.handler.as_ptr()) && applies(one.scope)
+            })
     }
 
     fn find_in(config: &CompiledConfig, id: u64) -> Option<Site> {

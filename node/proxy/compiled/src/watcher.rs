@@ -17,8 +17,8 @@ use crate::{
     load_guard::{LoadGuard, Step},
     lookup::{cache::LookupCache, record_writer::plugin_of_channel},
     metrics::ConfigMetrics,
+    plugin_registry::PluginRegistry,
     plugin_set::{PluginSet, Plugins},
-    plugins::PluginRegistry,
     preview,
     records::CONFIG_ENTITIES,
     revocations::Backlog,
@@ -191,8 +191,10 @@ impl ConfigWatcher {
 
     /// Applies the events after `from` until the store closes.
     pub async fn follow(self: Arc<Self>, from: Revision) {
+        let retired = Arc::clone(&self.plugin_registry.load().retired);
         tokio::select! {
             () = self.follow_events(from) => {}
+            () = retired.drop_unused() => {}
             () = self.guard.keep_reporting() => {}
         }
     }

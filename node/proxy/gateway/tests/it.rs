@@ -98,6 +98,8 @@ mod plugins;
 mod proxying;
 #[path = "it/public_addresses.rs"]
 mod public_addresses;
+#[path = "it/replaced_handlers.rs"]
+mod replaced_handlers;
 #[path = "it/request_validation.rs"]
 mod request_validation;
 #[path = "it/retries_and_errors.rs"]

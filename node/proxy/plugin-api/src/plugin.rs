@@ -119,6 +119,12 @@ pub trait Plugin: Send + Sync {
         false
     }
 
+    /// Returns whether instances with equal settings may use one handler. That requires a handler which keeps no state and
+    /// depends on nothing but [`Setup::config`]. [`Plugin::configure`] may then get the nil id and the global scope.
+    fn shares_handlers(&self) -> bool {
+        false
+    }
+
     /// Writes the metrics that the plugin's instances have collected on this node.
     fn report(&self, _node: &Node, _out: &mut Exposition) {}
 

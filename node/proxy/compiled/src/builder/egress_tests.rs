@@ -1,6 +1,6 @@
 //! Tests that a plugin instance's tag decides which addresses the plugin's outgoing connections may reach.
 
-use crate::{builder::tests::NoTasks, plugins::PluginRegistry, vaults::Vaults};
+use crate::{builder::tests::NoTasks, plugin_registry::PluginRegistry, vaults::Vaults};
 use serde_json::json;
 use std::sync::Arc;
 use troop_client::Egress;
@@ -50,7 +50,7 @@ fn a_tagged_instance_of_a_bundled_plugin_is_external_only() {
         let registry = PluginRegistry::new(vec![Arc::new(ReportingPlugin { is_bundled })], Arc::new(NoTasks));
         let record = json!({"id": Uuid::from_u128(1), "name": "reporting", "enabled": true, "tags": [tag]});
         let instance = registry.compile(&serde_json::from_value(record).unwrap(), &Vaults::default());
-        let unusable = instance.unwrap().unusable.unwrap();
+        let unusable = instance.unwrap().unusable.clone().unwrap();
         assert!(unusable.problem.contains(expected), "{}", unusable.problem);
     }
 }

@@ -13,18 +13,14 @@ impl Handler for Named {
 /// Creates a test instance. A higher priority runs earlier.
 fn instance(id: u128, priority: i32, scope: Scope) -> PluginInstance {
     PluginInstance {
-        skips_envelopes: false,
         id: Uuid::from_u128(id),
-        position: Position::new(priority, "a"),
         scope,
         group: None,
-        ordering: None,
         protocols: Protocols::of(None),
-        handler: Arc::new(Named),
-        unusable: None,
-        tags: Box::default(),
-        schema: None,
-        vault_values: Box::default(),
+        configured: Arc::new(ConfiguredPlugin::plain(
+            Position::new(priority, "a"),
+            Arc::new(Named),
+        )),
     }
 }
 
@@ -41,7 +37,7 @@ fn ids(instances: &PluginInstances, scope: Scope) -> Vec<u128> {
     let chosen = instances.by_position.iter().filter_map(|(_, scopes)| {
         scope
             .preferred()
-            .find_map(|s| scopes.get(&with_group(s, None)))
+            .find_map(|s| scopes.get(with_group(s, None)))
             .map(|i| i.id.as_u128())
     });
     let chosen: Vec<_> = chosen.collect();

@@ -114,6 +114,13 @@ impl ConfigWatcher {
             self.plugins
                 .run_with(overlay.and_then(|overlay| overlay.plugins.as_deref()));
         }
+        let retired = &self.plugin_registry.load().retired;
+        if let Some((_, pending)) = &before.share {
+            retired.keep(Arc::clone(pending));
+        }
+        if !Arc::ptr_eq(&before, &self.config.load()) {
+            retired.keep(before);
+        }
         if let Some(on_publish) = self.on_publish.get() {
             on_publish();
         }
