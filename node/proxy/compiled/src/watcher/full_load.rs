@@ -9,7 +9,7 @@ use crate::{
     records::CONFIG_ENTITIES,
 };
 use std::{
-    mem, panic,
+    iter, mem, panic,
     sync::{atomic::Ordering::Relaxed, mpsc},
     thread,
     time::Instant,
@@ -100,7 +100,7 @@ impl ConfigWatcher {
         let is_start = !self.is_following.load(Relaxed);
         let (mut batch, mut rest) = (Batch::new(), Vec::new());
         for schema in CONFIG_ENTITIES {
-            for row in scan_all(view, &Key::record(schema, &[]), BATCH_ROWS) {
+            for row in interleaved(scan_all(view, &Key::record(schema, &[]), BATCH_ROWS)) {
                 let (key, row) = row?;
                 let id = key
                     .as_record()
@@ -132,4 +132,15 @@ impl ConfigWatcher {
         );
         Ok(rest)
     }
+}
+
+/// Yields every second row of each batch first, and then the others. Rows arrive in the order of their ids, which would leave each
+/// node of a map by id half empty. The second half of a batch fills those nodes.
+fn interleaved<T>(mut rows: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
+    let batches = iter::from_fn(move || {
+        let mut batch = Vec::from_iter(rows.by_ref().take(BATCH_ROWS).enumerate());
+        batch.sort_by_key(|(at, _)| at % 2);
+        (!batch.is_empty()).then_some(batch)
+    });
+    batches.flatten().map(|(_, row)| row)
 }
