@@ -181,6 +181,8 @@ pub struct Descriptor {
     /// What the plugin does to requests with its default configuration, apart from its bounds. If this is `None`, the
     /// impact of adding or removing an instance is unknown.
     pub traffic: Option<TrafficEffect>,
+    /// The KiB that a handler takes beyond what the memory budget counts for every plugin instance.
+    pub extra_kib: u8,
     properties: &'static [Property],
     lint: Option<LintRule>,
 }
@@ -203,6 +205,7 @@ impl Descriptor {
             essential: "",
             credentials: None,
             traffic: None,
+            extra_kib: 0,
             properties: &[],
             lint: None,
         }
@@ -224,6 +227,10 @@ impl Descriptor {
 
     pub const fn fields(self, fields: &'static [(&'static str, Meaning)]) -> Self {
         Descriptor { fields, ..self }
+    }
+
+    pub const fn extra_kib(self, extra_kib: u8) -> Self {
+        Descriptor { extra_kib, ..self }
     }
 
     pub const fn essential(self, essential: &'static str) -> Self {

@@ -29,6 +29,7 @@ use troop_schema::{
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Unknown)
+    .extra_kib(6)
     .summary("APIs as MCP tools, and access lists for tools.")
     .level(4)
     .fields(&[("allowed_origins", Meaning::LiteralOrigins)])

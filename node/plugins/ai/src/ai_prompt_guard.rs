@@ -35,6 +35,7 @@ use troop_schema::{
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Authorizes)
+    .extra_kib(3)
     .summary("Refuses some prompts.")
     .properties(&[Property::ProtectsByBody])
     .fields(&[

@@ -22,6 +22,7 @@ use troop_schema::{
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Forwards)
+    .extra_kib(1)
     .summary("One API for the models of several providers.")
     .privilege(Privilege::CloudIdentity)
     .fields(&[("model.options.upstream_url", Meaning::Url)])

@@ -24,6 +24,7 @@ use troop_schema::{
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Forwards)
+    .extra_kib(2)
     .summary("Several models, with balancing and failover.")
     .level(4)
     .privilege(Privilege::CloudIdentity)

@@ -28,6 +28,7 @@ const ABOUT_HIDE_CLIENT_HEADERS: &str = "\
     for each window that is used up. It always gets `Retry-After`.";
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Limits)
+    .extra_kib(1)
     .summary("Limits tokens or costs per minute or hour.")
     .level(4)
     .properties(&[Property::KeepsStateByCaller, Property::FailsClosed])

@@ -19,6 +19,7 @@ use troop_schema::{
 use uuid::Uuid;
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Transforms)
+    .extra_kib(2)
     .summary("A model changes requests.")
     .privilege(Privilege::CloudIdentity)
     .properties(&[Property::FailsClosed])

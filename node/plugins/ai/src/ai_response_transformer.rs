@@ -17,6 +17,7 @@ use troop_schema::{
 use uuid::Uuid;
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Transforms)
+    .extra_kib(1)
     .summary("A model changes responses.")
     .privilege(Privilege::CloudIdentity)
     .properties(&[Property::FailsClosed])

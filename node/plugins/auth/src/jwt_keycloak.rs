@@ -26,6 +26,7 @@ use troop_plugins_shared::{
 use troop_schema::{Access, Category, Descriptor, Effect, Entries, Field, Masking, Meaning, PluginSchema};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
+    .extra_kib(12)
     .summary("Clients send a token of Keycloak.")
     .level(3)
     .fields(&[("cafile", Meaning::File)])

@@ -29,6 +29,7 @@ use troop_schema::{
 use troop_stdx::memory::Part;
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
+    .extra_kib(2)
     .summary("Clients show a TLS certificate.")
     .level(4)
     .fields(&[

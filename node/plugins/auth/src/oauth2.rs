@@ -22,6 +22,7 @@ use troop_schema::{
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
+    .extra_kib(1)
     .summary("Applications get tokens from the gateway.")
     .fields(&[("global_credentials", Meaning::GlobalTokens)])
     .essential(

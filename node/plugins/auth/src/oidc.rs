@@ -24,6 +24,7 @@ use troop_schema::{
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
+    .extra_kib(11)
     .summary("OpenID Connect, with the settings that Kong's plugin of this name has.")
     .level(3)
     .fields(&[("filters", Meaning::Pattern)])

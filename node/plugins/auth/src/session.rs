@@ -14,6 +14,7 @@ use troop_schema::{
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Transforms)
+    .extra_kib(1)
     .summary("A cookie keeps clients logged in.")
     .properties(&[Property::NamesCaller, Property::FailsClosed])
     .essential("secret storage idling_timeout rolling_timeout")

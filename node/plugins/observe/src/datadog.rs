@@ -15,6 +15,7 @@ use troop_schema::{
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
     .on_traffic(TrafficEffect::None)
+    .extra_kib(7)
     .summary("Metrics for Datadog.")
     .essential("host port prefix");
 

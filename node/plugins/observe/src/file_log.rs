@@ -12,6 +12,7 @@ use troop_schema::{
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
     .on_traffic(TrafficEffect::None)
+    .extra_kib(5)
     .summary("Each request is logged to a file.")
     .privilege(Privilege::WritesFiles);
 

@@ -12,6 +12,7 @@ use troop_schema::{Category, Descriptor, Effect, Field, FieldError, PluginSchema
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
     .on_traffic(TrafficEffect::None)
+    .extra_kib(7)
     .summary("Each request is logged to an HTTP server.")
     .essential("http_endpoint method headers");
 

@@ -16,6 +16,7 @@ use troop_telemetry::Exposition;
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
     .on_traffic(TrafficEffect::EditsRequests)
+    .extra_kib(5)
     .summary("Traces and logs for a collector.")
     .essential("traces_endpoint logs_endpoint sampling_rate headers");
 

@@ -14,6 +14,7 @@ use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, Shape, Tra
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
     .on_traffic(TrafficEffect::None)
+    .extra_kib(8)
     .summary("Metrics for StatsD.")
     .essential("host port prefix");
 

@@ -12,6 +12,7 @@ use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, TrafficEff
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
     .on_traffic(TrafficEffect::None)
+    .extra_kib(5)
     .summary("Each request is logged to syslog.");
 
 pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {

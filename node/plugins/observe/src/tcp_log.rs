@@ -10,6 +10,7 @@ use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, TrafficEff
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
     .on_traffic(TrafficEffect::None)
+    .extra_kib(6)
     .summary("Each request is logged over TCP.");
 
 pub fn plugin(scripts: &Arc<dyn Scripts>) -> impl Plugin + use<> {

@@ -18,6 +18,7 @@ use troop_telemetry::Exposition;
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Telemetry, Effect::Observes)
     .on_traffic(TrafficEffect::EditsRequests)
+    .extra_kib(5)
     .summary("Traces for Zipkin.")
     .essential("http_endpoint sample_ratio local_service_name");
 

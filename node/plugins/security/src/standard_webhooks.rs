@@ -8,6 +8,7 @@ use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_schema::{Access, Category, Code, Descriptor, Effect, Field, InstanceLint, PluginSchema, Property};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
+    .extra_kib(1)
     .summary("Webhooks must have a valid signature.")
     .properties(&[Property::ProtectsByBody])
     .lint(lint);

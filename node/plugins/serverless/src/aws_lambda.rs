@@ -13,6 +13,7 @@ use troop_schema::{
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Forwards)
+    .extra_kib(2)
     .summary("Requests call a function of AWS.")
     .privilege(Privilege::CloudIdentity)
     .essential("function_name aws_region aws_key aws_secret aws_assume_role_arn");

@@ -30,6 +30,7 @@ use troop_schema::{
 use troop_telemetry::{Exposition, metric};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Transforms)
+    .extra_kib(1)
     .summary("Responses are stored and sent again.")
     .properties(&[Property::KeepsStateByCaller])
     .essential("strategy cache_ttl content_type response_code request_method");

@@ -28,6 +28,7 @@ const ABOUT_HIDE_CLIENT_HEADERS: &str = "\
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Limits)
     .on_traffic(TrafficEffect::AddsToResponses)
+    .extra_kib(1)
     .summary("Limits requests in sliding windows.")
     .level(4)
     .properties(&[Property::KeepsStateByCaller])

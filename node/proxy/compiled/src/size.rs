@@ -3,18 +3,18 @@
 //! for plain records are deliberately low, so that a configuration that fits is not rejected.
 
 use crate::records::CONFIG_ENTITIES;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 use troop_entities::{PluginRecord, RouteRecord, Typed, Unreadable};
 use troop_expression::{Expression, Flavor, RouteRegex, regex_bytes};
 use troop_model::PREFIXES_MAX;
-use troop_schema::{Descriptors, Meaning};
+use troop_schema::{Descriptor, Descriptors, Meaning};
 use troop_store::ConfigBudget;
 use uuid::Uuid;
 
 /// The router's memory for one combination of host and path. 200 hosts with 200 paths take 8 MiB.
 const INDEX_ENTRY_BYTES: u64 = 200;
-/// The model's overhead per entity, not counting the record. It was measured at 750 to 970 bytes for a service, route
-/// or plugin, and 490 for a target.
+/// The model's overhead per entity, including options that it shares with no other entity.
 const MODEL_BYTES: u64 = 1_024;
 /// The model's memory for one combination of host and path. It stores at most [`PREFIXES_MAX`] of them per route.
 const MODEL_PREFIX_BYTES: u64 = 150;
@@ -34,10 +34,16 @@ fn record_bytes(entity: &str, record: &[u8], flavor: Flavor, plugins: &Descripto
     // Round down to whole KiB, so that a typical edit does not count as growth.
     let text = record.len() as u64 / 1_024 * 1_024;
     text + match entity {
-        "routes" => MODEL_BYTES + text + 2_048 + expanded(),
-        "plugins" if has_patterns(record, plugins) => MODEL_BYTES + text + 512 + expanded(),
-        "plugins" => MODEL_BYTES + text + 512,
-        "services" | "upstreams" | "listeners" => MODEL_BYTES + text + 1_024,
+        "routes" => MODEL_BYTES + text + 1_536 + plain_route_bytes(record).unwrap_or_else(expanded),
+        "plugins" => {
+            let descriptor = descriptor_of(record, plugins);
+            // Most plugins have no patterns, and their configurations need not be parsed.
+            let has_patterns = descriptor.is_none_or(|known| known.paths(Meaning::Pattern).next().is_some());
+            let extra = descriptor.map_or(0, |known| u64::from(known.extra_kib) * 1_024);
+            MODEL_BYTES + text + 1_536 + extra + if has_patterns { expanded() } else { 0 }
+        }
+        "services" => MODEL_BYTES + text + 512,
+        "upstreams" | "listeners" => MODEL_BYTES + text + 1_024,
         "snis" | "targets" => MODEL_BYTES / 2 + 256,
         "caller_blocks" => 256,
         // The model does not store the records of the other entities.
@@ -45,14 +51,37 @@ fn record_bytes(entity: &str, record: &[u8], flavor: Flavor, plugins: &Descripto
     }
 }
 
-/// Most plugins have no patterns, which their name tells without their configuration being parsed.
-fn has_patterns(instance: &[u8], plugins: &Descriptors) -> bool {
+fn descriptor_of(instance: &[u8], plugins: &Descriptors) -> Option<Descriptor> {
     #[derive(serde::Deserialize)]
     struct Named<'a> {
         name: &'a str,
     }
-    let named = serde_json::from_slice::<Named<'_>>(instance).ok();
-    named.is_none_or(|named| plugins.get(named.name).paths(Meaning::Pattern).next().is_some())
+    let named = serde_json::from_str::<Named<'_>>(str::from_utf8(instance).ok()?).ok();
+    named.map(|named| plugins.get(named.name))
+}
+
+/// Returns the same as [`route_bytes`] for a route that has no pattern, in a third of the time, or else `None`.
+fn plain_route_bytes(route: &[u8]) -> Option<u64> {
+    #[derive(serde::Deserialize)]
+    struct Conditions {
+        hosts: Option<Vec<IgnoredAny>>,
+        listeners: Option<Vec<IgnoredAny>>,
+        paths: Option<Vec<IgnoredAny>>,
+        expression: Option<IgnoredAny>,
+        r#match: Option<IgnoredAny>,
+    }
+    let text = str::from_utf8(route).ok().filter(|text| !text.contains('~'))?;
+    let route: Conditions = serde_json::from_str(text).ok()?;
+    let lengths = [route.hosts, route.listeners, route.paths].map(|list| list.map_or(0, |list| list.len()));
+    (route.expression.is_none() && route.r#match.is_none()).then(|| index_bytes(&lengths))
+}
+
+/// Returns the size of the entries for all combinations of the elements of lists with these lengths.
+fn index_bytes(lengths: &[usize]) -> u64 {
+    let entries = lengths.iter().map(|length| (*length).max(1) as u64);
+    let entries = entries.fold(1, u64::saturating_mul);
+    entries.min(u64::from(u32::MAX)) * INDEX_ENTRY_BYTES
+        + entries.min(PREFIXES_MAX as u64) * MODEL_PREFIX_BYTES
 }
 
 fn route_bytes(route: &RouteRecord, flavor: Flavor) -> u64 {
@@ -84,13 +113,7 @@ fn route_bytes(route: &RouteRecord, flavor: Flavor) -> u64 {
         route.paths().len(),
         route.rules().len(),
     ];
-    let entries: u64 = lengths
-        .into_iter()
-        .map(|length| length.max(1) as u64)
-        .fold(1, u64::saturating_mul);
-    bytes += entries.min(u64::from(u32::MAX)) * INDEX_ENTRY_BYTES;
-    bytes += entries.min(PREFIXES_MAX as u64) * MODEL_PREFIX_BYTES;
-    bytes + route.expression.as_deref().map_or(0, Expression::estimated_bytes)
+    bytes + index_bytes(&lengths) + route.expression.as_deref().map_or(0, Expression::estimated_bytes)
 }
 
 fn plugin_bytes(plugin: &PluginRecord, plugins: &Descriptors) -> u64 {
