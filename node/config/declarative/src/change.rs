@@ -192,7 +192,7 @@ fn written<'a>(
             None => ChangeStep::Create {
                 after: after.unpack(),
             },
-            Some(before) if before == after => return None,
+            Some(before) if before.is_clone_of(after) || before == after => return None,
             // The text from a node may spell an equal entity differently.
             Some(before) => match (before.unpack(), after.unpack()) {
                 (before, after) if before == after => return None,

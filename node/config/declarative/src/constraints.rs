@@ -9,7 +9,7 @@ use crate::{
     validate::Validated,
 };
 use serde_json::Value;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use troop_schema::{Entity, FieldError, FieldErrors, MASK, Record};
 
 /// Reports entities that share an id, a unique field or a compound key.
@@ -20,13 +20,15 @@ use troop_schema::{Entity, FieldError, FieldErrors, MASK, Record};
 /// Kong: the error contains the duplicate value. A secret is masked there unless it is very short, and it is always
 /// masked in the human-readable lines.
 pub(crate) fn duplicates(validated: &[Validated<'_>], load_errors: &mut LoadErrors) {
+    let checked = types_with_possible_duplicates(validated);
+    let validated = Vec::from_iter(validated.iter().filter(|one| checked.contains(one.entity.name())));
     // Reserve room for an id and one other key per entity. Growing the set would rehash every key, each from a random
     // place in memory.
     let mut seen = HashSet::with_capacity(2 * validated.len());
     let mut all = Collections::new();
     let mut without_entity = Collections::new();
     let found = validated
-        .iter()
+        .into_iter()
         .filter_map(|one| Some((one, duplicate(one, &mut seen)?)));
     for (one, (fields, value)) in found.take(INVALID_RECORDS_MAX) {
         let secret = fields.split(", ").find(|field| one.entity.is_secret_key(field));
@@ -58,6 +60,25 @@ pub(crate) fn duplicates(validated: &[Validated<'_>], load_errors: &mut LoadErro
     for (name, error) in without_entity {
         load_errors.add_without_entity(&name, error);
     }
+}
+
+/// Different stored entities share no key. So a type can have duplicates only if one of its entities is new, changed or listed
+/// twice.
+fn types_with_possible_duplicates(validated: &[Validated<'_>]) -> BTreeSet<&'static str> {
+    let (stored, others): (Vec<_>, Vec<_>) = validated.iter().partition(|one| one.is_stored);
+    let mut stored = Vec::from_iter(
+        stored
+            .into_iter()
+            .map(|one| (one.id.as_u128(), one.entity.name())),
+    );
+    stored.sort_unstable();
+    let twice = stored
+        .windows(2)
+        .filter(|pair| pair[0] == pair[1])
+        .map(|pair| pair[0].1);
+    let mut types = BTreeSet::from_iter(twice);
+    types.extend(others.into_iter().map(|one| one.entity.name()));
+    types
 }
 
 const PRIMARY_KEY: &str = "primary key";
@@ -107,9 +128,13 @@ fn with_error(errors: Option<FieldError>, error_path: &[PathSegment], text: &str
     }
 }
 
-/// Returns the record as it was written in the document. Kong: a nested entity also gets the reference to its parent.
+/// Returns the record as it was written in the document. Kong: it gets the id that was derived from its name, and a nested entity
+/// also gets the reference to its parent.
 fn with_parent(one: &Validated<'_>) -> Record {
     let mut given = one.given.unpack();
+    if one.has_stable_id {
+        given.insert("id".to_owned(), one.id.to_string().into());
+    }
     if let [.., PathSegment::Key(parent), _, _, _] = one.path.segments()
         && let Some(foreign) = one
             .entity

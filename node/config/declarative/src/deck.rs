@@ -141,6 +141,10 @@ impl DeckOptions {
         self.selection.select_tags.extend(more);
     }
 
+    pub(crate) fn has_default_for(&self, field: &str) -> bool {
+        self.defaults.values().any(|fields| fields.get(field).is_some())
+    }
+
     /// Applies tags, defaults and shared configurations to a record.
     pub(crate) fn apply(&self, entity: &Entity, record: &mut Record, errors: &mut FieldErrors) {
         self.share_config(record, errors);

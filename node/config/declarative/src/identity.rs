@@ -5,6 +5,7 @@
 //! be generated has no stable id, even if the key is given.
 
 use serde_json::Value;
+use std::{cell::RefCell, collections::BTreeMap};
 use troop_schema::{Entity, Record};
 use uuid::Uuid;
 
@@ -29,8 +30,16 @@ pub(crate) fn stable_id(entity: &Entity, record: &Record, parent: Option<Parent<
     } else {
         cache_key(entity, record, parent)?
     };
-    let namespace = Uuid::new_v5(&NAMESPACES, entity.name().as_bytes());
-    Some(Uuid::new_v5(&namespace, key.as_bytes()))
+    Some(Uuid::new_v5(&namespace(entity.name()), key.as_bytes()))
+}
+
+/// Returns the namespace of the ids of an entity type. It is remembered, because it costs as much as an id.
+fn namespace(entity: &'static str) -> Uuid {
+    thread_local! {
+        static KNOWN: RefCell<BTreeMap<&'static str, Uuid>> = const { RefCell::new(BTreeMap::new()) };
+    }
+    let derive = || Uuid::new_v5(&NAMESPACES, entity.as_bytes());
+    KNOWN.with_borrow_mut(|known| *known.entry(entity).or_insert_with(derive))
 }
 
 /// Returns the value of the entity's lookup field, such as `name`, if that field is unique.

@@ -17,7 +17,7 @@ use crate::{
     path::Path,
 };
 use serde_json::Value;
-use troop_schema::{Child, Entity, FieldError, FieldErrors, MEMBERSHIPS, Record, Registry};
+use troop_schema::{Child, Entity, FieldError, FieldErrors, MEMBERSHIPS, Record, Registry, WriteContext};
 use uuid::Uuid;
 
 pub(crate) type List<'r> = Vec<Item<'r>>;
@@ -68,13 +68,45 @@ pub(crate) struct NestedIn {
     name: Option<String>,
 }
 
+/// The ids of the items that have none in the document, in the order of the items. A second pass over the document takes them
+/// from here, so that it gets the same random ids and need not derive the others again.
+#[derive(Default)]
+pub(crate) struct MadeIds {
+    /// Each id, with whether it is derived from the item's name.
+    all: Vec<(Uuid, bool)>,
+    next: usize,
+}
+
+impl MadeIds {
+    pub(crate) fn rewind(&mut self) {
+        self.next = 0;
+    }
+
+    fn next(&mut self, stable: impl FnOnce() -> Option<Uuid>, context: &mut WriteContext<'_>) -> Id {
+        if self.next == self.all.len() {
+            self.all
+                .push(stable().map_or_else(|| (context.uuid(), false), |id| (id, true)));
+        }
+        let (id, is_stable) = self.all[self.next];
+        self.next += 1;
+        let text = id
+            .hyphenated()
+            .encode_lower(&mut Uuid::encode_buffer())
+            .to_owned();
+        if is_stable {
+            Id::Stable(text)
+        } else {
+            Id::Random(text)
+        }
+    }
+}
+
 pub(crate) struct Unpacker<'r, 'd> {
     pub(crate) registry: &'r Registry,
     pub(crate) dialect: Dialect,
     pub(crate) deck_options: &'d DeckOptions,
     pub(crate) partials: &'d mut Partials,
-    /// Generates the id for an item that has neither an id nor a name.
-    pub(crate) random_id: &'d mut dyn FnMut() -> Uuid,
+    pub(crate) made_ids: &'d mut MadeIds,
     /// The names of unset environment variables, which appear in the document in place of their values.
     pub(crate) unknown: &'d [String],
     pub(crate) warnings: &'d mut Vec<Diagnostic>,
@@ -114,9 +146,15 @@ pub(crate) fn collections<'r>(
 
 impl<'r> Unpacker<'r, '_> {
     /// Converts an element of one of the top-level [`Collections`] into an item.
-    pub(crate) fn at_top(&mut self, entity: &'r Entity, index: usize, element: Value) -> Item<'r> {
+    pub(crate) fn at_top(
+        &mut self,
+        entity: &'r Entity,
+        index: usize,
+        element: Value,
+        context: &mut WriteContext<'_>,
+    ) -> Item<'r> {
         let path = Path::root().key(entity.name()).index(index);
-        self.item(entity, into_record(element), path, None)
+        self.item(entity, into_record(element), path, None, context)
     }
 
     fn list(
@@ -125,10 +163,11 @@ impl<'r> Unpacker<'r, '_> {
         list: Vec<Record>,
         path: &Path,
         parent: Option<&NestedIn>,
+        context: &mut WriteContext<'_>,
     ) -> List<'r> {
         list.into_iter()
             .enumerate()
-            .map(|(index, given)| self.item(entity, given, path.index(index), parent))
+            .map(|(index, given)| self.item(entity, given, path.index(index), parent, context))
             .collect()
     }
 
@@ -138,6 +177,7 @@ impl<'r> Unpacker<'r, '_> {
         mut given: Record,
         path: Path,
         parent: Option<&NestedIn>,
+        context: &mut WriteContext<'_>,
     ) -> Item<'r> {
         let mut errors = FieldErrors::new();
         header::remove_comments(&mut given, &mut errors);
@@ -156,7 +196,7 @@ impl<'r> Unpacker<'r, '_> {
         if let Some(parent) = parent {
             remove_parent_reference(&mut given, parent, &mut errors);
         }
-        let id = self.id(entity, &mut given, parent);
+        let id = self.id(entity, &mut given, parent, context);
         let mut item = Item {
             entity,
             path,
@@ -166,7 +206,7 @@ impl<'r> Unpacker<'r, '_> {
             errors,
             children: Vec::new(),
         };
-        self.unnest(&mut item);
+        self.unnest(&mut item, context);
         item
     }
 
@@ -184,7 +224,13 @@ impl<'r> Unpacker<'r, '_> {
     }
 
     /// Returns the item's id: the given id, or else a stable or random id. `id: null` counts as no id.
-    fn id(&mut self, entity: &Entity, given: &mut Record, parent: Option<&NestedIn>) -> Id {
+    fn id(
+        &mut self,
+        entity: &Entity,
+        given: &mut Record,
+        parent: Option<&NestedIn>,
+        context: &mut WriteContext<'_>,
+    ) -> Id {
         match given.get("id") {
             Some(Value::Null) => drop(given.remove("id")),
             Some(Value::String(id)) => return Id::Given(id.to_ascii_lowercase()),
@@ -195,13 +241,11 @@ impl<'r> Unpacker<'r, '_> {
             field: parent.field,
             id: parent.id.text(),
         });
-        match identity::stable_id(entity, given, parent) {
-            Some(id) => Id::Stable(id.to_string()),
-            None => Id::Random((self.random_id)().to_string()),
-        }
+        self.made_ids
+            .next(|| identity::stable_id(entity, given, parent), context)
     }
 
-    fn unnest(&mut self, item: &mut Item<'r>) {
+    fn unnest(&mut self, item: &mut Item<'r>, context: &mut WriteContext<'_>) {
         let name = item
             .entity
             .endpoint_key()
@@ -218,7 +262,7 @@ impl<'r> Unpacker<'r, '_> {
                     id: item.id.clone(),
                     name: name.clone(),
                 };
-                self.nested(item, child, (member, value), &parent);
+                self.nested(item, child, (member, value), &parent, context);
             }
         }
     }
@@ -229,6 +273,7 @@ impl<'r> Unpacker<'r, '_> {
         child: &Child,
         (member, value): (&'static str, Value),
         parent: &NestedIn,
+        context: &mut WriteContext<'_>,
     ) {
         let Some(entity) = self.registry.entity(child.entity) else {
             return;
@@ -239,7 +284,7 @@ impl<'r> Unpacker<'r, '_> {
                 if member == GROUPS && child.entity == MEMBERSHIPS {
                     list = list.into_iter().map(memberships::of_entry).collect();
                 }
-                let list = self.list(entity, list, &item.path.key(member), Some(parent));
+                let list = self.list(entity, list, &item.path.key(member), Some(parent), context);
                 item.children.push((member, list));
             }
         }

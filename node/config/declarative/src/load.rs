@@ -9,7 +9,7 @@ use crate::{
     enterprise, environment,
     excerpt::{EXCERPT, Excerpt},
     header::{self, Header},
-    item::{self, Collections, Unpacker},
+    item::{self, Collections, MadeIds, Unpacker},
     load_errors::{LoadError, LoadErrors},
     memberships, migrate,
     packed::PackedLists,
@@ -24,7 +24,7 @@ use crate::{
     workspace::{self, WORKSPACE},
 };
 use serde_json::Value;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use troop_schema::{FieldErrors, Record, Registry, WriteContext};
 use uuid::Uuid;
 
@@ -85,6 +85,8 @@ pub(crate) struct RecordOrigin {
     pub(crate) auto_filled: Vec<&'static str>,
     /// Whether a plugin converts the entity before it is stored.
     pub(crate) is_converted: bool,
+    /// Whether the record is a copy of the cluster's entity, and so has that entity's time of update.
+    pub(crate) is_stored: bool,
     /// The entity's index in its parent's list, or `None` for a top-level entity.
     pub(crate) nested_at: Option<usize>,
 }
@@ -325,13 +327,27 @@ impl<'r> Loader<'r> {
             dialect,
             deck_options: &deck_options,
             partials,
-            random_ids: Vec::new(),
+            made_ids: MadeIds::default(),
         };
-        let index = self.index(&mut items, context, &mut errors, &mut warnings);
+        let index = self
+            .needs_index(&items)
+            .then(|| self.index(&mut items, context, &mut errors, &mut warnings));
         let mut load_errors = LoadErrors::default();
         load_errors.add_document(errors);
-        let validated = self.validated(items, &index, header.transform, context, &mut load_errors);
-        drop(index);
+        // Whichever pass comes first reports the warnings about the items.
+        let mut repeated = Vec::new();
+        let of_items = if index.is_some() {
+            &mut repeated
+        } else {
+            &mut warnings
+        };
+        let validated = self.validated(
+            items,
+            &index.unwrap_or_default(),
+            header.transform,
+            context,
+            (&mut load_errors, of_items),
+        );
         let in_document = validated.iter().map(|one| (one.entity.name(), &one.record));
         if let (Some(tag), Outside::Cluster { records, .. }) = (&deck_options.workspace_tag, self.outside)
             && let Some(error) = workspace::conflict(tag, in_document, records)
@@ -369,6 +385,20 @@ impl<'r> Loader<'r> {
         })
     }
 
+    /// Returns whether a first pass is needed. In many documents, nesting is the only way in which entities refer to each other.
+    fn needs_index(&self, items: &Items<'r, '_>) -> bool {
+        let foreigns = self.registry.entities().flat_map(|entity| entity.foreigns());
+        let fields = BTreeSet::from_iter(foreigns.map(|foreign| foreign.field).chain([memberships::GROUPS]));
+        let is_used = |field: &str| {
+            items.deck_options.has_default_for(field)
+                || items
+                    .collections
+                    .iter()
+                    .any(|(_, list)| list.may_have_member(field))
+        };
+        !items.partials.is_empty() || fields.into_iter().any(is_used)
+    }
+
     /// Makes a first pass over all items to index their names and ids, and to report errors in the document's
     /// structure.
     fn index(
@@ -379,24 +409,18 @@ impl<'r> Loader<'r> {
         warnings: &mut Vec<Diagnostic>,
     ) -> Index {
         let (mut index, mut partials) = (Index::default(), items.partials.clone());
-        let random_ids = &mut items.random_ids;
-        let mut random_id = || {
-            let id = context.uuid();
-            random_ids.push(id);
-            id
-        };
         let mut unpacker = Unpacker {
             registry: self.registry,
             dialect: items.dialect,
             deck_options: items.deck_options,
             partials: &mut partials,
-            random_id: &mut random_id,
+            made_ids: &mut items.made_ids,
             unknown: self.unknown,
             warnings: &mut *warnings,
         };
         for (entity, list) in &items.collections {
             for (at, element) in list.iter().enumerate() {
-                index.add(&unpacker.at_top(entity, at, element));
+                index.add(&unpacker.at_top(entity, at, element, context));
             }
         }
         partials.finish(errors, warnings);
@@ -423,27 +447,25 @@ impl<'r> Loader<'r> {
         index: &Index,
         transform: bool,
         context: &mut WriteContext<'_>,
-        load_errors: &mut LoadErrors,
+        (load_errors, warnings): (&mut LoadErrors, &mut Vec<Diagnostic>),
     ) -> Vec<Validated<'r>> {
-        let mut random_ids = items.random_ids.into_iter();
-        let mut random_id = || {
-            random_ids
-                .next()
-                .expect("invariant: the same items as for the index")
-        };
-        let mut known_warnings = Vec::new();
+        items.made_ids.rewind();
         let mut unpacker = Unpacker {
             registry: self.registry,
             dialect: items.dialect,
             deck_options: items.deck_options,
             partials: &mut items.partials,
-            random_id: &mut random_id,
+            made_ids: &mut items.made_ids,
             unknown: self.unknown,
-            warnings: &mut known_warnings,
+            warnings,
         };
         let validator = Validator {
             registry: self.registry,
             index,
+            cluster: match self.outside {
+                Outside::Cluster { records, .. } => Some(records),
+                Outside::Nothing | Outside::Unknown => None,
+            },
             transform,
             context,
             load_errors: &mut *load_errors,
@@ -464,15 +486,14 @@ impl<'r> Loader<'r> {
     }
 }
 
-/// The input from which a document's items are unpacked. They are unpacked twice, for the index and for validation, so
+/// The input from which a document's items are unpacked. They are unpacked once for the index and again for validation, so
 /// that they need not be kept in memory at more than a KiB each.
 struct Items<'r, 'd> {
     collections: Collections<'r>,
     dialect: Dialect,
     deck_options: &'d DeckOptions,
     partials: Partials,
-    /// The random ids that the first pass generated, in order, so that the second pass can reuse them.
-    random_ids: Vec<Uuid>,
+    made_ids: MadeIds,
 }
 
 /// Rejects a text that contains environment placeholders, which decK would have replaced. Taken literally, `${{ env
@@ -519,6 +540,7 @@ fn finished(
         let origin = RecordOrigin {
             auto_filled: one.auto_filled,
             is_converted: one.is_converted,
+            is_stored: one.is_stored,
             nested_at: one.path.nested_at(),
         };
         origins.insert((one.entity.name(), one.id), origin);

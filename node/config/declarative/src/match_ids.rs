@@ -66,6 +66,9 @@ impl Document {
                 }
                 let mut record = one.record.unpack();
                 record.insert("id".to_owned(), id.to_string().into());
+                if one.origin.is_stored {
+                    entity.set_update_time(&mut record, context);
+                }
                 let stored = current.get(entity.name(), &id);
                 let stored = stored.as_ref();
                 let has_ended = stored.is_none() && ttl::has_expired(entity, &record, now_ms);

@@ -2,6 +2,7 @@
 //! tree of values, and a document can have many thousands of them.
 
 use crate::members::{is_object, members};
+use memchr::memmem;
 use serde_json::Value;
 use std::{collections::BTreeMap, fmt, sync::Arc};
 use troop_schema::{Entity, Record};
@@ -50,10 +51,41 @@ impl PackedRecord {
         record
     }
 
+    /// Returns whether this is the text of `record`, with whatever numbers this text has in the fields `times`.
+    pub(crate) fn is_text_of(&self, record: &mut Record, times: impl Iterator<Item = &'static str>) -> bool {
+        // A nested member with the same name may be found instead. The texts then differ, which is the safe result.
+        let mut swapped = Vec::from_iter(times.filter_map(|field| Some((field, self.last_number(field)?))));
+        let mut swap = |record: &mut Record| {
+            for (field, value) in &mut swapped {
+                record
+                    .get_mut(*field)
+                    .into_iter()
+                    .for_each(|own| std::mem::swap(own, value));
+            }
+        };
+        swap(record);
+        let mut json = Vec::with_capacity(self.0.len());
+        let is_same = serde_json::to_writer(&mut json, record).is_ok() && json == self.0.as_bytes();
+        swap(record);
+        is_same
+    }
+
+    fn last_number(&self, field: &str) -> Option<Value> {
+        let start = memmem::rfind(self.0.as_bytes(), field.as_bytes())? + field.len();
+        let value = self.0.get(start..)?.strip_prefix("\":")?;
+        let number = value.split([',', '}']).next()?;
+        number.parse().ok().map(Value::Number)
+    }
+
+    /// Returns whether one of the two is a clone of the other.
+    pub(crate) fn is_clone_of(&self, other: &PackedRecord) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     /// Returns whether the texts of two entities differ at most in the values of `fields`.
     pub(crate) fn is_same_except(&self, other: &PackedRecord, fields: &[&str]) -> bool {
         let compared = |(name, value)| (name, Some(value).filter(|_| !fields.contains(&name)));
-        members(&self.0).map(compared).eq(members(&other.0).map(compared))
+        self.is_clone_of(other) || members(&self.0).map(compared).eq(members(&other.0).map(compared))
     }
 }
 
@@ -102,6 +134,11 @@ impl PackedList {
             troop_schema::tidy(&mut element);
             element
         })
+    }
+
+    /// Returns whether an element may have a member with this name, at any depth.
+    pub(crate) fn may_have_member(&self, name: &str) -> bool {
+        memmem::find(self.lines.as_bytes(), format!("\"{name}\":").as_bytes()).is_some()
     }
 
     /// Returns for each element whether it is an object. Kong: an empty list counts as an empty object.

@@ -101,6 +101,10 @@ impl Partials {
         }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.all.is_empty() && self.links.is_empty()
+    }
+
     fn expand_link(&mut self, link: &Value, plugin: &mut Record) -> Result<(), FieldError> {
         let key = key_of(link);
         let is_linked = |partial: &&mut Partial| {

@@ -60,9 +60,7 @@ impl Path {
     }
 
     fn then(&self, segment: PathSegment) -> Self {
-        let mut path = self.clone();
-        path.enter(segment);
-        path
+        Path(self.0.iter().cloned().chain([segment]).collect())
     }
 }
 

@@ -3,6 +3,8 @@
 //! at once. Secrets are not hashed here, because a hash depends on the consumer's id, which is final only after
 //! [`crate::match_ids`]. Kong: values are validated as written, so a malformed target gets the schema's error rather
 //! than the Admin API's normalization error.
+//!
+//! An entity that equals the stored one is not validated, because the cluster has accepted it.
 
 use crate::{
     flatten::is_id,
@@ -11,12 +13,14 @@ use crate::{
     load_errors::LoadErrors,
     packed::PackedRecord,
     path::Path,
-    records::id_of,
+    records::{Records, id_of},
     reference::{self, Dangling, Index, PLACEHOLDER_ID},
     ttl,
 };
 use serde_json::{Value, json};
-use troop_schema::{Auto, Entity, FieldError, FieldErrors, Record, Registry, Sent, WriteContext};
+use troop_schema::{
+    Auto, Entity, FieldError, FieldErrors, Record, Registry, Sent, ValidationError, WriteContext,
+};
 use uuid::Uuid;
 
 /// An entity that has passed schema validation. Constraints between entities have not been checked yet.
@@ -27,8 +31,12 @@ pub(crate) struct Validated<'r> {
     /// The entity's name, for use in error messages. It is `None` if the name is a secret.
     pub(crate) name: Option<String>,
     pub(crate) record: PackedRecord,
-    /// The entity as it was written in the document, plus the id that was derived for it.
+    /// Whether `record` is the cluster's entity with this id, which the document leaves unchanged.
+    pub(crate) is_stored: bool,
+    /// The entity as it was written in the document.
     pub(crate) given: PackedRecord,
+    /// Whether the id is derived from the entity's name.
+    pub(crate) has_stable_id: bool,
     /// The fields that the document did not give, and that got a generated value.
     pub(crate) auto_filled: Vec<&'static str>,
     pub(crate) is_converted: bool,
@@ -38,6 +46,7 @@ pub(crate) struct Validated<'r> {
 pub(crate) struct Validator<'r, 'd, 's> {
     pub(crate) registry: &'r Registry,
     pub(crate) index: &'d Index,
+    pub(crate) cluster: Option<&'d Records>,
     /// Whether the entities still have to be converted into their stored form.
     pub(crate) transform: bool,
     pub(crate) context: &'d mut WriteContext<'s>,
@@ -53,9 +62,12 @@ impl<'r> Validator<'r, '_, '_> {
         unpacker: &mut Unpacker<'r, '_>,
     ) -> Vec<Validated<'r>> {
         for (entity, list) in collections {
-            let elements = list.iter().enumerate();
-            let items = elements.map(|(at, element)| unpacker.at_top(entity, at, element));
-            if let Some(error) = self.list(items) {
+            let mut elements = list.iter().enumerate();
+            let next_item = |context: &mut WriteContext<'_>| {
+                let (at, element) = elements.next()?;
+                Some(unpacker.at_top(entity, at, element, context))
+            };
+            if let Some(error) = self.list(next_item) {
                 self.load_errors.add_collection(entity.name(), error);
             }
         }
@@ -66,12 +78,15 @@ impl<'r> Validator<'r, '_, '_> {
         self.validated
     }
 
-    fn list(&mut self, list: impl IntoIterator<Item = Item<'r>>) -> Option<FieldError> {
+    fn list(
+        &mut self,
+        mut next_item: impl FnMut(&mut WriteContext<'_>) -> Option<Item<'r>>,
+    ) -> Option<FieldError> {
         let mut errors = Vec::new();
-        for (at, item) in list.into_iter().enumerate() {
-            if self.invalid >= INVALID_RECORDS_MAX {
+        for at in 0.. {
+            let Some(item) = next_item(self.context).filter(|_| self.invalid < INVALID_RECORDS_MAX) else {
                 break;
-            }
+            };
             let error = self.item(item);
             if !error.is_empty() {
                 errors.resize(at, None);
@@ -86,7 +101,8 @@ impl<'r> Validator<'r, '_, '_> {
         let children = std::mem::take(&mut item.children);
         let mut errors = self.validate_one(item);
         for (name, list) in children {
-            if let Some(error) = self.list(list) {
+            let mut list = list.into_iter();
+            if let Some(error) = self.list(|_| list.next()) {
                 errors.set(name, error);
             }
         }
@@ -108,35 +124,82 @@ impl<'r> Validator<'r, '_, '_> {
     }
 
     fn record(&mut self, item: &Item<'r>, errors: &mut FieldErrors) -> Option<Validated<'r>> {
+        let entity = item.entity;
+        let auto_filled = auto_filled(entity, &item.given);
         let mut body = item.given.clone();
-        let end = ttl::take(item.entity, &mut body, errors);
-        let auto_filled = auto_filled(item.entity, &body);
-        if !matches!(item.id, Id::Given(_)) {
-            body.insert("id".to_owned(), item.id.text().into());
-        }
-        let dangling = self.index.resolve(item.entity, &mut body);
-        if let Some(parent) = &item.parent {
-            let id = Value::from(parent.id.text());
-            let id = if is_id(&id) { id } else { PLACEHOLDER_ID.into() };
-            body.insert(parent.field.to_owned(), json!({ "id": id }));
-        }
-        let mut record = self.validated(item.entity, body, errors)?;
-        record.extend(end);
+        let end = ttl::take(entity, &mut body, errors);
+        let dangling = self.link(item, &mut body);
+        let mut prepared = self.registry.new_record(entity, body, self.context);
+        let stored = match &mut prepared {
+            Ok(record) if end.is_none() => self.equal_stored(entity, record, &auto_filled),
+            _ => None,
+        };
+        let is_stored = stored.is_some();
+        let (record, packed) = match (prepared, stored) {
+            (Ok(record), Some(stored)) => (record, stored),
+            (prepared, _) => {
+                let mut record = self.validated(item, prepared, errors)?;
+                record.extend(end);
+                let packed = PackedRecord::new(&record);
+                (record, packed)
+            }
+        };
         Some(Validated {
-            entity: item.entity,
+            entity,
             path: item.path.clone(),
             id: id_of(&record)?,
-            name: quotable_name(item.entity, &record),
-            record: PackedRecord::new(&record),
-            given: PackedRecord::new(&as_listed(item)),
+            name: quotable_name(entity, &record),
+            record: packed,
+            is_stored,
+            given: PackedRecord::new(&item.given),
+            has_stable_id: matches!(item.id, Id::Stable(_)),
             auto_filled,
-            is_converted: item.entity.converts(&record),
+            is_converted: entity.converts(&record),
             dangling,
         })
     }
 
-    fn validated(&mut self, entity: &Entity, body: Record, errors: &mut FieldErrors) -> Option<Record> {
-        let prepared = self.registry.new_record(entity, body.clone(), self.context);
+    /// Puts the item's id, its parent and the ids of what it refers to into `body`. Returns the references that lead nowhere.
+    fn link(&self, item: &Item<'r>, body: &mut Record) -> Vec<Dangling> {
+        if !matches!(item.id, Id::Given(_)) {
+            body.insert("id".to_owned(), item.id.text().into());
+        }
+        let dangling = self.index.resolve(item.entity, body);
+        if let Some(parent) = &item.parent {
+            let id = Value::from(parent.id.text());
+            let id = if is_id(&id) { id } else { PLACEHOLDER_ID.into() };
+            body.insert(
+                parent.field.to_owned(),
+                Record::from_iter([("id".to_owned(), id)]).into(),
+            );
+        }
+        dangling
+    }
+
+    /// Returns the cluster's entity if it differs from `record` only in the timestamps that the document did not give. A secret
+    /// that is stored in another form than it is written in cannot be compared here.
+    fn equal_stored(
+        &self,
+        entity: &Entity,
+        record: &mut Record,
+        auto_filled: &[&'static str],
+    ) -> Option<PackedRecord> {
+        let stored = self.cluster?.packed(entity.name(), &id_of(record)?)?;
+        let times = entity.self_filled_fields().filter_map(|(field, auto)| {
+            (matches!(auto, Auto::CreatedAt | Auto::UpdatedAt) && auto_filled.contains(&field))
+                .then_some(field)
+        });
+        let is_same = !entity.hashes() && !entity.converts(record) && stored.is_text_of(record, times);
+        is_same.then(|| stored.clone())
+    }
+
+    fn validated(
+        &mut self,
+        item: &Item<'r>,
+        prepared: Result<Record, ValidationError>,
+        errors: &mut FieldErrors,
+    ) -> Option<Record> {
+        let entity = item.entity;
         let result = match prepared {
             Ok(record) => self.registry.validated(entity, record, false).and_then(|record| {
                 // The conversion runs here only to find errors. Its result is discarded, because ids are not final yet.
@@ -147,6 +210,9 @@ impl<'r> Validator<'r, '_, '_> {
                 Ok(record)
             }),
             Err(spelling) => {
+                let mut body = item.given.clone();
+                ttl::take(entity, &mut body, &mut FieldErrors::new());
+                self.link(item, &mut body);
                 let validated = self.registry.check_only(entity, body, self.context);
                 Err(validated.err().unwrap_or(spelling))
             }
@@ -188,15 +254,6 @@ fn as_sent(item: &Item<'_>) -> Record {
         && is_id(&Value::from(id.as_str()))
     {
         given.insert(parent.field.to_owned(), json!({ "id": id }));
-    }
-    given
-}
-
-/// Returns the entity as an error about a duplicate shows it. Kong: it includes the id that was derived from its name.
-fn as_listed(item: &Item<'_>) -> Record {
-    let mut given = item.given.clone();
-    if let Id::Stable(id) = &item.id {
-        given.insert("id".to_owned(), id.as_str().into());
     }
     given
 }

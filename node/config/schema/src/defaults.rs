@@ -72,7 +72,7 @@ impl Defaults<'_, '_> {
 
     fn member(&mut self, name: &'static str, field: &Field, record: &mut Record) -> Result<(), FieldErrors> {
         if field.auto == Some(Auto::UpdatedAt) && self.input_kind != InputKind::Merged {
-            record.insert(name.to_owned(), self.now(field));
+            record.insert(name.to_owned(), now(field, self.context));
         }
         if field.auto == Some(Auto::CreatedAt) && record.get(name).is_some_and(Value::is_null) {
             record.remove(name); // Kong: null means the current time
@@ -124,18 +124,9 @@ impl Defaults<'_, '_> {
     fn auto(&mut self, field: &Field) -> Option<Value> {
         Some(match field.auto? {
             Auto::Id => self.context.uuid().to_string().into(),
-            Auto::CreatedAt | Auto::UpdatedAt => self.now(field),
+            Auto::CreatedAt | Auto::UpdatedAt => now(field, self.context),
             Auto::Token | Auto::UnreportedToken => self.context.token().into(),
         })
-    }
-
-    /// Returns the current time for a timestamp field. Kong: it includes milliseconds only if the field's type is
-    /// `number` rather than `integer`.
-    fn now(&self, field: &Field) -> Value {
-        match field.kind {
-            Kind::Number => self.context.seconds_with_fraction(),
-            _ => self.context.seconds(),
-        }
     }
 
     /// Fills in the defaults of nested values. A value of the wrong type is left unchanged, so that validation reports
@@ -189,6 +180,25 @@ impl Defaults<'_, '_> {
             .into_iter()
             .flatten()
             .try_for_each(|element| self.value(elements, element))
+    }
+}
+
+/// Returns the current time for a timestamp field. Kong: it includes milliseconds only if the field's type is
+/// `number` rather than `integer`.
+fn now(field: &Field, context: &WriteContext<'_>) -> Value {
+    match field.kind {
+        Kind::Number => context.seconds_with_fraction(),
+        _ => context.seconds(),
+    }
+}
+
+impl Entity {
+    /// Sets the field that holds the time of the record's last update to the current time.
+    pub fn set_update_time(&self, record: &mut Record, context: &WriteContext<'_>) {
+        let names = self
+            .self_filled_fields()
+            .filter(|(_, auto)| *auto == Auto::UpdatedAt);
+        record.extend(names.filter_map(|(name, _)| Some((name.to_owned(), now(self.field(name)?, context)))));
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::fixture::{NOW_MS, document, registry, with_context};
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use troop_declarative::{Dialect, Export, Format, Loader, Records, diff};
+use troop_declarative::{Dialect, Export, Format, Loader, Outside, Records, diff};
 use troop_schema::Registry;
 
 /// An object without the members that are `None`.
@@ -231,6 +231,32 @@ proptest! {
     }
 
     #[test]
+    fn knowing_the_cluster_changes_neither_the_changes_nor_the_errors(
+        stored in collections(),
+        other in collections(),
+        member in prop::sample::select(vec!["services", "consumers", "upstreams", "plugins", "_comment"]),
+        is_appended in any::<bool>(),
+    ) {
+        let registry = registry();
+        let current = load(&registry, stored.clone(), 1);
+        // The file is the stored one with one collection replaced or extended, which often lists an entity twice.
+        let mut file = stored.clone();
+        let mut list = other[member].as_array().cloned().unwrap_or_default();
+        if is_appended {
+            list.extend([&stored; 2].into_iter().filter_map(|same| same[member].as_array()).flatten().skip(1).cloned());
+        }
+        if member != "_comment" {
+            file[member] = list.into();
+        }
+        let changes = |outside| with_context(NOW_MS + 60_000, |context| {
+            let loaded = Loader::new(&registry).outside(outside).load_value(document(file.clone()), context);
+            let document = loaded.map_err(|error| error.to_json(true))?;
+            Ok::<_, Value>(document.changes(&registry, &current, context).unwrap())
+        });
+        prop_assert_eq!(changes(Outside::Cluster { records: &current, keeps_others: false }), changes(Outside::Nothing));
+    }
+
+    #[test]
     fn loading_never_panics(text in "[ -~\n]{0,60}", dialect in prop::sample::select(vec![Dialect::Kong, Dialect::Deck])) {
         let registry = registry();
         let texts = [format!("_format_version: '3.0'\nservices:\n{text}"), text];
@@ -244,4 +270,38 @@ proptest! {
             }
         }
     }
+}
+
+#[test]
+fn an_entity_that_equals_the_stored_one_gets_a_new_time_if_its_parent_turns_out_to_be_another() {
+    let registry = registry();
+    let file =
+        json!({"services": [{"name": "a", "host": "a.test", "routes": [{"name": "r", "paths": ["/"]}]}]});
+    let mut current = load(&registry, file.clone(), 1);
+    // The service was renamed, and another one has taken its name.
+    let (_, mut service) = current.of("services").next().unwrap();
+    let services = registry.entity("services").unwrap();
+    for (field, value) in [("name", "b"), ("id", crate::fixture::ID_1), ("name", "a")] {
+        service.insert(field.to_owned(), value.into());
+        current.insert(services, service.clone()).unwrap();
+    }
+    let outside = Outside::Cluster {
+        records: &current,
+        keeps_others: false,
+    };
+    let wanted = with_context(NOW_MS + 60_000, |context| {
+        let loaded = Loader::new(&registry)
+            .outside(outside)
+            .load_value(document(file), context);
+        loaded
+            .unwrap()
+            .matching_ids(&registry, &current, context)
+            .into_records()
+    });
+    let (_, route) = wanted.of("routes").next().unwrap();
+    assert_eq!(route["service"]["id"], crate::fixture::ID_1);
+    assert_eq!(
+        [&route["created_at"], &route["updated_at"]],
+        [NOW_MS / 1_000, NOW_MS / 1_000 + 60]
+    );
 }
