@@ -74,6 +74,9 @@ pub struct Selection {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenedChangeSet {
     pub id: String,
+    /// Whether `POST /troop/changes/{id}/impact` can preview the change set. Nodes of 0.5.0 ignore the request for that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_preview: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -115,7 +115,8 @@ impl ChangeSets {
             keeps_writes,
         );
         let mut all = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        all.retain(|_, open| open.idle() < IDLE_MAX);
+        // A change set that a request still holds is not abandoned, however long that request takes.
+        all.retain(|_, open| open.idle() < IDLE_MAX || Arc::strong_count(open) > 1);
         if all
             .values()
             .filter(|other| other.is_dry_run == open.is_dry_run)
@@ -215,7 +216,7 @@ impl ChangeSets {
             );
             return Err(ChangeError::Forbidden(text));
         }
-        *open.touched.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        open.touch();
         Ok(open)
     }
 
@@ -286,6 +287,17 @@ impl OpenChangeSet {
             "others changed the configuration after revision {}; the change set was not applied",
             self.since
         ))
+    }
+
+    /// Takes the writes of entities that the change set has kept so far. It keeps no later ones.
+    pub async fn take_kept(&self) -> Result<Option<Vec<Op>>, ChangeError> {
+        let mut work = self.work.lock().await;
+        Ok(work.as_mut().ok_or(ChangeError::NotOpen)?.kept.take())
+    }
+
+    /// Notes that a client still uses the change set.
+    pub fn touch(&self) {
+        *self.touched.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
     }
 
     fn idle(&self) -> Duration {

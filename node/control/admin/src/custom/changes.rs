@@ -35,6 +35,8 @@ use troop_writer::{CompleteChangeSet, OpenChangeSet, applied_at, no_change};
 //   `&impact=1`, that commit also returns the `impact`.
 // * `POST /troop/changes/{id}` with `{"changes": [{"entity", "id", "after"}]}` adds changes. `after` is the whole
 //   entity, or null to delete the entity.
+// * `POST /troop/changes/{id}/impact` returns the `impact` of the changes so far, and leaves the change set open. It works once,
+//   for a change set that was opened with `"preview": true`. A large change is thus sent only once.
 // * `POST /troop/changes/{id}/commit` returns `{"revision": N}`, or 409 if another client changed the configuration.
 // * `GET /troop/changes/{id}` returns `{"state": "open" | "committing" | "made" | "none", "revision": N}`.
 // * `DELETE /troop/changes/{id}` discards the change set.
@@ -52,6 +54,9 @@ pub(super) const ENDPOINTS: &[EndpointDef] = &[
         .summary("Delete a change set")
         .takes_dry_run()
         .responds(204, Content::Nothing),
+    EndpointDef::post("/troop/changes/{id}/impact", Needs::Write, handler!(impact))
+        .summary("What an open change set would do to recent requests")
+        .takes_dry_run(),
     EndpointDef::post("/troop/changes/{id}/commit", Needs::Write, handler!(commit))
         .summary("Apply a change set at one revision, or nothing of it")
         .takes_dry_run(),
@@ -75,16 +80,17 @@ async fn open(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             ApiError::bad("invalid option (selection: expected an object with select_tags, ignore_tags, skip_consumers or keep_others)")
         })?,
     };
+    let has_preview = request.payload.fields().get("preview") == Some(&Value::Bool(true));
     let id = api.change_sets.open(
         &api.writer(),
         author,
         Revision::new(since),
         selection,
-        request.wants_impact(),
+        request.wants_impact() || has_preview,
     )?;
     Ok(response::json(
         StatusCode::CREATED,
-        &json!(OpenedChangeSet { id }),
+        &json!(OpenedChangeSet { id, has_preview }),
     ))
 }
 
@@ -134,6 +140,20 @@ async fn add(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     Ok(response::ok(&json!(AddedChanges { changes: count })))
 }
 
+async fn impact(api: &ApiContext, request: &ApiRequest) -> ApiResult {
+    let open = find(api, request)?;
+    let Some(ops) = open.take_kept().await? else {
+        return Err(ApiError::bad(
+            "only a change set that was opened with `preview` has an impact, and only once",
+        ));
+    };
+    let changes = Change::of_ops(&ops).collect();
+    drop(ops);
+    let impact = api.impact(changes).await;
+    open.touch();
+    Ok(response::ok(&json!({ "impact": impact? })))
+}
+
 async fn state(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let id = request.param(0);
     // Read the local state before the store. Once this node has stopped committing a change set, the change set has
@@ -175,7 +195,8 @@ async fn commit(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             false => warnings_of(api, revision),
         },
     });
-    if let Some(ops) = kept {
+    // The impact of a change that has been made can no longer be computed.
+    if let Some(ops) = kept.filter(|_| open.is_dry_run) {
         let changes = Change::of_ops(&ops).collect();
         drop(ops);
         document["impact"] = json!(api.impact(changes).await?);

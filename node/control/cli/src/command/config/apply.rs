@@ -10,7 +10,7 @@ use troop_api_types::impact::Impact;
 use troop_declarative::ChangeSet;
 use troop_schema::Registry;
 
-use super::send::{Envelope, dry_run, impact_of, line, send};
+use super::send::{Envelope, SentChanges, dry_run, impact_of, line, send};
 use crate::args::{ChangeArgs, ImpactArgs, Output, Target};
 use crate::columns::print;
 use crate::command::guard;
@@ -90,16 +90,21 @@ pub(crate) fn apply(
             let (document, text) = report(changes, revision);
             return print(target.output, &document, |_| text, output);
         }
-        let review = review(&difference, args, target, output, errors)?;
+        let query = guard::query(args.guard, target)?;
+        let envelope = difference.envelope(args.comment.as_deref(), &query);
+        let mut review = match review(&difference, envelope, args, target, output, errors) {
+            Err(CommandError::Refused { status: 409, .. }) if attempts < ATTEMPTS_MAX => continue,
+            review => review?,
+        };
         let (_, _, deleted) = changes.counts();
         if !args.yes && !review.is_confirmed && deleted > confirmed.max(records / 2) {
+            review.sent = None;
             confirm(
                 &format!("This deletes {deleted} of the {records} entities of the cluster. Go on?"),
                 errors,
             )?;
             confirmed = deleted;
         }
-        let query = guard::query(args.guard, target)?;
         if !conflicting_rollouts.is_empty() {
             // Do a dry run first, so that no roll-out is aborted for a file that the node would then refuse.
             match check(&difference, args, target, &mut io::sink()) {
@@ -120,11 +125,11 @@ pub(crate) fn apply(
                 }
             }
         }
-        match send(
-            target,
-            difference.envelope(args.comment.as_deref(), &query),
-            changes,
-        ) {
+        let sent = match review.sent.take() {
+            Some(sent) => sent.commit(),
+            None => send(target, envelope, changes),
+        };
+        match sent {
             Err(CommandError::Refused { status: 409, .. }) if attempts < ATTEMPTS_MAX => {}
             sent => {
                 let committed = sent?;
@@ -202,20 +207,24 @@ pub(crate) fn warn_of_refusal(
 }
 
 /// The result of previewing changes before they are applied.
-struct Review {
+struct Review<'t> {
     impact: Option<Impact>,
+    /// The changes, if the node has kept them from the preview. They are discarded before a prompt, because a node keeps only a
+    /// few open change sets, and only for minutes.
+    sent: Option<SentChanges<'t>>,
     /// Whether the user has seen the changes and their impact, and confirmed them at the prompt.
     is_confirmed: bool,
 }
 
 /// Runs the preview, and asks before a harmful change. Fails if the change must not be made.
-fn review(
+fn review<'t>(
     difference: &Difference,
+    envelope: Envelope<'_>,
     args: &ChangeArgs,
-    target: &Target,
+    target: &'t Target,
     output: &mut dyn Write,
     errors: &mut dyn Write,
-) -> Result<Review, CommandError> {
+) -> Result<Review<'t>, CommandError> {
     let Difference {
         changes,
         registry,
@@ -231,7 +240,11 @@ fn review(
     }
     // The first load of a cluster can neither break nor open anything, and its preview would take as long as the load.
     let is_skipped = is_large && *records == 0 && !args.impact.fail_on_impact;
-    let impact = (!is_skipped && !changes.is_empty()).then(|| difference.impact(target));
+    let (mut sent, mut impact) = (None, None);
+    if !is_skipped && difference.conflicting_rollouts.is_empty() {
+        (sent, impact) = SentChanges::with_impact(target, envelope, changes)?.unzip();
+    }
+    let impact = impact.or_else(|| (!is_skipped && !changes.is_empty()).then(|| difference.impact(target)));
     let mut is_confirmed = false;
     if let Some(impact) = &impact {
         if let Err(stopped) = impact::check(impact, args.impact) {
@@ -239,6 +252,7 @@ fn review(
             return Err(stopped);
         }
         if impact::needs_question(impact, args, target.output) {
+            sent = None;
             if !is_large {
                 show(changes, registry, target.output, output)?;
             }
@@ -246,10 +260,14 @@ fn review(
             is_confirmed = true;
         }
     }
-    Ok(Review { impact, is_confirmed })
+    Ok(Review {
+        impact,
+        sent,
+        is_confirmed,
+    })
 }
 
-impl Review {
+impl Review<'_> {
     /// Lists the applied changes and warns if they are harmful, unless the user has already seen them at the
     /// confirmation prompt.
     fn show_unless_confirmed(

@@ -54,10 +54,66 @@ pub(super) fn send(
     envelope: Envelope<'_>,
     changes: &ChangeSet,
 ) -> Result<CommittedChangeSet, CommandError> {
-    let id = open(target, envelope, envelope.query)?;
+    let id = open(target, envelope, envelope.query, false)?.id;
     let path = format!("/troop/changes/{id}");
     fill(target, &path, changes.changes().iter().map(Line::of))?;
     commit(target, &id, &path)
+}
+
+/// A change set that the node has received for both the preview and the commit. It is discarded when it is dropped.
+pub(super) struct SentChanges<'t> {
+    target: &'t Target,
+    /// The id of the change set, or `None` once its commit has begun.
+    id: Option<String>,
+}
+
+impl<'t> SentChanges<'t> {
+    /// Sends the changes and returns their impact. Returns `None` if there are so few that sending them twice costs little, or if
+    /// the node cannot preview an open change set.
+    pub(super) fn with_impact(
+        target: &'t Target,
+        envelope: Envelope<'_>,
+        changes: &ChangeSet,
+    ) -> Result<Option<(Self, Impact)>, CommandError> {
+        if changes.changes().len() <= BATCH_MAX_CHANGES {
+            return Ok(None);
+        }
+        let OpenedChangeSet { id, has_preview } = open(target, envelope, envelope.query, true)?;
+        let path = format!("/troop/changes/{id}");
+        let sent = SentChanges { target, id: Some(id) };
+        if !has_preview {
+            return Ok(None);
+        }
+        copy(target, &path, changes.changes().iter().map(Line::of))?;
+        let _progress = Ticker::start("checking the changes");
+        let impact = match patient(target).post(&format!("{path}/impact"), &json!({})) {
+            Ok(response) => impact::in_response(target, &response),
+            Err(error) => impact::unknown(&error.to_string()),
+        };
+        Ok(Some((sent, impact)))
+    }
+
+    pub(super) fn commit(mut self) -> Result<CommittedChangeSet, CommandError> {
+        let id = self.id.take().expect("invariant: only the commit takes the id");
+        commit(self.target, &id, &format!("/troop/changes/{id}"))
+    }
+}
+
+impl Drop for SentChanges<'_> {
+    fn drop(&mut self) {
+        if let Some(id) = &self.id {
+            // If this fails, the node drops the abandoned change set by itself.
+            let _ = self.target.delete(&format!("/troop/changes/{id}"));
+        }
+    }
+}
+
+/// Returns the target with a timeout that is long enough for the commit or the preview of a large change.
+fn patient(target: &Target) -> Target {
+    Target {
+        timeout: COMMIT_MAX,
+        ..target.clone()
+    }
 }
 
 /// Sends the changes as a dry run, and fails with the error that [`send`] would get. Returns the node's response, or
@@ -103,19 +159,16 @@ fn dry_run_lines(
         target,
         envelope,
         &format!("{}{separator}dry_run=1", envelope.query),
+        false,
     ) {
         Err(CommandError::Refused {
             status: 400, message, ..
         }) if message.contains("dry_run") || message.contains("impact") => return Ok(None),
-        opened => opened?,
+        opened => opened?.id,
     };
     fill(target, &format!("/troop/changes/{id}?dry_run=1"), lines)?;
     let _progress = Ticker::start("checking the changes");
-    // The preview of a large change takes about as long as its commit.
-    let patient_target = Target {
-        timeout: COMMIT_MAX,
-        ..target.clone()
-    };
+    let patient_target = patient(target);
     let target = if envelope.query.contains("impact=1") {
         &patient_target
     } else {
@@ -126,7 +179,12 @@ fn dry_run_lines(
         .map(Some)
 }
 
-fn open(target: &Target, envelope: Envelope<'_>, query: &str) -> Result<String, CommandError> {
+fn open(
+    target: &Target,
+    envelope: Envelope<'_>,
+    query: &str,
+    wants_preview: bool,
+) -> Result<OpenedChangeSet, CommandError> {
     let mut body = json!({"revision": envelope.since});
     if let Some(comment) = envelope.comment {
         body["comment"] = json!(comment);
@@ -134,8 +192,10 @@ fn open(target: &Target, envelope: Envelope<'_>, query: &str) -> Result<String, 
     if *envelope.selection != Selection::default() {
         body["selection"] = json!(envelope.selection);
     }
-    let OpenedChangeSet { id } = target.parse(&target.post(&format!("/troop/changes{query}"), &body)?)?;
-    Ok(id)
+    if wants_preview {
+        body["preview"] = json!(true);
+    }
+    target.parse(&target.post(&format!("/troop/changes{query}"), &body)?)
 }
 
 fn fill(
@@ -151,10 +211,7 @@ fn fill(
 
 fn commit(target: &Target, id: &str, path: &str) -> Result<CommittedChangeSet, CommandError> {
     let (sender, response) = mpsc::channel();
-    let patient_target = Target {
-        timeout: COMMIT_MAX,
-        ..target.clone()
-    };
+    let patient_target = patient(target);
     let commit = format!("{path}/commit");
     thread::spawn(move || sender.send(patient_target.post(&commit, &json!({}))));
     let started = Instant::now();
