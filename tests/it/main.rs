@@ -85,6 +85,7 @@ mod kong_protections;
 mod kong_settings;
 mod kubernetes;
 mod large_commits;
+mod large_files;
 mod large_transfers;
 mod ledger;
 mod listeners;

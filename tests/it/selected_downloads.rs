@@ -12,6 +12,11 @@ use troop_tests::{node::Node, program, seeds::seeds};
 
 /// Starts a relay that hides from the node that the command can take a selection.
 fn without_selection(admin: SocketAddr) -> SocketAddr {
+    relay(admin, |line| line.replace("&head_only=1", ""))
+}
+
+/// Starts a relay to an Admin API, which passes the first line of each connection through `edit`.
+pub fn relay(admin: SocketAddr, edit: impl Fn(&str) -> String + Send + 'static) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address");
     thread::spawn(move || {
@@ -22,9 +27,7 @@ fn without_selection(admin: SocketAddr) -> SocketAddr {
                 String::new(),
             );
             request.read_line(&mut line).expect("a request");
-            (&node)
-                .write_all(line.replace("&head_only=1", "").as_bytes())
-                .expect("the node reads");
+            (&node).write_all(edit(&line).as_bytes()).expect("the node reads");
             thread::scope(|scope| {
                 scope.spawn(|| io::copy(&mut request, &mut &node));
                 drop((
@@ -147,4 +150,45 @@ fn a_selection_gives_the_same_result_as_all_entities() {
         codes.iter().all(|count| *count >= 3) && warned >= 3,
         "{codes:?}, {warned}"
     );
+}
+
+#[test]
+fn an_excerpt_from_a_selection_is_that_from_all_entities() {
+    let node = Node::single(&[]);
+    let admin = node.admin();
+    let run = |line: &str| node.run_command(&Vec::from_iter(line.split(' '))).expecting(0);
+    for line in [
+        "route add shop --host shop.test --url http://127.0.0.1:1 --url http://127.0.0.1:2",
+        "route add copy --host copy.test --url http://127.0.0.1:3 --url http://127.0.0.1:4",
+        "route add apart --host apart.test --url http://127.0.0.1:5",
+        "upstream add next.pool",
+        "target add next.pool 127.0.0.1:6",
+        "consumer add guest",
+        "consumer add ann",
+        "plugin enable key-auth --service shop anonymous=guest",
+        "plugin enable rate-limiting --route shop --consumer ann minute=5",
+        "plugin enable canary --service copy upstream_host=next.pool percentage=5",
+        "plugin enable bot-detection --global",
+    ] {
+        run(line);
+    }
+    let split = json!({"name": "split", "hosts": ["split.test"], "backends": [{"service": "shop"}], "filters": {"mirrors": [{"service": "copy"}]}});
+    admin.post("/routes", &split).expecting(201);
+    let relay = without_selection(admin.address()).to_string();
+    for (part, reached) in [
+        ("--service shop", "127.0.0.1:6"),
+        ("--route split", "127.0.0.1:6"),
+        ("--route shop", "username: guest"),
+        ("--service apart --url http://next.pool", "127.0.0.1:6"),
+    ] {
+        let selected = run(&format!("config export {part}"));
+        let line = format!("config export {part} --admin {relay}");
+        let all = program::run(&Vec::from_iter(line.split(' ')));
+        assert!(selected.stdout.contains(reached), "{part}: {}", selected.stdout);
+        assert_eq!(
+            (selected.stdout, selected.stderr),
+            (all.stdout, all.stderr),
+            "{part}"
+        );
+    }
 }

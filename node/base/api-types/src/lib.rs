@@ -15,6 +15,7 @@ pub mod guards;
 pub mod history;
 pub mod impact;
 pub mod import;
+pub mod lint;
 pub mod lists;
 pub mod members;
 pub mod plugins;

@@ -28,14 +28,14 @@ use std::collections::{BTreeSet, HashMap};
 use troop_schema::{FieldErrors, Record, Registry, WriteContext};
 use uuid::Uuid;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub struct Loader<'r> {
     registry: &'r Registry,
     dialect: Dialect,
     select_tags: &'r [String],
     outside: Outside<'r>,
     pub(crate) unknown: &'r [String],
-    lint: Option<Lint>,
+    lint: Option<Lint<'r>>,
     is_partial: bool,
 }
 
@@ -217,7 +217,7 @@ impl<'r> Loader<'r> {
 
     /// Sets the lint function that checks the configuration. Without it, the only warnings are about how the document
     /// is written.
-    pub fn lint(mut self, lint: Lint) -> Self {
+    pub fn lint(mut self, lint: Lint<'r>) -> Self {
         self.lint = Some(lint);
         self
     }

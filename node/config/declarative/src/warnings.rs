@@ -16,7 +16,7 @@ const IS_OUTSIDE: &str = "refers to a record that is not in the file; the cluste
 const HASHED_AGAIN: &str = "looks like a hash but will be hashed again";
 
 /// The function that lints a valid document. It is passed in from a higher layer, because it needs the router.
-pub type Lint = fn(&ValidDocument<'_>) -> Vec<Diagnostic>;
+pub type Lint<'l> = &'l dyn Fn(&ValidDocument<'_>) -> Vec<Diagnostic>;
 
 pub struct ValidDocument<'a> {
     pub registry: &'a Registry,
@@ -34,6 +34,14 @@ impl ValidDocument<'_> {
         self.validated
             .iter()
             .map(|one| (one.entity.name(), one.id, &one.path, &one.record))
+    }
+
+    /// Returns whether the document has exactly the cluster's entities of one type, with the same ids and contents.
+    pub fn equals_cluster(&self, entity: &str) -> bool {
+        let own = || self.validated.iter().filter(|one| one.entity.name() == entity);
+        self.cluster.is_some_and(|cluster| {
+            own().all(|one| one.is_stored) && own().count() == cluster.packed_of(entity).count()
+        })
     }
 
     /// Returns the cluster's entities of one type, each with whether it is assumed to remain if the document has no
@@ -57,7 +65,7 @@ impl ValidDocument<'_> {
 
     /// Adds the warnings about the document to `warnings`. `transform` says whether its secrets will be hashed when it
     /// is applied.
-    pub(crate) fn warn(&self, lint: Option<Lint>, transform: bool, warnings: &mut Vec<Diagnostic>) {
+    pub(crate) fn warn(&self, lint: Option<Lint<'_>>, transform: bool, warnings: &mut Vec<Diagnostic>) {
         if let Some(lint) = lint {
             warnings.splice(0..0, lint(self).into_iter().take(WARNINGS_MAX));
         }

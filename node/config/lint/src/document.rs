@@ -6,21 +6,25 @@ use crate::{
     warning::{NAMED, Warning, drop_repeated, names_of},
 };
 use serde_json::{Value, json};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
+use troop_api_types::lint::Finding;
 use troop_declarative::{Diagnostic, PackedRecord, Path, ValidDocument};
 use troop_model::{Model, Subject};
+use troop_schema::mentions_vault;
 use uuid::Uuid;
 
 /// Maps an entity type and a reference string, which is either a name or an id, to the entity's id.
 type Names = HashMap<(&'static str, String), Uuid>;
 
+/// The number and the path of entities in a document.
+type Places<'d> = HashMap<Subject, (usize, &'d Path)>;
+
 /// Returns the lint warnings for a document, for use with [`troop_declarative::Loader::lint`]. They are sorted by
 /// severity, and then in document order.
 pub fn of_document(document: &ValidDocument<'_>) -> Vec<Diagnostic> {
     let mut model = Model::new(document.registry.descriptors().clone());
-    let (mut names, mut warnings) = (Names::new(), Vec::new());
-    let mut places: HashMap<Subject, (usize, &Path)> = HashMap::new();
-    for (at, (entity, id, path, record)) in document.records().enumerate() {
+    let (mut names, places) = (Names::new(), places(document, |_| true));
+    for (entity, id, path, record) in document.records() {
         let named = named(entity, record);
         add_names(&mut names, (entity, id), &named);
         if entity == "routes" && named["name"].is_null() {
@@ -30,14 +34,7 @@ pub fn of_document(document: &ValidDocument<'_>) -> Vec<Diagnostic> {
             model.apply(entity, id, Some(record.to_string().as_bytes()), 0);
         } else if CHECKED.contains(&entity) {
             model.apply(entity, id, Some(record.json().as_bytes()), 0);
-        } else {
-            warnings.extend(of_record(
-                document.registry,
-                (entity, id),
-                &Value::Object(record.unpack()),
-            ));
         }
-        places.insert((entity, id), (at, path));
     }
     add_others(document, &mut model, &mut names, &|subject| {
         places.contains_key(&subject)
@@ -46,7 +43,71 @@ pub fn of_document(document: &ValidDocument<'_>) -> Vec<Diagnostic> {
         let id = name.parse::<Uuid>().map(|id| id.to_string());
         names.contains_key(&(entity, name.to_owned())) || id.is_ok_and(|id| names.contains_key(&(entity, id)))
     };
+    let mut warnings = outside_the_model(document);
     warnings.extend(Check::new(&model, document.registry, &exists).all());
+    diagnostics(document, &places, warnings)
+}
+
+/// Returns the same as [`of_document`] without checking the entities again, if they are exactly those of the cluster. `findings`
+/// is then called for the result of the cluster's own lint. Returns `None` if the document has to be linted.
+pub fn of_unchanged_document(
+    document: &ValidDocument<'_>,
+    findings: impl FnOnce() -> Option<Vec<Finding>>,
+) -> Option<Vec<Diagnostic>> {
+    if !document.is_whole
+        || !CHECKED
+            .into_iter()
+            .chain(NAMED)
+            .all(|entity| document.equals_cluster(entity))
+    {
+        return None;
+    }
+    let of_cluster = findings()?.into_iter().map(Warning::of_finding);
+    let mut warnings = outside_the_model(document);
+    warnings.extend(of_cluster.collect::<Option<Vec<_>>>()?);
+    // The cluster names a route without a name by its id, whereas the warnings about a document give its position.
+    let is_unnamed = |record: &PackedRecord| named("routes", record)["name"].is_null();
+    let has_unnamed_route = || {
+        document
+            .records()
+            .any(|(entity, .., record)| entity == "routes" && is_unnamed(record))
+    };
+    if !warnings.is_empty() && has_unnamed_route() {
+        return None;
+    }
+    let subjects = BTreeSet::from_iter(warnings.iter().flat_map(Warning::entities));
+    Some(diagnostics(
+        document,
+        &places(document, |subject| subjects.contains(&subject)),
+        warnings,
+    ))
+}
+
+fn places<'d>(document: &'d ValidDocument<'_>, is_wanted: impl Fn(Subject) -> bool) -> Places<'d> {
+    let all = document
+        .records()
+        .enumerate()
+        .map(|(at, (entity, id, path, _))| ((entity, id), (at, path)));
+    all.filter(|(subject, _)| is_wanted(*subject)).collect()
+}
+
+/// Lints the entities of the types that a model does not check. Only a misplaced vault reference can be wrong with them.
+fn outside_the_model(document: &ValidDocument<'_>) -> Vec<Warning> {
+    let records = document
+        .records()
+        .filter(|(entity, .., record)| !CHECKED.contains(entity) && mentions_vault(record.json().as_bytes()));
+    records
+        .flat_map(|(entity, id, _, record)| {
+            of_record(document.registry, (entity, id), &record.unpack().into())
+        })
+        .collect()
+}
+
+fn diagnostics(
+    document: &ValidDocument<'_>,
+    places: &Places<'_>,
+    mut warnings: Vec<Warning>,
+) -> Vec<Diagnostic> {
     let place = |warning: &Warning| warning.entities().find_map(|one| places.get(&one).copied());
     warnings.retain(|warning| place(warning).is_some() && (document.is_whole || !warning.is_about_absence()));
     warnings.sort_by_key(|warning| (warning.code, place(warning).map(|(at, _)| at)));

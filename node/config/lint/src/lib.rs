@@ -17,7 +17,7 @@ mod stored;
 mod values;
 mod warning;
 
-pub use document::of_document;
+pub use document::{of_document, of_unchanged_document};
 pub use relations::CHECKED;
 pub use stored::{FullPass, Written};
 pub use troop_model::Subject;

@@ -7,6 +7,7 @@ use crate::{
 };
 use serde_json::Value;
 use std::{cell::RefCell, collections::BTreeMap};
+use troop_api_types::lint::Finding;
 use troop_catalog::{Catalog, CatalogError, decode};
 use troop_model::{Model, Subject};
 use troop_store::{Event, EventBody, Op, ReadView, Revision, Store, ViewError, read};
@@ -160,7 +161,7 @@ impl Written {
         catalog: &Catalog,
         now_ms: u64,
     ) -> Vec<Warning> {
-        checked(
+        let found = checked(
             model,
             catalog,
             &|name| has_consumer(view, catalog, name, now_ms),
@@ -181,7 +182,8 @@ impl Written {
                 }
                 found
             },
-        )
+        );
+        in_order(found)
     }
 }
 
@@ -191,6 +193,7 @@ pub struct FullPass {
     model: Model,
     /// For each consumer that the last check looked up, whether it existed.
     consumers: BTreeMap<String, bool>,
+    /// The warnings in the order of the checks, including those that repeat another.
     warnings: Vec<Warning>,
 }
 
@@ -198,6 +201,24 @@ impl FullPass {
     /// Returns all warnings, most severe first. The cached result is reused unless the model has changed, or a consumer
     /// that it refers to was created or deleted.
     pub fn run(&mut self, model: &Model, store: &dyn Store, catalog: &Catalog, now_ms: u64) -> Vec<Warning> {
+        self.update(model, store, catalog, now_ms);
+        in_order(self.warnings.clone())
+    }
+
+    /// Returns the findings for [`crate::of_unchanged_document`], unless there are more than `max`.
+    pub fn findings(
+        &mut self,
+        model: &Model,
+        store: &dyn Store,
+        catalog: &Catalog,
+        now_ms: u64,
+        max: usize,
+    ) -> Option<Vec<Finding>> {
+        self.update(model, store, catalog, now_ms);
+        (self.warnings.len() <= max).then(|| self.warnings.iter().map(Warning::to_finding).collect())
+    }
+
+    fn update(&mut self, model: &Model, store: &dyn Store, catalog: &Catalog, now_ms: u64) {
         let exists = |name: &str| read(store, |view| has_consumer(view, catalog, name, now_ms));
         if !self.model.is_same(model) || self.consumers.iter().any(|(name, was)| exists(name) != *was) {
             let consumers = RefCell::new(BTreeMap::new());
@@ -214,7 +235,6 @@ impl FullPass {
                 warnings,
             };
         }
-        self.warnings.clone()
     }
 }
 
@@ -228,7 +248,10 @@ fn checked(
         "consumers" => has_consumer(name),
         _ => model.find(entity, name).is_some(),
     };
-    let mut warnings = run(&mut Check::new(model, catalog.registry(), &exists));
+    run(&mut Check::new(model, catalog.registry(), &exists))
+}
+
+fn in_order(mut warnings: Vec<Warning>) -> Vec<Warning> {
     warnings.sort();
     drop_repeated(&mut warnings);
     warnings

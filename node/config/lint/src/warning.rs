@@ -2,8 +2,9 @@
 
 use serde_json::Value;
 use std::{collections::HashSet, fmt};
+use troop_api_types::lint::Finding;
 use troop_declarative::Path;
-use troop_model::{Model, Subject};
+use troop_model::{ENTITIES, Model, Subject};
 use troop_schema::Code;
 use uuid::Uuid;
 
@@ -37,6 +38,33 @@ impl Warning {
             field: field.to_owned(),
             message: message.to_owned(),
             causes: Vec::new(),
+        }
+    }
+
+    /// Returns `None` if the finding has a code or an entity type that this version does not know.
+    pub(crate) fn of_finding(finding: Finding) -> Option<Self> {
+        Some(Warning {
+            code: *Code::ALL.iter().find(|code| code.name() == finding.code)?,
+            label: finding.label,
+            subject: (
+                ENTITIES.into_iter().find(|entity| *entity == finding.entity)?,
+                finding.id,
+            ),
+            field: finding.field,
+            message: finding.message,
+            causes: finding.causes,
+        })
+    }
+
+    pub(crate) fn to_finding(&self) -> Finding {
+        Finding {
+            code: self.code.name().to_owned(),
+            entity: self.subject.0.to_owned(),
+            id: self.subject.1,
+            label: self.label.clone(),
+            field: self.field.clone(),
+            message: self.message.clone(),
+            causes: self.causes.clone(),
         }
     }
 

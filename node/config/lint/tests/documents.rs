@@ -48,7 +48,7 @@ fn load(text: &str, outside: Outside<'_>) -> Document {
     let loader = Loader::new(&registry)
         .dialect(Dialect::Deck)
         .outside(outside)
-        .lint(troop_lint::of_document);
+        .lint(&troop_lint::of_document);
     let text = format!("_format_version: '3.0'\n{text}");
     let loaded = loader.load_text(
         &text,

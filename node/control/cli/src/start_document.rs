@@ -65,7 +65,7 @@ impl StartDocument {
         let mut context = WriteContext::new(PLACEHOLDER_MS, &mut ids);
         Loader::new(registry)
             .dialect(Dialect::Detected)
-            .lint(troop_lint::of_document)
+            .lint(&troop_lint::of_document)
             .load_text(text, Format::Either, &mut context)
     }
 }

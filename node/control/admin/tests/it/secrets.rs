@@ -260,7 +260,7 @@ impl<'r> Run<'r> {
         let context = &mut WriteContext::new(1_800_000_000_000, &mut bytes);
         let loader = Loader::new(registry)
             .dialect(Dialect::Deck)
-            .lint(troop_lint::of_document);
+            .lint(&troop_lint::of_document);
         let loaded = match loader.load_files(&files, context) {
             Ok(loaded) => loaded,
             Err(error) => {

@@ -2,7 +2,10 @@
 //! might depend on those that were left out.
 
 use troop_api_types::changes::{RecordsQuery, Selection};
-use troop_declarative::{ChangeSet, Document, LoadedFiles, Outside, WORKSPACE_TAG_PREFIX};
+use troop_api_types::lint::Findings;
+use troop_declarative::{
+    ChangeSet, Diagnostic, Document, LoadedFiles, Outside, ValidDocument, WORKSPACE_TAG_PREFIX,
+};
 use troop_schema::{Code, Registry};
 
 use super::apply::Difference;
@@ -11,6 +14,9 @@ use super::inventory::{Extent, Inventory};
 use crate::args::{Tables, Target};
 use crate::error::CommandError;
 use crate::progress::Ticker;
+
+/// Linting fewer entities takes about as long as a request to a distant node.
+const ASKED_MIN_ENTITIES: usize = 1_000;
 
 /// The changes, which entities were compared, and the warnings about the files.
 type Compared = (ChangeSet, Selection, Vec<String>);
@@ -36,7 +42,9 @@ pub(super) fn compare(
             document,
             mut warnings,
             dropped,
-        } = texts.load(registry, outside, inventory.is_partial)?;
+        } = texts.load(registry, outside, inventory.is_partial, &|document| {
+            lint(document, inventory, target)
+        })?;
         let document = document.after_consumers(inventory.former_consumers.clone());
         let is_excerpt = document.is_excerpt();
         let selection = Selection {
@@ -92,6 +100,24 @@ pub(super) fn compare(
         records: inventory.cluster_size,
     };
     Ok((difference, warnings))
+}
+
+/// Lints the files, or takes the node's warnings if the files have exactly the entities that the node has linted.
+fn lint(document: &ValidDocument<'_>, inventory: &Inventory, target: &Target) -> Vec<Diagnostic> {
+    let findings = || {
+        let response: Findings = target.parse(&target.get("/troop/lint?findings=1").ok()?).ok()?;
+        let is_alike =
+            response.revision == inventory.revision && response.version == env!("CARGO_PKG_VERSION");
+        response.findings.filter(|_| is_alike)
+    };
+    // The node lints its whole committed configuration, which is not what a selection or a pending roll-out has.
+    let may_ask = inventory.records.len() >= ASKED_MIN_ENTITIES
+        && !inventory.is_selection
+        && inventory.rollouts.is_empty();
+    may_ask
+        .then(|| troop_lint::of_unchanged_document(document, findings))
+        .flatten()
+        .unwrap_or_else(|| troop_lint::of_document(document))
 }
 
 fn first_download(

@@ -7,7 +7,7 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 
 use troop_declarative::{
-    Dialect, Document, DocumentFile, FilesError, LoadedFiles, Loader, Outside,
+    Dialect, Document, DocumentFile, FilesError, Lint, LoadedFiles, Loader, Outside,
     environment::{self, EnvironmentErrorKind},
     limits,
 };
@@ -127,9 +127,10 @@ impl<'a> Texts<'a> {
         registry: &Registry,
         outside: Outside<'_>,
         is_partial: bool,
+        lint: Lint<'_>,
     ) -> Result<LoadedFiles, CommandError> {
         let loaded = self
-            .load_files(registry, outside, is_partial)
+            .load_files(registry, outside, is_partial, lint)
             .map_err(command_error)?;
         self.check(&loaded.warnings)?;
         let document = loaded.document.adopting(self.args.adopt);
@@ -155,11 +156,12 @@ impl<'a> Texts<'a> {
         &self,
         registry: &Registry,
     ) -> Result<(Option<Document>, Vec<String>), CommandError> {
-        let (document, warnings) = match self.load_files(registry, Outside::Unknown, false) {
-            Ok(loaded) => (Some(loaded.document), loaded.warnings),
-            Err(FilesError::Unknown(warnings)) => (None, warnings),
-            Err(error) => return Err(command_error(error)),
-        };
+        let (document, warnings) =
+            match self.load_files(registry, Outside::Unknown, false, &troop_lint::of_document) {
+                Ok(loaded) => (Some(loaded.document), loaded.warnings),
+                Err(FilesError::Unknown(warnings)) => (None, warnings),
+                Err(error) => return Err(command_error(error)),
+            };
         self.check(&warnings)?;
         Ok((document, warnings))
     }
@@ -184,12 +186,13 @@ impl<'a> Texts<'a> {
         registry: &Registry,
         outside: Outside<'_>,
         is_partial: bool,
+        lint: Lint<'_>,
     ) -> Result<LoadedFiles, FilesError> {
         self.load_with(
             Loader::new(registry)
                 .outside(outside)
                 .partial(is_partial)
-                .lint(troop_lint::of_document),
+                .lint(lint),
         )
     }
 
