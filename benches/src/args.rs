@@ -303,7 +303,12 @@ pub struct CompareArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Installation {
+    /// Each service has a route with a path, and `rate-limiting` with a limit of its own.
     Services,
+    /// Each service has a route with a host, and `cors` with its defaults.
+    UniformServices,
+    /// Each service has tags, two routes and 2.3 plugins on average, and one in twenty has a regex.
+    RealisticServices,
     Consumers,
     Certificates,
     Sites,

@@ -1,6 +1,8 @@
 //! The largest installations, each on a new single node. Times are CPU times of the node and the command together,
 //! unless a figure says that it is elapsed time.
 
+mod services;
+
 use crate::{
     admin::Connection,
     args::Installation,
@@ -56,7 +58,9 @@ pub fn measure(troop: &Path, kinds: &[Installation], percent: usize, report: &mu
             report,
         };
         let measured = match kind {
-            Installation::Services => run.services(1_000 * percent),
+            Installation::Services => run.services(1_000 * percent, services::with_own_limit),
+            Installation::UniformServices => run.services(1_000 * percent, services::uniform),
+            Installation::RealisticServices => run.services(300 * percent, services::realistic),
             Installation::Consumers => run.consumers(10_000 * percent),
             Installation::Certificates => run.certificates(500 * percent),
             Installation::Sites => run.sites(1_000 * percent),
@@ -70,37 +74,26 @@ pub fn measure(troop: &Path, kinds: &[Installation], percent: usize, report: &mu
 }
 
 impl Run<'_> {
-    fn services(&mut self, count: usize) -> Result<()> {
-        ensure!(
-            self.node
-                .admin()?
-                .exchange("DELETE", "/routes/bench", None)?
-                .status
-                == 204
-        );
-        ensure!(
-            self.node
-                .admin()?
-                .exchange("DELETE", "/services/bench", None)?
-                .status
-                == 204
-        );
-        let service = |n: usize| {
-            format!(
-                "- name: s{n}\n  url: http://{}\n  routes:\n  - name: r{n}\n    paths: [/bench/{n}/]\n  plugins:\n  \
-             - name: rate-limiting\n    config: {{minute: {}}}\n",
-                self.origin,
-                1_000 + n
-            )
-        };
-        let services: String = (0..count).map(service).collect();
-        fs::write(
-            self.dir.join("file"),
-            format!("_format_version: '3.0'\nservices:\n{services}"),
-        )?;
-        for step in ["apply", "diff"] {
+    fn services(&mut self, count: usize, service: fn(usize, SocketAddr) -> String) -> Result<()> {
+        for path in ["/routes/bench", "/services/bench"] {
+            ensure!(self.node.admin()?.exchange("DELETE", path, None)?.status == 204);
+        }
+        // The cluster has one service before the large file, so that the change gets a preview.
+        let first = services::with_own_limit(0, self.origin);
+        let mut file = format!("_format_version: '3.0'\nservices:\n{first}");
+        fs::write(self.dir.join("file"), &file)?;
+        self.config("apply")?;
+        file.extend((1..count).map(|n| service(n, self.origin)));
+        fs::write(self.dir.join("file"), file)?;
+        for (what, step) in [
+            ("apply", "apply"),
+            ("first diff", "diff"),
+            ("second diff", "diff"),
+        ] {
             let seconds = self.config(step)?;
-            self.note(step, seconds, "s");
+            self.note(what, seconds, "s");
+            // The node's work in the background belongs to none of the steps.
+            thread::sleep(REST / 4);
         }
         self.start()
     }
@@ -275,6 +268,7 @@ impl Run<'_> {
             started.elapsed().as_secs_f64(),
             "s",
         );
+        self.note("start", self.node.program.cpu_clock()?.as_secs_f64(), "s");
         thread::sleep(REST);
         self.note("memory at rest", self.node.program.rss_mib()?, "MiB");
         Ok(())
