@@ -110,6 +110,7 @@ mod newer_files;
 mod node_certificates;
 mod oauth2_codes;
 mod oauth2_scopes;
+mod one_entity;
 mod one_route;
 mod opa;
 mod opened_access;
