@@ -38,7 +38,7 @@ pub(crate) enum Lookup<'a> {
     RoutesWithoutHost,
     /// The services that use the upstream with this name.
     ServicesOf(&'a str),
-    /// The plugin instances that may send requests to the upstream with this name.
+    /// The plugin instances whose configuration mentions the upstream with this name.
     PluginsNaming(&'a str),
     InstancesOf(&'a str),
     GlobalPlugins,

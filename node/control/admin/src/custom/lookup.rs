@@ -16,7 +16,6 @@ use std::collections::{BTreeSet, HashSet};
 use troop_catalog::indexed_ids;
 use troop_model::{Model, Plugin, Route, Scope};
 use troop_runtime::blocking;
-use troop_schema::{Effect, Meaning};
 use troop_stdx::clock::now_ms;
 use troop_store::{Key, ReadView, read};
 use troop_writer::joined;
@@ -39,7 +38,7 @@ pub(super) const ENDPOINTS: &[EndpointDef] =
             Parameter::text("services_of", "The name of an upstream: the services that have it as their host."),
             Parameter::text(
                 "plugins_naming",
-                "The name of an upstream: the plugin instances that mention it and may send requests there.",
+                "The name of an upstream: the plugin instances whose configuration mentions it.",
             ),
             Parameter::text("instances_of", "The name of a plugin: its instances."),
             Parameter::text("global_plugins", "With `1`, the plugin instances for all requests."),
@@ -122,6 +121,7 @@ impl Question {
                 continue;
             };
             let record = api.catalog.shown(entity, &row.value, now_ms())?;
+            // A mention in a secret that is masked for the role must not show.
             if let Question::PluginsNaming(name) = self
                 && !record
                     .get("config")
@@ -177,7 +177,8 @@ impl Question {
             }
             Question::RoutesWithoutHost => routes(&|route| names(route).next().is_none()),
             Question::ServicesOf(name) => of_type("services", model.referrers("upstreams", name).into_iter()),
-            Question::PluginsNaming(_) => plugins(&may_choose_upstream),
+            // The model's index of references has neither disabled instances nor the names in a script.
+            Question::PluginsNaming(name) => plugins(&|plugin| plugin.config.text().contains(name.as_str())),
             // The store's index is not in the order of ids, so it serves only the plugins whose instances fit on a page.
             Question::InstancesOf(name) => match indexed_ids::with_first(view, "plugins", name, SIZE_MAX)? {
                 ids if ids.len() < SIZE_MAX => ("plugins", ids.into_iter().collect()),
@@ -197,13 +198,6 @@ fn of_type(
 ) -> (&'static str, BTreeSet<Uuid>) {
     let ids = subjects.filter(|(kind, _)| *kind == entity).map(|(_, id)| id);
     (entity, ids.collect())
-}
-
-/// Returns whether an instance can send requests to an upstream, now or once it is enabled. The model's index of
-/// references cannot tell, because it has neither disabled instances nor the names in a script.
-fn may_choose_upstream(plugin: &Plugin) -> bool {
-    let has = |meaning| plugin.descriptor.paths(meaning).next().is_some();
-    plugin.effect == Effect::Unknown || has(Meaning::Upstream) || has(Meaning::Url)
 }
 
 fn names(route: &Route) -> impl Iterator<Item = &str> {

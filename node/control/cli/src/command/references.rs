@@ -21,8 +21,8 @@ pub(super) fn exclusive_upstream(target: &Target, service: &Value) -> Result<Opt
     if service["host"] != name || user_of_upstream(target, &name, Some(service))?.is_some() {
         return Ok(None);
     }
-    // A plugin can reroute requests to the upstream. Any mention of its name in the configuration of such a plugin
-    // counts as a use, because keeping an unused upstream is harmless.
+    // A plugin can reroute requests to the upstream. Any mention of its name in a plugin's configuration counts as a
+    // use, because keeping an unused upstream is harmless.
     let mentions = |plugin: &Value| plugin["config"].to_string().contains(&name);
     if target
         .first_related(Lookup::PluginsNaming(&name), mentions)?
