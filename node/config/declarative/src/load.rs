@@ -358,6 +358,21 @@ impl<'r> Loader<'r> {
             load_errors.add_hints(self.registry);
             return Err(LoadError::Invalid(load_errors));
         }
+        let valid = self.valid_document(&validated, &deck_options);
+        let keeps_others = valid.keeps_others;
+        valid.warn(self.lint, header.transform, &mut warnings);
+        Ok(Document {
+            keeps_others,
+            ..finished(validated, header, deck_options, warnings)
+        })
+    }
+
+    /// Combines the validated entities with what is known of the entities outside the document.
+    fn valid_document<'a>(
+        &'a self,
+        validated: &'a [Validated<'r>],
+        deck_options: &'a DeckOptions,
+    ) -> ValidDocument<'a> {
         let (cluster, keeps_others, is_whole) = match self.outside {
             Outside::Nothing => (None, false, true),
             Outside::Cluster {
@@ -370,19 +385,14 @@ impl<'r> Loader<'r> {
             ),
             Outside::Unknown => (None, false, deck_options.selection.is_everything()),
         };
-        let valid = ValidDocument {
+        ValidDocument {
             registry: self.registry,
             is_whole: is_whole && self.unknown.is_empty(),
-            validated: &validated,
+            validated,
             cluster,
             keeps_others,
             selection: &deck_options.selection,
-        };
-        valid.warn(self.lint, header.transform, &mut warnings);
-        Ok(Document {
-            keeps_others,
-            ..finished(validated, header, deck_options, warnings)
-        })
+        }
     }
 
     /// Returns whether a first pass is needed. In many documents, nesting is the only way in which entities refer to each other.
