@@ -63,7 +63,8 @@ impl<'a, 'r> Grants<'a, 'r> {
                     format!("with {name}")
                 });
         };
-        if change.is_evaluated() && name != "plugins" {
+        // Of the entities in the model, only a plugin concerns this check, and only if it brings back a revoked secret.
+        if change.is_evaluated() && (name != "plugins" || proposal.revoked.is_empty()) {
             return;
         }
         let versions = Versions {

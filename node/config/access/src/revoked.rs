@@ -56,6 +56,10 @@ impl Revoked {
         self.hashes.len() >= SECRETS_MAX
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.hashes.is_empty()
+    }
+
     pub(crate) fn contains(&self, hash: u64) -> bool {
         self.hashes.contains(&hash)
     }

@@ -51,6 +51,15 @@ pub(crate) struct Sides<'a> {
 impl Sides<'_> {
     /// Returns the name of an entity, or its id if it has none or the reader may not see it.
     pub(crate) fn name(&self, entity: &str, id: Uuid) -> String {
+        let modelled = match entity {
+            "routes" => self.proposal.after.name(("routes", id)),
+            "services" => self.proposal.after.name(("services", id)),
+            _ => None,
+        };
+        // The model spares parsing the record.
+        if let Some(name) = modelled.filter(|_| !(self.proposal.reader.is_hidden)(entity, id)) {
+            return name.to_owned();
+        }
         let record = self
             .entities_after
             .get(entity, id)

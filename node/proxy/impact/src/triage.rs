@@ -185,6 +185,10 @@ fn is_harmless_by_itself(entity: &'static str, id: Uuid, comparison: &Comparison
         [comparison.before.model, comparison.after.model],
         comparison.rules,
     );
+    // A large file creates or deletes thousands of entities, whose trees would be built in vain.
+    if entity != "plugins" && models.iter().any(|model| model.modified((entity, id)).is_none()) {
+        return false;
+    }
     let (rules, [old, new]) = match entity {
         "routes" => (
             &rules.routes,
