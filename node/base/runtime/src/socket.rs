@@ -85,6 +85,7 @@ impl Socket {
     ///
     /// # Errors
     /// Fails if the runtime is shutting down.
+    #[inline]
     pub fn poll_read_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
             Socket::Tcp(stream) => stream.poll_read_ready(cx),

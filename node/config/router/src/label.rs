@@ -36,6 +36,7 @@ impl From<&[u8]> for Label {
 impl Deref for Label {
     type Target = [u8];
 
+    #[inline]
     fn deref(&self) -> &[u8] {
         match self {
             Label::Inline { length, bytes } => &bytes[..usize::from(*length)],

@@ -201,6 +201,7 @@ impl Text for Forward<'_> {
         self.0.first().copied()
     }
 
+    #[inline]
     fn after(self, label: &[u8]) -> Option<Self> {
         self.0.strip_prefix(label).map(Forward)
     }
@@ -211,6 +212,7 @@ impl Text for Backward<'_> {
         self.0.last().copied()
     }
 
+    #[inline]
     fn after(self, label: &[u8]) -> Option<Self> {
         let left = self.0.len().checked_sub(label.len())?;
         let (rest, tail) = self.0.split_at(left);

@@ -174,6 +174,7 @@ impl Identifier<'_> {
 impl Deref for Identifier<'_> {
     type Target = [u8];
 
+    #[inline]
     fn deref(&self) -> &[u8] {
         match self {
             Identifier::Borrowed(bytes) => bytes,

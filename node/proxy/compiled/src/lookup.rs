@@ -292,6 +292,7 @@ fn pick_consumer(cached: CachedEntity) -> Option<Arc<Consumer>> {
     }
 }
 
+#[inline]
 fn pick_credential(cached: CachedEntity) -> Option<Arc<Credential>> {
     match cached {
         CachedEntity::Credential(credential, ends) => {

@@ -133,6 +133,7 @@ impl ClientRequest {
         text(self.target_host_bytes())
     }
 
+    #[inline]
     pub fn target_host_bytes(&self) -> &[u8] {
         self.headers.start(self.host_length)
     }

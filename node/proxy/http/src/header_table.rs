@@ -373,6 +373,7 @@ impl HeaderTable {
     }
 
     /// Iterates over the values of the header `name`, ignoring case.
+    #[inline]
     pub fn all<'a>(&'a self, name: &str) -> impl DoubleEndedIterator<Item = &'a [u8]> + Clone {
         let name = name.as_bytes();
         let entries = self.entries.iter();

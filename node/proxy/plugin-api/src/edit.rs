@@ -211,6 +211,7 @@ impl Edits {
     }
 
     /// Appends the edits in `later` after the existing ones.
+    #[inline]
     pub fn append(&mut self, later: Edits) {
         if self.is_empty() {
             *self = later;
@@ -314,6 +315,7 @@ impl Edits {
     }
 
     /// Returns whether any edit changes the header `name`.
+    #[inline]
     pub fn touches(&self, name: &str) -> bool {
         (self.replaced | self.written) & bit_of(name.as_bytes()) != 0
             && self.iter().any(|edit| edit.name() == name.as_bytes())

@@ -213,6 +213,7 @@ impl<'a> Exchange<'a> {
     }
 
     /// Sets the authenticated identity. Later plugins run with the instances that are configured for that consumer.
+    #[inline]
     pub fn authenticate(&mut self, identity: Identity) {
         if let Some(earlier) = self.identity.replace(identity) {
             self.remember(earlier);
@@ -250,6 +251,7 @@ impl<'a> Exchange<'a> {
 
     /// Adds an external user, who is not a stored consumer, to the caller. The existing identity and the users from
     /// earlier plugins are kept. An `Arc` is accepted so that a `Subject` can be cached with a verified token.
+    #[inline]
     pub fn vouch_for(&mut self, subject: impl Into<Arc<Subject>>) {
         let mut subject: Arc<Subject> = subject.into();
         if let Some(earlier) = self.shared.subject.take() {
@@ -283,6 +285,7 @@ impl<'a> Exchange<'a> {
     }
 
     /// Splits the exchange into the parts that are still needed when the request is forwarded upstream.
+    #[inline]
     pub fn into_parts(mut self) -> (Request<'a>, Shared, Option<Identity>) {
         let edits = self.request.edits();
         if edits.method.is_some() || edits.query.is_some() {

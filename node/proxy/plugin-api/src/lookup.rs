@@ -48,6 +48,7 @@ impl<T> LookupFuture<T> {
     }
 
     /// Returns the entity if it exists and was in the cache, without waiting.
+    #[inline]
     pub fn cached(self) -> Option<Arc<T>> {
         match self {
             LookupFuture::Now(Some(Ok(found))) => found,

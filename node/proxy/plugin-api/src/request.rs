@@ -146,6 +146,7 @@ impl<'a> Request<'a> {
     }
 
     /// Returns the first value of a header, with edits applied. `name` must be in lower case.
+    #[inline]
     pub fn first_header(&self, name: &str) -> Option<&[u8]> {
         self.edits.headers.first(self.head, name)
     }
@@ -171,6 +172,7 @@ impl<'a> Request<'a> {
     }
 
     /// Returns a view of the request head with the edits made so far.
+    #[inline]
     pub fn edited(&self) -> EditedHead<'_> {
         EditedHead::new(self.head, &self.edits.headers).with_method(self.method())
     }

@@ -258,6 +258,7 @@ impl<'a> Response<'a> {
     }
 
     /// Applies a list of header edits, such as one prepared in an earlier phase.
+    #[inline]
     pub fn change_headers(&mut self, edits: Edits) {
         self.headers.append(edits);
     }

@@ -78,6 +78,7 @@ impl Shared {
     }
 
     /// Like `put`, for a value that several requests share. It is read back as a `T`, not as an `Arc`.
+    #[inline]
     pub fn put_arc<T: Any + Send + Sync>(&mut self, name: &'static str, value: Arc<T>) {
         self.remove(name);
         let value: (_, Value) = (name, value);
@@ -89,6 +90,7 @@ impl Shared {
     }
 
     /// Returns the value stored under a name, if it has type `T`.
+    #[inline]
     pub fn get<T: Any + Send + Sync>(&self, name: &str) -> Option<&T> {
         let mut values = self.first.iter().chain(&self.others);
         let (_, value) = values.find(|(stored, _)| *stored == name)?;
@@ -101,6 +103,7 @@ impl Shared {
         self.remove(name)?.downcast().ok().map(Arc::unwrap_or_clone)
     }
 
+    #[inline]
     fn remove(&mut self, name: &str) -> Option<Value> {
         let (_, value) = self.first.take_if(|(stored, _)| *stored == name).or_else(|| {
             let at = self.others.iter().position(|(stored, _)| *stored == name)?;
@@ -121,6 +124,7 @@ impl Shared {
     }
 
     /// Returns the names of the headers and query arguments whose values are kept out of log records.
+    #[inline]
     pub fn hidden(&self) -> &[String] {
         let names = self.value(keys::HIDDEN);
         names.map(Vec::as_slice).unwrap_or_default()

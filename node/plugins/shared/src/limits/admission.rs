@@ -125,6 +125,7 @@ impl Admission {
 
     /// Fails if the shared counters are unavailable and `fault_tolerant` is off. Kong: with `fault_tolerant`, a node
     /// that cannot reach the other nodes or Redis continues with its local counters.
+    #[inline]
     pub fn check(&self) -> Result<(), PluginError> {
         if self.fault_tolerant {
             return Ok(());

@@ -76,6 +76,7 @@ impl Period {
     }
 
     /// The start of the current window, in seconds since 1970.
+    #[inline]
     pub fn start_s(self, now_s: u64) -> u64 {
         let day = match self {
             Period::Month => date(now_s).day().into(),
@@ -86,6 +87,7 @@ impl Period {
     }
 
     /// The start of the next window, in seconds since 1970.
+    #[inline]
     pub fn end_s(self, now_s: u64) -> u64 {
         let days = match self {
             Period::Month => {

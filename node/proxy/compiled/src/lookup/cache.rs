@@ -163,6 +163,7 @@ impl LookupCache {
         }
     }
 
+    #[inline]
     pub fn cache_key(&self, lookup_key: LookupKey<'_>) -> CacheKey {
         match lookup_key {
             LookupKey::Record(schema, id) => self.hashed_with_id(schema, Some(id), ""),

@@ -331,6 +331,7 @@ impl Client {
     }
 
     /// Starts a request. Call this when its head is complete.
+    #[inline]
     pub fn request_started(&self) {
         self.follow_reload();
         self.requests.set(self.requests.get() + 1);

@@ -130,6 +130,7 @@ impl<'a> Allowance<'a> {
     }
 }
 
+#[inline]
 pub(crate) fn is_idempotent(method: &Method) -> bool {
     !matches!(method.as_str(), "POST" | "LOCK" | "PATCH")
 }

@@ -120,6 +120,7 @@ impl RoutedRequest<'_> {
 
 /// Checks that the route allows the request's protocol. `headers` are the headers that the router saw. Kong: a plain
 /// HTTP request to an HTTPS-only route gets a 426 or a redirect, and a gRPC route accepts only gRPC.
+#[inline]
 pub(crate) fn check_protocol(
     route: &Route,
     client: &Client,

@@ -285,6 +285,7 @@ impl UpstreamConnection {
 
     /// Releases the large buffers of a connection that becomes idle, and all of its buffers if the connection is rarely
     /// used.
+    #[inline]
     pub fn shrink(&mut self, now_ms: u64) {
         if now_ms >= std::mem::replace(&mut self.used_ms, now_ms) + SELDOM_MS {
             self.release_empty_buffers();
