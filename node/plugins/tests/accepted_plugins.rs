@@ -3,8 +3,6 @@
 //! What a node lacks is not part of the configuration: the files that an instance names, and the region of AWS, which may
 //! come from the environment. A null is never refused where the default of its field would be accepted.
 
-// This is a program of its own. Dropping a plugin's caches takes longer for each thread that the process has had, and
-// beside the gateways of the other properties this test took fifteen times as long.
 #[path = "properties/rounds.rs"]
 #[expect(dead_code, reason = "the other properties use the rest")]
 mod rounds;
