@@ -180,3 +180,35 @@ fn of_concurrent_writes_each_is_warned_only_about_its_own_secret() {
     };
     std::thread::scope(|scope| (0..32).for_each(|number| drop(scope.spawn(move || write(number)))));
 }
+
+#[test]
+fn a_dry_run_says_which_references_it_has_not_checked() {
+    let node = Node::single(&[]);
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("file.json").display().to_string();
+    let warnings = |count: usize, vault: &str, vaults: Value| {
+        let service = |n| {
+            let config = json!({"secret_v1": format!("{{vault://{vault}/forgotten-{n}}}")});
+            json!({"name": format!("s{n}"), "host": "a.test", "plugins": [{"name": "standard-webhooks", "config": config}]})
+        };
+        let services = Value::from_iter((0..count).map(service));
+        let document = json!({"_format_version": "3.0", "services": services, "vaults": vaults});
+        fs::write(&path, document.to_string()).unwrap();
+        node.run_command(&["config", "apply", "--dry-run", &path])
+            .expecting(0)
+            .stderr
+    };
+    let all_read = warnings(100, "env", json!([]));
+    assert_eq!(all_read.matches("is not set").count(), 100, "{all_read}");
+    assert!(!all_read.contains("has not checked"), "{all_read}");
+    let too_many = warnings(103, "env", json!([]));
+    assert!(
+        too_many.contains("has not checked 3 vault references, because it reads at most 100"),
+        "{too_many}"
+    );
+    let new_vault = warnings(1, "own", json!([{"name": "env", "prefix": "own"}]));
+    assert!(
+        new_vault.contains("has not checked 1 vault reference, because the same change"),
+        "{new_vault}"
+    );
+}

@@ -96,8 +96,8 @@ impl ApiContext {
                 false => write_warnings::of_writes(self, plan.writes()).await,
             });
         }
-        if let Some(writes) = plan.author().is_dry_run.then(|| plan.writes()).flatten() {
-            warnings.missing_secrets = Box::pin(missing_secrets::of_writes(self, &writes)).await;
+        if plan.author().is_dry_run {
+            warnings.missing_secrets = Box::pin(missing_secrets::of_writes(self, plan.writes())).await;
         }
         if let Some(key) = &request.idempotency_key {
             let response = (record, json!(warnings));
