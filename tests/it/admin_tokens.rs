@@ -2,7 +2,12 @@
 
 use serde_json::json;
 use std::{fs, os::unix::fs::PermissionsExt as _};
-use troop_tests::{cluster::with_cluster, node::Node, permits::ProcessPermits, wire::Request};
+use troop_tests::{
+    cluster::with_cluster,
+    node::Node,
+    permits::ProcessPermits,
+    wire::{Connection, Request},
+};
 
 fn with_token(method: &str, path: &str, token: &str) -> Request {
     Request::new(method, path).header("Authorization", &format!("Bearer {token}"))
@@ -38,6 +43,31 @@ fn a_token_works_at_every_node_until_it_is_revoked() {
             assert_eq!(status(n, "GET"), 401, "node {n}");
         }
     });
+}
+
+#[test]
+fn a_request_whose_body_arrives_after_the_revocation_of_its_token_is_refused() {
+    let node = Node::single(&[]);
+    let admin = node.admin();
+    let created = admin.post("/troop/admin-tokens", &json!({"name": "leaver", "role": "admin"}));
+    let created = created.expecting(201).json();
+    let body = json!({"name": "heir", "role": "admin"}).to_string();
+    let head = format!(
+        "POST /troop/admin-tokens HTTP/1.1\r\nHost: localhost\r\nKong-Admin-Token: {}\r\n\
+         Content-Type: application/json\r\nContent-Length: {}\r\nExpect: 100-continue\r\n\r\n",
+        created["token"].as_str().unwrap(),
+        body.len()
+    );
+    let mut connection = Connection::open(admin.address()).unwrap();
+    connection.write(head.as_bytes()).unwrap();
+    // The node asks for the body once it has accepted the token.
+    let go_on = b"HTTP/1.1 100 Continue\r\n\r\n";
+    assert_eq!(connection.read(go_on.len()).unwrap(), go_on);
+    let path = format!("/troop/admin-tokens/{}", created["id"].as_str().unwrap());
+    admin.delete(&path).expecting(204);
+    connection.write(body.as_bytes()).unwrap();
+    connection.receive("POST").unwrap().expecting(401);
+    assert!(!admin.get("/troop/admin-tokens").text().contains("heir"));
 }
 
 #[test]

@@ -158,10 +158,6 @@ fn refused(error: TokenError) -> ApiError {
     }
 }
 
-/// A request extension that holds the caller whose token was verified before the body was read.
-#[derive(Clone)]
-struct Admitted(Caller);
-
 pub struct Authenticated {
     inner: Arc<dyn Service>,
     control: Arc<AccessControl>,
@@ -229,13 +225,11 @@ impl Authenticated {
 
     async fn respond_to(&self, request: Request<Bytes>) -> Response {
         let (mut head, body) = request.into_parts();
-        let caller = match head.extensions.remove() {
-            Some(Admitted(caller)) => caller,
-            // Requests that the console makes in-process have not been authenticated by a listener.
-            None => match self.caller(&head).await {
-                Ok(caller) => caller,
-                Err(error) => return self.refuse(&head, error),
-            },
+        // `admit` has checked the credential before the body was read, but a client can delay its body until after a
+        // revocation.
+        let caller = match self.caller(&head).await {
+            Ok(caller) => caller,
+            Err(error) => return self.refuse(&head, error),
         };
         let is_tentative = head.extensions.remove::<TentativeRead>().is_some();
         let path = workspace::without_prefix(head.uri.path());
@@ -380,12 +374,8 @@ impl Service for Authenticated {
         Box::pin(self.respond_to(request))
     }
 
-    fn admit<'a>(&'a self, head: &'a mut request::Parts) -> BoxFuture<'a, Result<(), ApiError>> {
-        Box::pin(async move {
-            let caller = self.caller(head).await?;
-            head.extensions.insert(Admitted(caller));
-            Ok(())
-        })
+    fn admit<'a>(&'a self, head: &'a request::Parts) -> BoxFuture<'a, Result<(), ApiError>> {
+        Box::pin(async move { self.caller(head).await.map(drop) })
     }
 
     fn refuse(&self, head: &request::Parts, error: ApiError) -> Response {

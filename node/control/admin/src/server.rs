@@ -47,11 +47,11 @@ pub trait Service: Send + Sync + 'static {
     /// [`LocalAddress`].
     fn respond(&self, request: Request<Bytes>) -> BoxFuture<'_, Response>;
 
-    /// Checks a request before its body is read. The implementation may store its findings in the request's extensions.
+    /// Checks a request before its body is read.
     ///
     /// # Errors
     /// An error rejects the request without reading its body.
-    fn admit<'a>(&'a self, _head: &'a mut request::Parts) -> BoxFuture<'a, Result<(), ApiError>> {
+    fn admit<'a>(&'a self, _head: &'a request::Parts) -> BoxFuture<'a, Result<(), ApiError>> {
         Box::pin(std::future::ready(Ok(())))
     }
 
@@ -213,11 +213,11 @@ async fn respond(
     request: Request<Incoming>,
     shutdown: Shutdown,
 ) -> Result<Response, Infallible> {
-    let (mut head, body) = request.into_parts();
+    let (head, body) = request.into_parts();
     let can_close = head.version != Version::HTTP_2;
     let keeps_alive = head.version == Version::HTTP_11 && !asks_to_close(&head.headers);
     let is_empty = hyper::body::Body::is_end_stream(&body);
-    let read = match service.admit(&mut head).await {
+    let read = match service.admit(&head).await {
         Ok(()) => read_body(body, service.options()).await,
         Err(refused) => Err(refused),
     };
