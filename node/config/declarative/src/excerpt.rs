@@ -110,6 +110,8 @@ impl Excerpt {
                 continue;
             }
             let port = stored.get("port").cloned().unwrap_or_default();
+            // A URL includes the path, so the cluster's address goes together with the cluster's path.
+            let keeps_path = !has_url && service.get("path") != stored.get("path");
             notes.push(match pools.contains(host) {
                 true => format!(
                     "the service {name} keeps its upstream {host}; `troop target` changes its servers"
@@ -118,6 +120,14 @@ impl Excerpt {
                     "the service {name} keeps its address {host}:{port}; export it with --url to change that"
                 ),
             });
+            if keeps_path {
+                let path = stored.get("path").cloned().unwrap_or_default();
+                notes.push(format!(
+                    "the service {name} keeps its path {}; export it with --url to change that",
+                    path.as_str().unwrap_or("/")
+                ));
+                service.insert("path".to_owned(), path);
+            }
             unused.push(text(&service, "host").to_owned());
             service.extend(
                 ADDRESS.map(|field| (field.to_owned(), stored.get(field).cloned().unwrap_or_default())),
@@ -171,7 +181,7 @@ fn keep_referred(current: &Records, wanted: &mut Records, notes: &mut Vec<String
             Some(stored) => wanted.put(entity, id, &stored),
             None if entity == "targets" && !parent(&record, "upstream").is_some_and(is_of_new_upstream) => wanted.remove(entity, &id),
             None if entity == "upstreams" => notes.push(format!(
-                "this cluster has no upstream {}, so it is created with the targets of the cluster that the file comes from",
+                "this cluster has no upstream {} that your role can read, so it is created with the targets of the cluster that the file comes from",
                 text(&record, "name")
             )),
             None => {}
