@@ -160,3 +160,41 @@ fn a_second_promotion_changes_what_the_excerpt_owns_and_nothing_else() {
         .post("/config", &json!({"config": text}))
         .expecting(400);
 }
+
+#[test]
+fn a_service_keeps_the_path_that_belongs_to_its_address() {
+    let (staging, production, folder) = (Node::single(&[]), Node::single(&[]), tempfile::tempdir().unwrap());
+    let file = folder.path().join("shop.yaml").display().to_string();
+    let promote = |flags: &str| {
+        run(&staging, &format!("config export --route shop {flags}-o {file}"));
+        run(&production, &format!("config apply {file} --yes"));
+        production.admin().get("/services/shop").json()["path"].clone()
+    };
+    run(
+        &staging,
+        "route add shop --path /shop --url http://127.0.0.1:9/v2",
+    );
+    assert_eq!(promote("--url http://127.0.0.2:9/prod "), "/prod");
+    assert_eq!(promote(""), "/prod");
+    // Where both clusters have the same address, the path is a setting like any other.
+    run(&production, "service set shop host=127.0.0.1");
+    assert_eq!(promote(""), "/v2");
+}
+
+#[test]
+fn an_export_names_only_the_global_plugins_that_run_for_its_routes() {
+    let node = Node::single(&[]);
+    for line in [
+        "route add shop --path /shop --url http://127.0.0.1:9 exempt_from=key-auth",
+        "plugin enable key-auth --global",
+        "plugin enable basic-auth --global",
+        "plugin enable rate-limiting --global minute=5",
+        "plugin disable rate-limiting --global --yes",
+    ] {
+        run(&node, line);
+    }
+    let warnings = node.run_command(&["config", "export", "--route", "shop"]);
+    let warnings = warnings.expecting(0).stderr;
+    assert_eq!(warnings.matches("the global plugin").count(), 1, "{warnings}");
+    assert!(warnings.contains("the global plugin basic-auth"), "{warnings}");
+}

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use troop_api_types::changes::RecordsQuery;
 use troop_declarative::{Excerpt, PROMOTED_TAG, Records};
-use troop_model::{Model, Scope, Subject};
+use troop_model::{Model, Scope, Subject, Traffic};
 use troop_schema::{Record, Registry};
 use uuid::Uuid;
 
@@ -154,15 +154,7 @@ pub(super) fn of(args: &ExcerptArgs, registry: &Registry, mut all: Records) -> R
             "the service {name} gets requests of these routes too, and --url has not changed it"
         ));
     }
-    let global = model
-        .plugins_in(Scope::default())
-        .filter(|plugin| plugin.likely_effect().protects());
-    warnings.extend(global.map(|plugin| {
-        format!(
-            "the global plugin {} protects these routes in this cluster, and is not in the file",
-            plugin.name
-        )
-    }));
+    warnings.extend(global_protections(&model, &seen));
     let name = service
         .and_then(|id| model.name(("services", id)))
         .map(str::to_owned);
@@ -176,6 +168,26 @@ pub(super) fn of(args: &ExcerptArgs, registry: &Registry, mut all: Records) -> R
         warnings: Vec::from_iter(warnings),
         absent,
     })
+}
+
+/// Returns a warning for each global plugin that protects a route of the excerpt.
+fn global_protections(model: &Model, excerpt: &BTreeSet<Subject>) -> Vec<String> {
+    let routes = excerpt.iter().filter(|(entity, _)| *entity == "routes");
+    let requests =
+        routes.map(|(_, id)| Scope::of(Some(*id), model.route(*id).and_then(|route| route.service)));
+    let running = requests.flat_map(|request| {
+        let kinds = [Traffic::Http, Traffic::WebSocket, Traffic::Stream].into_iter();
+        kinds.flat_map(move |traffic| model.plugins_of(request, &[], traffic).into_values())
+    });
+    running
+        .filter(|plugin| plugin.scope == Scope::default() && plugin.likely_effect().protects())
+        .map(|plugin| {
+            format!(
+                "the global plugin {} protects these routes in this cluster, and is not in the file",
+                plugin.name
+            )
+        })
+        .collect()
 }
 
 struct Collected {
