@@ -19,7 +19,7 @@ pub(crate) enum AdminTokenCommand {
         #[arg(long, value_parser = name)]
         role: String,
         /// How long the token is valid: seconds, or a number with s, m, h or d.
-        #[arg(long, value_name = "TIME", default_value = "90d", value_parser = troop_stdx::parse_duration)]
+        #[arg(long, alias = "for", value_name = "TIME", default_value = "90d", value_parser = troop_stdx::parse_duration)]
         ttl: Duration,
         #[command(flatten)]
         target: Target,

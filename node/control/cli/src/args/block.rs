@@ -27,7 +27,7 @@ pub(crate) enum BlockCommand {
 #[derive(Debug, Args)]
 pub(crate) struct BlockArgs {
     /// An IP address, or a network such as 203.0.113.0/24.
-    #[arg(required_unless_present = "consumer", conflicts_with = "consumer")]
+    #[arg(required_unless_present = "consumer", conflicts_with = "consumer", value_parser = network)]
     pub(crate) network: Option<Network>,
     /// Name or id of a consumer, in place of an address.
     #[arg(long, value_name = "NAME")]
@@ -60,6 +60,11 @@ impl BlockArgs {
 
 /// Parses the duration of a block, in seconds. Zero is rejected, because the Admin API would treat it as a block that
 /// never expires.
+fn network(text: &str) -> Result<Network, String> {
+    text.parse()
+        .map_err(|expected| format!("{expected}; for a consumer, use --consumer NAME"))
+}
+
 fn lifetime(text: &str) -> Result<u64, String> {
     match seconds(text)? {
         0 => Err("expected at least 1s; without --for, a block lasts until it is lifted".to_owned()),

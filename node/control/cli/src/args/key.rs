@@ -43,7 +43,7 @@ pub(crate) struct NewKeyArgs {
     /// Name or id of the consumer.
     pub(crate) consumer: String,
     /// How long the new key works. By default, or with 0, the key never expires.
-    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    #[arg(long, alias = "for", value_name = "TIME", value_parser = seconds)]
     pub(crate) ttl: Option<u64>,
     #[command(flatten)]
     pub(crate) change: ChangeArgs,

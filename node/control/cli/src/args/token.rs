@@ -15,7 +15,7 @@ pub(crate) enum TokenCommand {
         #[arg(long, value_enum, default_value_t)]
         role: Role,
         /// How long the token is valid: seconds, or a number with s, m, h or d.
-        #[arg(long, value_name = "TIME", default_value = "1h", value_parser = troop_stdx::parse_duration)]
+        #[arg(long, alias = "for", value_name = "TIME", default_value = "1h", value_parser = troop_stdx::parse_duration)]
         ttl: Duration,
         /// How many nodes may join with the token.
         #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]

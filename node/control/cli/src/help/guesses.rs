@@ -42,13 +42,32 @@ const JOBS: [(&str, &str, &[&str]); 21] = [
     ("route ", "rename", &["set NAME name=NEW"]),
     ("service ", "rename", &["set NAME name=NEW"]),
     ("consumer ", "rename", &["set NAME username=NEW"]),
-    ("config ", "sync", &["apply FILE"]),
+    ("config ", "sync import load restore", &["apply FILE"]),
     (
         "target ",
         "undrain enable resume",
         &["set UPSTREAM ADDRESS weight=100"],
     ),
     ("plugin ", "unexempt", &["exempt PLUGIN --route NAME --cancel"]),
+];
+
+/// The words for jobs that another group does, each with the group in which they are typed and the whole commands.
+const JOBS_OF_OTHER_GROUPS: [(&str, &str, &[&str]); 7] = [
+    (
+        "consumer ",
+        "block unblock ban disable enable suspend",
+        &["block add --consumer NAME", "block lift --consumer NAME"],
+    ),
+    ("upstream ", "drain", &["target drain UPSTREAM ADDRESS"]),
+    ("service ", "drain", &["target drain UPSTREAM ADDRESS"]),
+    ("route ", "export promote", &["config export --route NAME"]),
+    ("service ", "export promote", &["config export --service NAME"]),
+    (
+        "route ",
+        "disable",
+        &["plugin enable request-termination --route NAME"],
+    ),
+    ("service ", "disable", &["service set NAME enabled=false"]),
 ];
 
 /// The verbs in each group are guesses for each other.
@@ -72,20 +91,11 @@ pub(crate) fn with_right_command(cli: &Command, usage: clap::Error, args: &[OsSt
     let wrong = [ContextKind::InvalidSubcommand, ContextKind::InvalidArg].map(|kind| usage.get(kind));
     let (problem, found) = match (usage.kind(), wrong) {
         (ErrorKind::InvalidSubcommand, [Some(ContextValue::String(word)), _]) => {
-            if path == "consumer " && ["block", "unblock"].contains(&word.as_str()) {
-                return with_hints(
-                    &usage,
-                    &format!("there is no command `troop {path}{word}`"),
-                    &["add", "lift"].map(|verb| format!("block {verb} --consumer NAME")),
-                );
-            }
-            let commands = guesses(parent, word, &path)
-                .into_iter()
-                .map(|command| format!("{path}{command}"));
-            (
-                format!("there is no command `troop {path}{word}`"),
-                Vec::from_iter(commands),
-            )
+            let commands = job_of(&JOBS_OF_OTHER_GROUPS, word, &path).unwrap_or_else(|| {
+                let within_group = guesses(parent, word, &path).into_iter();
+                within_group.map(|command| format!("{path}{command}")).collect()
+            });
+            (format!("there is no command `troop {path}{word}`"), commands)
         }
         (ErrorKind::UnknownArgument, [_, Some(ContextValue::String(flag))])
             if !is_misspelled(parent, flag) =>
@@ -129,6 +139,7 @@ fn instead_of(command: &Command, flag: &str, path: &str) -> Option<String> {
         }
         "csv" | "json" | "yaml" if has("output") => format!("{path}--output {name}"),
         "o" | "format" if has("output") => format!("{path}--output FORMAT"),
+        "service" if path == "route list " => "service show NAME".to_owned(),
         "since" if path == "usage " => "usage --from DATE".to_owned(),
         "service" | "consumer" | "global" if path == "plugin exempt " => format!("{path}PLUGIN --route NAME"),
         _ if is_positional => format!("{path}{}", name.to_uppercase()),
@@ -137,13 +148,21 @@ fn instead_of(command: &Command, flag: &str, path: &str) -> Option<String> {
     })
 }
 
+fn job_of(jobs: &[(&str, &str, &[&str])], word: &str, path: &str) -> Option<Vec<String>> {
+    let has = |words: &str| words.split(' ').any(|known| known == word);
+    let (.., commands) = jobs
+        .iter()
+        .find(|(group, words, _)| *group == path && has(words))?;
+    Some(commands.iter().map(|command| (*command).to_owned()).collect())
+}
+
 fn guesses(parent: &Command, word: &str, path: &str) -> Vec<String> {
     let (has, is_top) = (
         |words: &str| words.split(' ').any(|known| known == word),
         path.is_empty(),
     );
-    if let Some((.., commands)) = JOBS.iter().find(|(group, words, _)| *group == path && has(words)) {
-        return commands.iter().map(|command| (*command).to_owned()).collect();
+    if let Some(commands) = job_of(&JOBS, word, path) {
+        return commands;
     }
     let verbs = VERBS
         .into_iter()

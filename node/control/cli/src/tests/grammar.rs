@@ -64,6 +64,12 @@ fn one_idea_has_one_spelling_in_all_commands() {
             if value == "TIME" && !["timeout", "guard", "rollout", "confirm-within"].contains(flag) {
                 assert!(accepts(&path, flag, "30s"), "{path} --{flag}");
             }
+            if ["ttl", "for"].contains(flag) {
+                assert!(
+                    accepts(&path, "ttl", "1h") && accepts(&path, "for", "1h"),
+                    "{path} --{flag}"
+                );
+            }
             for possible in arg
                 .get_possible_values()
                 .iter()
@@ -106,7 +112,13 @@ fn a_wrong_guess_gets_the_right_command() {
         ("route list -o json", "route list --output"),
         ("route rename a b", "route set NAME name="),
         ("consumer block a", "block add --consumer"),
+        ("consumer disable a", "block add --consumer"),
         ("rollout abort", "rollout undo"),
+        ("config import a.yml", "config apply"),
+        ("upstream drain a", "target drain"),
+        ("route export a", "config export --route"),
+        ("route disable a", "plugin enable request-termination"),
+        ("route list --service a", "service show"),
     ] {
         let run = run_command(&Vec::from_iter(guess.split(' ')));
         assert!(

@@ -76,12 +76,15 @@ impl Scope {
 
     pub(super) fn existing(&self, plugin: &str, target: &Target) -> Result<Value, CommandError> {
         self.find(plugin, target)?.ok_or_else(|| {
-            CommandError::Document(format!(
-                "{plugin} has no instance for {}; {}",
-                self.text(),
-                names::hint(plugin, target)
-                    .unwrap_or_else(|| "`troop plugin list` shows all instances".to_owned())
-            ))
+            let others = match &self.0[..] {
+                [("route", route)] => format!(
+                    "`troop plugin list` shows all instances, and `troop plugin exempt {plugin} --route {}` exempts the route from a global or service-wide one",
+                    escaped(name_of(route))
+                ),
+                _ => "`troop plugin list` shows all instances".to_owned(),
+            };
+            let hint = names::hint(plugin, target).unwrap_or(others);
+            CommandError::Document(format!("{plugin} has no instance for {}; {hint}", self.text()))
         })
     }
 
