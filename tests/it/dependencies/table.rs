@@ -53,7 +53,7 @@ pub const ROWS: [Row; 35] = [
     },
     Row {
         name: "The keys of an identity provider",
-        effect: "Tokens are verified with the last keys, for up to 7 days after `cache_ttl`. Without keys, requests get 500.",
+        effect: "Tokens are verified with the last keys, for up to 7 days after `cache_ttl`. Without keys, requests get 500. A key set without a usable key withdraws all keys, and the status says so.",
         says: "the identity provider … fails",
         sources: &[
             "plugins/auth/src/openid/",

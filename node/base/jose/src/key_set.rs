@@ -33,6 +33,11 @@ impl KeySet {
         Ok(())
     }
 
+    /// Returns whether the set has no key with which a signature can be verified.
+    pub fn is_empty(&self) -> bool {
+        self.0.iter().all(|key| key.algorithms.is_empty())
+    }
+
     /// The keys that may have signed a token with this key id and algorithm.
     pub fn candidates<'a>(
         &'a self,

@@ -11,7 +11,10 @@ use http::{
 };
 use serde_json::{Map, Value};
 use std::{
-    sync::{Arc, atomic::AtomicBool},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::{Duration, Instant},
 };
 use thiserror::Error;
@@ -21,7 +24,7 @@ use troop_plugin_api::BackgroundTasks;
 use troop_plugins_shared::outside_copy::{Freshness, OutsideCopy, RETRY_INTERVAL, Source};
 use troop_stdx::clock::now_s;
 use troop_stdx::masked_url;
-use troop_telemetry::Attempts;
+use troop_telemetry::{Attempts, background};
 
 /// How long metadata stays in use after its lifetime while the provider fails. It is limited because an old key may have
 /// been withdrawn, and long enough for an outage over a weekend.
@@ -150,6 +153,8 @@ struct Discovery {
     /// The URL of the JWK set, if it is configured instead of being taken from the discovery document.
     key_url: Option<String>,
     http: Arc<HttpClient>,
+    /// Whether the provider has ever published a usable key. One that signs only with client secrets never does.
+    had_keys: Arc<AtomicBool>,
 }
 
 /// The endpoints at which a client authenticates.
@@ -212,6 +217,7 @@ impl ProviderSource {
                     options,
                     key_url,
                     http,
+                    had_keys: Arc::default(),
                 },
                 failure,
                 tasks,
@@ -305,6 +311,7 @@ impl Discovery {
         if let Some(url) = self.key_url.clone().or_else(|| text("jwks_uri")) {
             let set = Value::Object(self.object("keys", &url).await?);
             keys.add(&set).map_err(|reason| error("keys", reason))?;
+            self.report_withdrawal_of_all(&keys, &url);
             key_document = Some(set);
         }
         let aliases = document.get("mtls_endpoint_aliases").and_then(Value::as_object);
@@ -327,6 +334,19 @@ impl Discovery {
             read_at_s: now_s(),
             read_at: Instant::now(),
         })
+    }
+
+    /// Names a provider that has lost its last usable key. Such a key set is obeyed, because it may be a revocation.
+    fn report_withdrawal_of_all(&self, keys: &KeySet, url: &str) {
+        let what = format!("the key set {} has no usable key any more", masked_url(url));
+        if !keys.is_empty() {
+            self.had_keys.store(true, Relaxed);
+            background::succeeded(&what);
+        } else if self.had_keys.load(Relaxed) {
+            let in_use = Arc::downgrade(&self.had_keys);
+            let effect = "tokens that its keys have signed are refused";
+            background::failed_while(&what, &effect, move || in_use.strong_count() > 0);
+        }
     }
 
     fn request(&self, method: Method, url: &str) -> Builder {

@@ -189,6 +189,34 @@ async fn a_cached_token_is_refused_once_its_key_is_known_to_be_withdrawn() {
 }
 
 #[tokio::test]
+async fn a_provider_that_withdraws_its_last_key_is_named_until_it_has_a_new_one() {
+    let provider = TestProvider::start().await;
+    let handler = plugin(&provider, json!({"rediscovery_lifetime": 0}));
+    let is_named = || {
+        let line = format!("the key set {}/jwks has no usable key", provider.issuer);
+        troop_telemetry::background::current()
+            .iter()
+            .any(|found| found.starts_with(&line))
+    };
+    let old = provider.token(json!({}));
+    check(&with_token(old.clone()).run_waiting(&*handler).await, None);
+    provider.rotate("unpublished", false);
+    provider.withdraw_old_keys();
+    check(
+        &with_token(provider.token(json!({}))).run_waiting(&*handler).await,
+        Some(401),
+    );
+    check(&with_token(old).run_waiting(&*handler).await, Some(401));
+    assert!(is_named());
+    provider.rotate("third", true);
+    check(
+        &with_token(provider.token(json!({}))).run_waiting(&*handler).await,
+        None,
+    );
+    assert!(!is_named());
+}
+
+#[tokio::test]
 async fn a_new_key_is_found_and_unknown_ones_are_looked_for_once() {
     let provider = TestProvider::start().await;
     let handler = plugin(&provider, json!({"rediscovery_lifetime": 0}));
