@@ -1,7 +1,7 @@
 //! CA certificates that are loaded from files named in the settings. They are reloaded shortly after a file is
 //! replaced, and immediately on SIGHUP.
 
-use anyhow::{Context, Error, Result};
+use anyhow::{Context, Error, Result, ensure};
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
     io,
@@ -54,7 +54,8 @@ impl CaFiles {
         let read = read_authorities(self.system, &self.sources);
         self.applied.store(fingerprint(&read), Relaxed);
         let what = format!("the files of {setting} cannot be read again");
-        match read.map_err(Error::from).and_then(|pem| (self.apply)(&pem)) {
+        let whole = read.map_err(Error::from).and_then(if_whole);
+        match whole.and_then(|pem| (self.apply)(&pem)) {
             Ok(()) => {
                 troop_telemetry::background::succeeded(&what);
                 tracing::info!(setting, "certificate authorities were read again");
@@ -80,6 +81,15 @@ impl CaFiles {
             self.read_again();
         }
     }
+}
+
+/// Refuses a bundle in which a certificate is cut off, because the CAs from there on would no longer be trusted.
+fn if_whole(pem: Vec<u8>) -> Result<Vec<u8>> {
+    let text = String::from_utf8_lossy(&pem);
+    let [begun, ended] =
+        ["BEGIN", "END"].map(|mark| text.matches(&format!("-----{mark} CERTIFICATE-----")).count());
+    ensure!(begun == ended, "a certificate is incomplete");
+    Ok(pem)
 }
 
 fn fingerprint(read: &io::Result<Vec<u8>>) -> u64 {
@@ -123,6 +133,9 @@ mod tests {
         files.read_if_replaced();
         files.read_if_replaced();
         assert_eq!(seen(), [pem("AAAA"), pem("BBBB")]);
+        fs::write(&file, pem("AAAA") + "-----BEGIN CERTIFICATE-----\nBB").unwrap();
+        (0..3).for_each(|_| files.read_if_replaced());
+        assert_eq!(seen().len(), 2);
         fs::remove_file(&file).unwrap();
         (0..3).for_each(|_| files.read_if_replaced());
         assert_eq!(seen().len(), 2);
