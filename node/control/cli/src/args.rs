@@ -35,6 +35,7 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use troop_schema::{Flavor, Registry};
 use troop_settings::Settings;
+use troop_store::feature_level::{CLAIMS_LEVEL, KNOWN_LEVEL};
 
 pub(crate) use self::access::{AdminRoleCommand, AdminTokenCommand, AuditCommand};
 pub(crate) use self::block::{BlockArgs, BlockCommand};
@@ -202,9 +203,7 @@ pub(crate) enum Command {
         /// Let the cluster raise its feature level again after `troop downgrade` has lowered it.
         #[arg(long)]
         cancel: bool,
-        /// The feature level (data format version) to return to: 1 (the default), or 4 to 8. Use 8 to go back to troop
-        /// 0.5.0, 7 for 0.4.0, 6 for 0.3.0, and 5 for 0.2.0. Level 1 allows neither encryption at rest nor nodes with the role `edge`.
-        #[arg(long, conflicts_with = "cancel")]
+        #[arg(long, conflicts_with = "cancel", help = downgrade_levels())]
         level: Option<u32>,
         #[command(flatten)]
         target: Target,
@@ -333,6 +332,14 @@ fn interval(text: &str) -> Result<Duration, String> {
     } else {
         Err("expected 100ms to 1h".to_owned())
     }
+}
+
+/// The help of `troop downgrade --level`.
+fn downgrade_levels() -> String {
+    format!(
+        "The feature level (data format version) to return to: 1 (the default), or {CLAIMS_LEVEL} to {}. Use 8 to go back to troop 0.5.0, 7 for 0.4.0, 6 for 0.3.0, and 5 for 0.2.0. Level 1 allows neither encryption at rest nor nodes with the role `edge`",
+        KNOWN_LEVEL - 1
+    )
 }
 
 #[cfg(test)]
