@@ -176,7 +176,7 @@ impl Records {
             .collect()
     }
 
-    pub(crate) fn put(&mut self, entity: &'static str, id: Uuid, record: &Record) {
+    pub fn put(&mut self, entity: &'static str, id: Uuid, record: &Record) {
         self.put_packed(entity, id, PackedRecord::new(record));
     }
 
@@ -210,7 +210,7 @@ impl Records {
         self.0.contains_key(entity)
     }
 
-    pub(crate) fn has(&self, entity: &str, id: &Uuid) -> bool {
+    pub fn has(&self, entity: &str, id: &Uuid) -> bool {
         self.packed(entity, id).is_some()
     }
 }

@@ -1,11 +1,14 @@
 //! `troop snapshot diff | apply`: compares the configuration in a snapshot with another snapshot or a running cluster,
 //! and applies it to a running cluster.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::sync::Arc;
 
-use troop_declarative::diff as differences;
+use troop_declarative::{Records, diff as differences};
+use troop_schema::{CALLER_BLOCKS, Record};
 use troop_stdx::clock::now_ms;
+use uuid::Uuid;
 
 use crate::args::{ChangeArgs, Tables, Target};
 use crate::command::config::apply::{Difference, apply as apply_changes, show};
@@ -16,6 +19,9 @@ use crate::exit;
 use super::counts::Counts;
 use super::records::SnapshotRecords;
 
+/// What a user loses who replaces a lost cluster by applying its snapshot to a new one.
+const LEFT_OUT: &str = "the snapshot's history, join tokens, Admin tokens, roles, uploaded plugins, OAuth 2.0 tokens, login sessions, ACME data and blocks of consumers that Kubernetes manages are not applied; `troop snapshot restore` keeps all but the join tokens";
+
 pub(super) fn apply(
     wanted: &SnapshotRecords,
     counts: &Counts<'_>,
@@ -25,6 +31,8 @@ pub(super) fn apply(
     output: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> Result<u8, CommandError> {
+    let is_with_usage = counts.choice.with_usage;
+    let replaces_lost_cluster = |current: &Records| current.is_empty() || is_with_usage;
     let mut counts = Some(counts).filter(|_| !args.dry_run);
     apply_changes(args, target, output, errors, |errors| {
         let changes_of = |Inventory {
@@ -38,15 +46,22 @@ pub(super) fn apply(
                     "the snapshot has entities of '{entity}', which this cluster does not know: add the plugin that defines them (`troop plugin add`)"
                 )));
             }
-            let mut wanted = wanted.configuration(registry)?;
+            let snapshot = wanted;
+            let mut wanted = snapshot.configuration(registry)?;
             if *omits_kubernetes {
                 wanted.drop_managed();
+            }
+            if replaces_lost_cluster(records) {
+                add_blocks(&snapshot.blocks(registry)?, records, &mut wanted);
             }
             wanted.count_down_like(registry, records, now_ms());
             Ok(differences(registry, records, &wanted))
         };
         let inventory = Inventory::take(target, tables, false)?;
         let changes = changes_of(&inventory)?;
+        if replaces_lost_cluster(&inventory.records) {
+            writeln!(errors, "troop: note: {LEFT_OUT}")?;
+        }
         // The counts go first, so that no request finds its route without its quota.
         if let Some(counts) = counts.take() {
             counts.apply(inventory.records.is_empty(), target, errors)?;
@@ -62,6 +77,23 @@ pub(super) fn apply(
         })
     })?;
     Ok(exit::OK)
+}
+
+/// Adds the blocks of a snapshot to its configuration, because a blocked key would work again without them. A block that the
+/// cluster already has for the same caller stays as it is.
+fn add_blocks(blocks: &Records, current: &Records, wanted: &mut Records) {
+    let caller =
+        |block: &Record| ["address", "consumer"].map(|field| block.get(field).map(ToString::to_string));
+    let blocked = BTreeSet::from_iter(current.of(CALLER_BLOCKS).map(|(_, block)| caller(&block)));
+    for (id, block) in blocks.of(CALLER_BLOCKS) {
+        let consumer = block.get("consumer").and_then(|consumer| consumer["id"].as_str());
+        let consumer = consumer.and_then(|id| id.parse::<Uuid>().ok());
+        // The consumers that Kubernetes manages are not applied.
+        let has_caller = consumer.is_none_or(|id| wanted.has("consumers", &id));
+        if has_caller && !blocked.contains(&caller(&block)) {
+            wanted.put(CALLER_BLOCKS, *id, &block);
+        }
+    }
 }
 
 pub(super) fn diff(

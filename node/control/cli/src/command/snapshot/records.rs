@@ -9,7 +9,7 @@ use troop_backup::SnapshotReader;
 use troop_catalog::{Catalog, CatalogError, PLUGIN_CODE, PluginCode};
 use troop_declarative::Records;
 use troop_encryption::{DecryptedView, KeyError, Keys, is_used, ring_key};
-use troop_schema::{Flavor, Registry};
+use troop_schema::{CALLER_BLOCKS, Flavor, Registry};
 use troop_stdx::clock;
 use troop_store::{
     Key, ReadView, Revision, Table,
@@ -109,10 +109,25 @@ impl SnapshotRecords {
 
     /// Returns all entities of the snapshot, except those that nodes create at run time.
     pub(super) fn configuration(&self, registry: &Arc<Registry>) -> Result<Records, CommandError> {
+        let mut records = self.read_entities(registry, |_| true)?;
+        records.drop_made_at_run_time(registry);
+        Ok(records)
+    }
+
+    /// Returns the blocks of the snapshot that have not expired.
+    pub(super) fn blocks(&self, registry: &Arc<Registry>) -> Result<Records, CommandError> {
+        self.read_entities(registry, |entity| entity == CALLER_BLOCKS)
+    }
+
+    fn read_entities(
+        &self,
+        registry: &Arc<Registry>,
+        is_wanted: fn(&str) -> bool,
+    ) -> Result<Records, CommandError> {
         let catalog = Catalog::new(Arc::clone(registry));
         let now_ms = clock::now_ms();
         let mut records = Records::new();
-        for entity in registry.entities() {
+        for entity in registry.entities().filter(|entity| is_wanted(entity.name())) {
             let mut insert = |id, record| {
                 let inserted = records.insert(entity, record);
                 inserted.map_err(|_| CatalogError::NotFound(id))
@@ -121,7 +136,6 @@ impl SnapshotRecords {
                 self.with_view(|view| catalog.each_with_expiry(view, entity.name(), now_ms, &mut insert));
             read.map_err(|error| CommandError::Document(error.message()))?;
         }
-        records.drop_made_at_run_time(registry);
         Ok(records)
     }
 
