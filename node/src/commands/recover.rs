@@ -20,8 +20,10 @@ use troop_settings::Settings;
 pub fn recover(args: &StartArgs, yes: bool) -> ExitCode {
     run_on_stopped_node(args, |process| {
         let address = address_of(process.settings)?;
-        let confirm =
-            |identity: &NodeIdentity, stopped: &StoppedNode| Ok(yes || is_confirmed(identity, stopped)?);
+        let confirm = |identity: &NodeIdentity, stopped: &StoppedNode| {
+            print(&losses(identity, stopped))?;
+            Ok(yes || is_confirmed()?)
+        };
         print(
             &process
                 .raft
@@ -62,13 +64,13 @@ pub fn address_of(settings: &Settings) -> Result<String> {
     crate::host::address::advertise(settings, &peer, &[])
 }
 
-fn is_confirmed(identity: &NodeIdentity, stopped: &StoppedNode) -> Result<bool> {
+fn losses(identity: &NodeIdentity, stopped: &StoppedNode) -> String {
     let me = identity.node_id();
     let others = stopped.members.iter().filter(|(id, _)| **id != me);
     let others: Vec<String> = others.map(|(id, address)| format!("{id} at {address}")).collect();
-    print(&format!(
+    format!(
         "Node {me} ({}) has the configuration up to revision {}.\n\
-         Later changes are lost, even if they were acknowledged.\n\
+         Later changes are lost, even if they were acknowledged, and so is the usage that has not reached this node.\n\
          These members can never come back: {}.\n",
         troop_stdx::escaped(identity.name()),
         stopped.revision,
@@ -77,7 +79,10 @@ fn is_confirmed(identity: &NodeIdentity, stopped: &StoppedNode) -> Result<bool> 
         } else {
             others.join(", ")
         },
-    ))?;
+    )
+}
+
+fn is_confirmed() -> Result<bool> {
     if !std::io::stdin().is_terminal() {
         bail!("no terminal to confirm it: add --yes; nothing was changed");
     }

@@ -110,6 +110,12 @@ fn salvage_with(file: &Path, process: &Process<'_>) -> Result<()> {
     let dir = DataDir::open(&settings.data_dir)?;
     // Do not fail if the node's identity cannot be read, because it may be the damaged part.
     let identity = dir.load_identity().ok().flatten();
+    if identity
+        .as_ref()
+        .is_some_and(|identity| identity.peer_identity().is_edge)
+    {
+        print("The snapshot has no usage, because an edge does not keep it.\n")?;
+    }
     let cluster = identity.map_or("unknown".to_owned(), |identity| identity.cluster_id().to_string());
     let options = process.store_options(&dir, FIRST_NODE_ID);
     let state = Backup::of_stopped(&options, is_in_snapshot)?;

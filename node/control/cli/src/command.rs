@@ -100,7 +100,7 @@ pub(crate) fn run(
         Command::AdminRole(command) => access::roles(command, output, errors),
         Command::Audit(command) => audit::run(command, output),
         Command::Node(command) => node::run(command, output, errors),
-        Command::Cert(command) => cert::run(command, output),
+        Command::Cert(command) => cert::run(command, output, errors),
         Command::Encryption(command) => encryption::run(command, output),
         Command::Downgrade {
             cancel,

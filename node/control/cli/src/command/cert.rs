@@ -24,7 +24,11 @@ const NODES: [Column; 4] = [
 
 const PATH: &str = "/troop/certificates";
 
-pub(super) fn run(command: CertCommand, output: &mut dyn Write) -> Result<(), CommandError> {
+pub(super) fn run(
+    command: CertCommand,
+    output: &mut dyn Write,
+    errors: &mut dyn Write,
+) -> Result<(), CommandError> {
     let (target, certificates) = match command {
         CertCommand::List(target) => {
             let listed = target.get(PATH)?;
@@ -37,6 +41,8 @@ pub(super) fn run(command: CertCommand, output: &mut dyn Write) -> Result<(), Co
             (target, renewed)
         }
         CertCommand::RotateAuthority(target) => {
+            let note = "a rotation deletes all join tokens, and an edge that was shut down over five minutes ago must join again";
+            writeln!(errors, "troop: note: {note}")?;
             target.post("/troop/certificates/authority", &json!({}))?;
             let replaced = wait_until_done(&target, (PATH, "troop cert list"), unfinished)?;
             (target, replaced)
