@@ -1,6 +1,9 @@
 //! An edge goes on with a snapshot whose transfer was interrupted. The simulation has the same over broken connections.
 
-use crate::cluster::{Cluster, FIRST_EDGE, with_steady_leader, write};
+use crate::{
+    cluster::{Cluster, FIRST_EDGE, TRANSFER_DEADLINE, with_steady_leader, write},
+    until::until,
+};
 use futures_util::{StreamExt as _, stream::iter};
 use troop_proto::peer::{SnapshotPart, snapshot_part::Part};
 use troop_raft_store::RaftStore;
@@ -62,6 +65,35 @@ async fn another_source_with_the_same_state_sends_only_the_rest() {
     assert_eq!(pieces(&rest), whole - FIRST_PARTS);
     edge.replace_state(iter(rest).map(Ok)).await.unwrap();
     assert_eq!(edge.summary().unwrap(), cluster.wait_converged().await);
+    edge.stop().await;
+    cluster.end().await;
+}
+
+/// This is the reason why the other tests of this file need a steady leader.
+#[tokio::test(flavor = "multi_thread")]
+async fn after_an_election_another_source_sends_everything() {
+    let (cluster, _) = with_large_rows().await;
+    let edge = cluster.open_edge(FIRST_EDGE).await;
+    let whole = interrupt(cluster.store(1), &edge).await;
+    let log_end = cluster.log_end();
+    until("another node takes over", async || {
+        let (old, chosen) = (cluster.leader().await, cluster.follower().await);
+        cluster
+            .store(old)
+            .transfer_leader(chosen, TRANSFER_DEADLINE)
+            .await
+            .ok()
+    })
+    .await;
+    until("the new leader appends an entry", async || {
+        (cluster.log_end() > log_end).then_some(())
+    })
+    .await;
+    let state = cluster.wait_converged().await;
+    let parts = current_parts(cluster.store(2), &edge).await;
+    assert_eq!(pieces(&parts), whole);
+    edge.replace_state(iter(parts).map(Ok)).await.unwrap();
+    assert_eq!(edge.summary().unwrap(), state);
     edge.stop().await;
     cluster.end().await;
 }
