@@ -394,6 +394,25 @@ fn every_test_named_in_the_guarantees_exists() {
     }
 }
 
+#[test]
+fn every_guarantee_names_a_test() {
+    let unwrapped = |path: &str| read(&root().join(path)).replace("\n\n", "¶").replace('\n', " ");
+    let tests = unwrapped("docs/internals/guarantee-tests.md");
+    let page = unwrapped("docs/src/concepts/guarantees.md");
+    let guarantees = page
+        .split("¶**")
+        .skip(1)
+        .filter_map(|text| text.split("**").next());
+    let guarantees = Vec::from_iter(guarantees);
+    assert!(!guarantees.is_empty());
+    for guarantee in guarantees {
+        assert!(
+            tests.contains(&format!("¶**{guarantee}**¶* `")),
+            "docs/internals/guarantee-tests.md names no test for: {guarantee}"
+        );
+    }
+}
+
 /// The root manifest with all its members.
 struct Workspace {
     members: Vec<Member>,
