@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 use std::{fs, path::Path, process::Command};
 
 /// Lists whose content is compared. Those that a release does not have are not recorded.
-const LISTS: [&str; 29] = [
+pub const LISTS: [&str; 29] = [
     "/services",
     "/routes",
     "/consumers",
@@ -113,6 +113,15 @@ fn tar(arguments: &[&str], archive: &Path, directory: &Path) {
     tar.arg("--gzip").arg("--file").arg(archive);
     tar.arg("--directory").arg(directory).args(arguments);
     program::finish(tar).expecting(0);
+}
+
+/// Stores everything that release 0.5.0 can store in a single node, and returns an Admin token of the role `shop`.
+pub fn fill_to_level_8(node: &Node) -> String {
+    fill(node);
+    let token = fill_further(node);
+    level_7::fill(node);
+    level_8::fill(node);
+    token.as_str().expect("an Admin token").to_owned()
 }
 
 fn fill(node: &Node) {
@@ -290,14 +299,14 @@ pub fn check(node: &Node, contents: &Path, is_restored: bool) {
 }
 
 /// The end of a list, as many items as `recorded` has.
-fn oldest(list: &Value, recorded: &Value) -> Value {
+pub fn oldest(list: &Value, recorded: &Value) -> Value {
     let items = list["data"].as_array().expect("a list");
     let count = recorded["data"].as_array().expect("a list").len();
     items[items.len().saturating_sub(count)..].into()
 }
 
 /// Whether `found` equals `recorded`, except that its objects may have more members.
-pub(super) fn contains(found: &Value, recorded: &Value) -> bool {
+pub fn contains(found: &Value, recorded: &Value) -> bool {
     match (found, recorded) {
         (Value::Object(found), Value::Object(recorded)) => recorded
             .iter()

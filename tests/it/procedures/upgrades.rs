@@ -1,0 +1,71 @@
+//! The procedures of the page on upgrading and downgrading.
+
+use super::{page::Section, stored::Stored};
+use serde_json::json;
+use std::path::PathBuf;
+use troop_tests::{
+    cluster::{Cluster, with_cluster_of},
+    node::Node,
+    release,
+};
+
+const PAGE: &str = include_str!("../../../docs/src/operate/upgrade.md");
+const COMPATIBILITY: &str = include_str!("../../../docs/src/reference/compatibility.md");
+
+#[test]
+#[ignore = "needs the latest release"]
+fn the_steps_to_upgrade_and_to_downgrade_work() {
+    with_cluster_of(release::latest_binary(), 1, |cluster| {
+        let mut stored = Stored::in_cluster(cluster, 3);
+        replace_binaries(cluster, None);
+        (1..=3).for_each(|n| stored.assert_kept(cluster.node(n), &[]));
+
+        let node = cluster.node(1);
+        node.run_when_members_respond(&["route", "set", "metered", "access_log=off"])
+            .expecting(0);
+        let downgrade = Section::of(PAGE, "Downgrade").mentioned("downgrade --level");
+        let refused = downgrade.at_whole_cluster(node).expecting(1).stderr;
+        assert!(refused.contains("access_log"), "{refused}");
+        let removal = json!({"access_log": null});
+        node.admin().patch("/routes/metered", &removal).expecting(200);
+        let in_newer_release = node.admin().get("/troop/history?size=1").expecting(200).json();
+        downgrade.at_whole_cluster(node).expecting(0);
+        stored.expect_edit_of(node, "metered");
+        replace_binaries(cluster, Some(release::latest_binary()));
+        (1..=3).for_each(|n| stored.assert_kept(cluster.node(n), &[]));
+        let in_older_release = cluster.node(1).admin().get("/troop/history?size=1");
+        assert_eq!(
+            in_older_release.expecting(200).json()["data"][0]["revision"],
+            in_newer_release["data"][0]["revision"]
+        );
+    });
+}
+
+#[test]
+fn the_level_of_every_release_is_accepted_for_a_downgrade() {
+    let (_, sentence) = COMPATIBILITY.split_once("The highest [feature level]").unwrap();
+    let words = Vec::from_iter(sentence.split("\n\n").next().unwrap().split_whitespace());
+    let levels = words.windows(3).filter(|words| words[1..] == ["in", "release"]);
+    let levels = Vec::from_iter(levels.map(|words| words[0]));
+    assert!(levels.len() >= 4, "{levels:?}");
+    let node = Node::single(&[]);
+    for level in levels {
+        node.run_command(&["downgrade", "--level", level]).expecting(0);
+        node.run_command(&["downgrade", "--cancel"]).expecting(0);
+    }
+}
+
+/// Replaces the binary of one node at a time, with the leader last.
+#[track_caller]
+fn replace_binaries(cluster: &mut Cluster, program: Option<PathBuf>) {
+    let section = Section::of(PAGE, "Upgrade");
+    let leader = cluster.leader();
+    for n in cluster.others(leader).into_iter().chain([leader]) {
+        let node = cluster.node_mut(n);
+        section.mentioned("stop").at(node).expecting(0);
+        assert_eq!(node.wait_exit(), Some(0));
+        node.set_program(program.clone());
+        node.start();
+        section.mentioned("health").at(node).expecting(0);
+    }
+}
