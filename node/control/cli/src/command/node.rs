@@ -49,13 +49,10 @@ pub(super) fn run(
             change_voters(&json!({ "demote": to_ids(&ids, &target)? }), &target, output)
         }
         NodeCommand::Replace { old, new, target } => {
-            let old_id = old.to_id(&target)?;
-            let change = json!({"promote": [new.to_id(&target)?], "demote": [old_id], "remove": true});
-            let node = old.described(old_id, &target);
-            writeln!(
-                errors,
-                "troop: note: once {node} is replaced, it stops, and cannot start again with its data"
-            )?;
+            let (old, new) = (old.to_id(&target)?, new.to_id(&target)?);
+            let change = json!({"promote": [new], "demote": [old], "remove": true});
+            let note = "once the old node is replaced, it stops, and cannot start again with its data";
+            writeln!(errors, "troop: note: {note}")?;
             change_voters(&change, &target, output)
         }
         NodeCommand::Remove { id, yes, target } => {
