@@ -71,7 +71,7 @@ async fn another_source_with_the_same_state_sends_only_the_rest() {
 
 /// This is the reason why the other tests of this file need a steady leader.
 #[tokio::test(flavor = "multi_thread")]
-async fn after_an_election_another_source_sends_everything() {
+async fn after_an_election_only_the_first_source_has_the_rest() {
     let (cluster, _) = with_large_rows().await;
     let edge = cluster.open_edge(FIRST_EDGE).await;
     let whole = interrupt(cluster.store(1), &edge).await;
@@ -89,11 +89,17 @@ async fn after_an_election_another_source_sends_everything() {
         (cluster.log_end() > log_end).then_some(())
     })
     .await;
-    let state = cluster.wait_converged().await;
-    let parts = current_parts(cluster.store(2), &edge).await;
-    assert_eq!(pieces(&parts), whole);
-    edge.replace_state(iter(parts).map(Ok)).await.unwrap();
-    assert_eq!(edge.summary().unwrap(), state);
+    cluster.wait_converged().await;
+    let request = edge.fetch_request(2).await;
+    assert!(
+        cluster
+            .store(2)
+            .current_parts(FIRST_EDGE, &request)
+            .await
+            .is_err()
+    );
+    let rest = current_parts(cluster.store(1), &edge).await;
+    assert_eq!(pieces(&rest), whole - FIRST_PARTS);
     edge.stop().await;
     cluster.end().await;
 }
