@@ -208,8 +208,8 @@ impl Schemas {
         };
         let operation = endpoint.operation(&method).ok_or(ApiError::MethodNotAllowed)?;
         let (handler, takes) = (&operation.handler, operation.takes);
-        let pattern = endpoint.pattern.to_string();
-        endpoint_rules::check(&caller.role, operation.needs, &method, &pattern)?;
+        let pattern = &endpoint.pattern;
+        endpoint_rules::check(&caller.role, operation.needs, &method, pattern)?;
         query::check_path(head.uri.path())?;
         let query = Query::parse(head.uri.query().unwrap_or_default(), self.api.options.args_max)?;
         let payload = self.payload(&method, &head.headers, body, takes.yaml)?;
@@ -219,11 +219,11 @@ impl Schemas {
         let mut options = RequestOptions::parse(&query, &head.headers, &self.api.options)?;
         sender.set_any_used(options.any_used);
         if options.dry_run && method != Method::GET && !takes.dry_run {
-            return Err(ApiError::without_option("dry_run", &method, &pattern));
+            return Err(ApiError::without_option("dry_run", &method, pattern));
         }
         if let Some(guard) = &mut options.guard {
             if method == Method::GET || !takes.guard {
-                return Err(ApiError::without_option(guard.argument(), &method, &pattern));
+                return Err(ApiError::without_option(guard.argument(), &method, pattern));
             }
             guard.role.clone_from(&caller.role.name);
         }
@@ -234,7 +234,7 @@ impl Schemas {
         let idempotency_key =
             idempotency_key::parse(&method, (target, options.dry_run), &head.headers, body, caller)?;
         if idempotency_key.is_some() && !takes.idempotency_key {
-            return Err(ApiError::without_option("Idempotency-Key", &method, &pattern));
+            return Err(ApiError::without_option("Idempotency-Key", &method, pattern));
         }
         let api_request = ApiRequest {
             method,

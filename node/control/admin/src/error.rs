@@ -116,7 +116,7 @@ impl ApiError {
 
     /// Returns the error for a request option that the endpoint does not support. Ignoring the option would mislead a
     /// client that relies on it.
-    pub(crate) fn without_option(name: &str, method: &Method, path: &str) -> Self {
+    pub(crate) fn without_option(name: &str, method: &Method, path: impl std::fmt::Display) -> Self {
         Self::bad(format!(
             "invalid option ({name}: {method} {path} does not have it; nothing was done)"
         ))

@@ -6,7 +6,7 @@
 use crate::{error::ChangeError, roles::claims};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use troop_schema::Record;
 use troop_store::{Guard, Key, ReadView, ViewError, scan_all};
 
@@ -74,10 +74,13 @@ pub struct StoredRole {
 
 impl Role {
     pub fn admin() -> Arc<Role> {
-        Arc::new(Role {
-            name: ADMIN.to_owned(),
-            rights: Rights::Admin,
-        })
+        static ROLE: LazyLock<Arc<Role>> = LazyLock::new(|| {
+            Arc::new(Role {
+                name: ADMIN.to_owned(),
+                rights: Rights::Admin,
+            })
+        });
+        Arc::clone(&ROLE)
     }
 
     /// Returns a role without any permissions.

@@ -16,7 +16,12 @@ pub(crate) enum Needs {
 }
 
 /// Rejects the request if the role may not call this endpoint. The content of the request is not considered.
-pub(crate) fn check(role: &Role, needs: Needs, method: &Method, pattern: &str) -> Result<(), ApiError> {
+pub(crate) fn check(
+    role: &Role,
+    needs: Needs,
+    method: &Method,
+    pattern: impl std::fmt::Display,
+) -> Result<(), ApiError> {
     let Rights::Entities(rights) = &role.rights else {
         return Ok(());
     };
