@@ -7,7 +7,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Command};
 
 /// The words that users know from other tools, each with the group in which they are typed and the commands that do their job.
-const JOBS: [(&str, &str, &[&str]); 21] = [
+const JOBS: [(&str, &str, &[&str]); 22] = [
     ("", "log logs", &["tail", "config history"]),
     ("", "backup backups", &["snapshot save FILE", "snapshot backup"]),
     (
@@ -48,6 +48,7 @@ const JOBS: [(&str, &str, &[&str]); 21] = [
         "undrain enable resume",
         &["set UPSTREAM ADDRESS weight=100"],
     ),
+    ("target ", "disable stop pause", &["drain UPSTREAM ADDRESS"]),
     ("plugin ", "unexempt", &["exempt PLUGIN --route NAME --cancel"]),
 ];
 
@@ -130,6 +131,9 @@ fn is_misspelled(command: &Command, flag: &str) -> bool {
 
 /// Returns the command line that does what a user means by a flag that the command lacks.
 fn instead_of(command: &Command, flag: &str, path: &str) -> Option<String> {
+    if path == "config rollback " && flag.parse::<u64>().is_ok() {
+        return Some(format!("{path}--to {flag}, or --only {flag}"));
+    }
     let name = flag.strip_prefix('-')?.trim_start_matches('-').replace('-', "_");
     let has = |id: &str| command.get_arguments().any(|arg| arg.get_id() == id);
     let is_positional = command.get_positionals().any(|arg| arg.get_id() == &name);
@@ -140,6 +144,7 @@ fn instead_of(command: &Command, flag: &str, path: &str) -> Option<String> {
         "csv" | "json" | "yaml" if has("output") => format!("{path}--output {name}"),
         "o" | "format" if has("output") => format!("{path}--output FORMAT"),
         "service" if path == "route list " => "service show NAME".to_owned(),
+        "path" | "host" | "method" if path == "route set " => format!("{path}... {name}s=VALUE"),
         "since" if path == "usage " => "usage --from DATE".to_owned(),
         "service" | "consumer" | "global" if path == "plugin exempt " => format!("{path}PLUGIN --route NAME"),
         _ if is_positional => format!("{path}{}", name.to_uppercase()),

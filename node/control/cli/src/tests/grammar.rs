@@ -118,6 +118,9 @@ fn a_wrong_guess_gets_the_right_command() {
         ("upstream drain a", "target drain"),
         ("route export a", "config export --route"),
         ("route disable a", "plugin enable request-termination"),
+        ("route set a --path /b", "route set ... paths="),
+        ("target disable a b", "target drain"),
+        ("config rollback 23", "config rollback --to 23"),
         ("route list --service a", "service show"),
     ] {
         let run = run_command(&Vec::from_iter(guess.split(' ')));
