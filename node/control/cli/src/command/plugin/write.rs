@@ -14,8 +14,7 @@ use crate::command::schemas;
 use crate::edit::{Edit, FieldSchema};
 use crate::error::CommandError;
 
-const ONE_INSTANCE: &str =
-    "A plugin has one configuration in each place, so the new values have replaced the old ones.";
+const ONE_INSTANCE: &str = "A plugin has one configuration in each place, so the given fields have changed, and the others keep their values.";
 
 pub(super) fn enable(
     args: &InstanceArgs,
