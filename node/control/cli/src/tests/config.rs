@@ -701,3 +701,36 @@ fn apply_waits_while_the_node_loads_the_stored_changes() {
         result.errors
     );
 }
+
+#[test]
+fn apply_without_a_change_waits_while_the_node_loads_what_another_command_has_stored() {
+    let file = TempFile::new("stored.yaml", "_format_version: '3.0'\n");
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let is_served = Arc::new(AtomicBool::new(false));
+    let serves = Arc::clone(&is_served);
+    std::thread::spawn(move || {
+        let mut served_revisions = [6, 6].into_iter();
+        for mut connection in listener.incoming().flatten() {
+            let line = request(&mut connection);
+            let (status, body) = if line.starts_with("GET /troop/status") {
+                let revision = served_revisions.next().unwrap_or(7);
+                serves.store(revision == 7, Ordering::SeqCst);
+                (200, format!(r#"{{"served_revision":{revision}}}"#))
+            } else if line.contains(" /troop/records") {
+                (200, EMPTY.to_owned())
+            } else {
+                (404, "{}".to_owned())
+            };
+            let length = body.len();
+            write!(
+                connection,
+                "HTTP/1.1 {status} X\r\nContent-Length: {length}\r\n\r\n{body}"
+            )
+            .unwrap();
+        }
+    });
+    let result = run_command(&["config", "apply", file.path(), "--admin", &address]);
+    assert_eq!(result.output, "nothing to change\n", "{}", result.errors);
+    assert!(is_served.load(Ordering::SeqCst));
+}

@@ -10,7 +10,7 @@ use troop_api_types::impact::Impact;
 use troop_declarative::ChangeSet;
 use troop_schema::Registry;
 
-use super::send::{Envelope, SentChanges, dry_run, impact_of, line, send};
+use super::send::{Envelope, SentChanges, dry_run, impact_of, line, send, wait_until_served};
 use crate::args::{ChangeArgs, ImpactArgs, Output, Target};
 use crate::columns::print;
 use crate::command::guard;
@@ -87,6 +87,8 @@ pub(crate) fn apply(
             ..
         } = difference;
         if changes.is_empty() && conflicting_rollouts.is_empty() {
+            // Another command may have stored the same file a moment ago, as when a pipeline is retried.
+            wait_until_served(target, revision)?;
             let (document, text) = report(changes, revision);
             return print(target.output, &document, |_| text, output);
         }

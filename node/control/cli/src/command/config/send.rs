@@ -30,6 +30,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for the commit response, which contains the warnings, once the node is known to serve the changes. It may
 /// first wait a few seconds for a vault.
 const SERVED_WAIT: Duration = Duration::from_secs(5);
+const LOCAL_STATUS: &str = "/troop/status?consistency=local";
 const LOST_WARNINGS: &str =
     "the node's response to the change was lost, and with it any warnings about the change";
 /// If the commit response was lost and the change set is still unknown after this time, it is considered not applied.
@@ -267,10 +268,30 @@ fn commit(target: &Target, id: &str, path: &str) -> Result<CommittedChangeSet, C
     }
 }
 
+/// Waits until the node serves a revision that another command has stored. A node that does not say what it serves, to this
+/// role or at all, is not waited for.
+pub(super) fn wait_until_served(target: &Target, revision: u64) -> Result<(), CommandError> {
+    let (started, mut progress) = (Instant::now(), Progress::start());
+    let served = || target.get(LOCAL_STATUS).ok()?["served_revision"].as_u64();
+    while served().is_some_and(|served| served < revision) {
+        if started.elapsed() > target.timeout {
+            return Err(CommandError::Unfinished(format!(
+                "there is nothing to change at revision {revision}, but the node does not serve it yet; `troop status` shows when it does"
+            )));
+        }
+        progress.show(&format!(
+            "the node is loading the configuration: {} s",
+            started.elapsed().as_secs()
+        ));
+        thread::sleep(POLL_INTERVAL / 10);
+    }
+    Ok(())
+}
+
 /// Returns whether the node serves a revision, which it does only after it has compiled it. A role that may not read the status
 /// can only wait for the response to the commit, unless that `is_lost`.
 fn is_served(target: &Target, revision: u64, is_lost: bool) -> Result<bool, CommandError> {
-    match target.get("/troop/status?consistency=local") {
+    match target.get(LOCAL_STATUS) {
         Err(CommandError::Refused { status: 403, .. }) => Ok(is_lost),
         status => Ok(status?["served_revision"].as_u64() >= Some(revision)),
     }
