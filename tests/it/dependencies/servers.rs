@@ -100,12 +100,17 @@ pub fn ldap() -> Scene {
         .refusing_with(401)
 }
 
-/// A provider whose documents and keys come from `provider`, and which withdraws the keys with its second answer.
+/// A provider whose documents and keys come from `provider`, and which replaces the keys by another one with its second answer.
 fn identity_provider(provider: &IdentityProvider) -> Front {
     let own = provider.issuer();
     let address = own.trim_start_matches("http://").parse().expect("an address");
     http(move |request, answer| match request.path() {
-        "/keys" if answer == 2 => (200, json!({"keys": []}).to_string()),
+        "/keys" if answer == 2 => {
+            // The public key of RFC 8037, appendix A.2.
+            let x = "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo";
+            let key = json!({"kty": "OKP", "crv": "Ed25519", "x": x, "kid": "next"});
+            (200, json!({"keys": [key]}).to_string())
+        }
         "/keys" => {
             let keys = troop_tests::wire::send(
                 address,
