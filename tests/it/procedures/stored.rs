@@ -129,9 +129,10 @@ impl Stored {
             .get(&format!("/routes/{route}"))
             .expecting(200)
             .json();
-        let (_, routes) = self.responses.get_mut("/routes").unwrap();
-        let mut routes = routes["data"].as_array_mut().unwrap().iter_mut();
-        routes.find(|stored| stored["name"] == route).unwrap()["updated_at"] = edited["updated_at"].clone();
+        let (_, routes) = self.responses.get_mut("/routes").expect("recorded routes");
+        let mut routes = routes["data"].as_array_mut().expect("a list").iter_mut();
+        routes.find(|stored| stored["name"] == route).expect("the route")["updated_at"] =
+            edited["updated_at"].clone();
     }
 
     /// Panics unless the node has lost exactly the parts in `lost`, and enforces what it has kept.
@@ -184,7 +185,11 @@ fn is_kept(part: Part, recorded: &Value, found: &Value) -> bool {
         Part::History => contains(&oldest(found, recorded), &oldest(recorded, recorded)),
         Part::AdminTokens | Part::JoinTokens | Part::OAuthTokens => {
             let found = identities(found);
-            recorded.as_array().unwrap().iter().all(|id| found.contains(id))
+            recorded
+                .as_array()
+                .expect("a list")
+                .iter()
+                .all(|id| found.contains(id))
         }
         _ => contains(found, recorded),
     }
