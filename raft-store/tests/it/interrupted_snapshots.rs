@@ -69,7 +69,7 @@ async fn another_source_with_the_same_state_sends_only_the_rest() {
     cluster.end().await;
 }
 
-/// This is the reason why the other tests of this file need a steady leader.
+/// An election adds a log entry, so another member's snapshot no longer matches the part that the edge has received.
 #[tokio::test(flavor = "multi_thread")]
 async fn after_an_election_only_the_first_source_has_the_rest() {
     let (cluster, _) = with_large_rows().await;

@@ -135,7 +135,8 @@ impl Stored {
             edited["updated_at"].clone();
     }
 
-    /// Panics unless the node has lost exactly the parts in `lost`, and enforces what it has kept.
+    /// Checks that the node lacks the parts in `lost` and has all others. Also checks that its keys, blocks, uploaded plugin
+    /// and Admin token still take effect.
     #[track_caller]
     pub fn assert_kept(&self, node: &Node, lost: &[Part]) {
         let what = format!("{} has everything except {lost:?}", node.name());
@@ -181,7 +182,7 @@ fn without_null_ttl(mut list: Value) -> Value {
 
 fn is_kept(part: Part, recorded: &Value, found: &Value) -> bool {
     match part {
-        // A procedure may add changes and tokens.
+        // A procedure may add history entries and tokens, so only the recorded ones are compared.
         Part::History => contains(&oldest(found, recorded), &oldest(recorded, recorded)),
         Part::AdminTokens | Part::JoinTokens | Part::OAuthTokens => {
             let found = identities(found);

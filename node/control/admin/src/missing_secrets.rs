@@ -49,7 +49,8 @@ pub(crate) async fn of_writes(api: &ApiContext, writes: Option<PendingWrites>) -
     warnings
 }
 
-/// Returns the references in the written entities, each after a description of its field, and the prefixes of the written vaults.
+/// Returns the vault references in the written entities, as pairs of a field's description and the reference. Also returns the
+/// prefixes of the vaults that the change writes.
 fn references_in(api: &ApiContext, writes: &PendingWrites) -> (Vec<(String, String)>, BTreeSet<String>) {
     let (mut references, mut vaults) = (Vec::new(), BTreeSet::new());
     for (entity, _, json) in writes.records() {

@@ -58,13 +58,13 @@ impl BlockArgs {
     }
 }
 
-/// Parses the duration of a block, in seconds. Zero is rejected, because the Admin API would treat it as a block that
-/// never expires.
 fn network(text: &str) -> Result<Network, String> {
     text.parse()
         .map_err(|expected| format!("{expected}; for a consumer, use --consumer NAME"))
 }
 
+/// Parses the duration of a block, in seconds. Zero is rejected, because the Admin API would treat it as a block that
+/// never expires.
 fn lifetime(text: &str) -> Result<u64, String> {
     match seconds(text)? {
         0 => Err("expected at least 1s; without --for, a block lasts until it is lifted".to_owned()),
