@@ -42,7 +42,7 @@ const JOBS: [(&str, &str, &[&str]); 22] = [
     ("route ", "rename", &["set NAME name=NEW"]),
     ("service ", "rename", &["set NAME name=NEW"]),
     ("consumer ", "rename", &["set NAME username=NEW"]),
-    ("config ", "sync import load restore", &["apply FILE"]),
+    ("config ", "sync import load", &["apply FILE"]),
     (
         "target ",
         "undrain enable resume",
