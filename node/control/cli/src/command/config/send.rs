@@ -272,8 +272,13 @@ fn commit(target: &Target, id: &str, path: &str) -> Result<CommittedChangeSet, C
 /// role or at all, is not waited for.
 pub(super) fn wait_until_served(target: &Target, revision: u64) -> Result<(), CommandError> {
     let (started, mut progress) = (Instant::now(), Progress::start());
-    let served = || target.get(LOCAL_STATUS).ok()?["served_revision"].as_u64();
-    while served().is_some_and(|served| served < revision) {
+    let served = || match target.get(LOCAL_STATUS) {
+        Err(CommandError::Refused {
+            status: 403 | 404, ..
+        }) => Ok(None),
+        status => status.map(|status| status["served_revision"].as_u64()),
+    };
+    while served()?.is_some_and(|served| served < revision) {
         if started.elapsed() > target.timeout {
             return Err(CommandError::Unfinished(format!(
                 "there is nothing to change at revision {revision}, but the node does not serve it yet; `troop status` shows when it does"
