@@ -6,8 +6,8 @@
 # tests out. A language whose linter cannot be installed is named; with CI=true that fails the run.
 : "${cache:?}"
 
-python_linters=(ruff==0.17.8 mypy==2.5.0)
-javascript_linters=(eslint@9.39.1 @eslint/js@9.39.1 globals@17.15.1 typescript@5.9.3 @types/node@20.19.0)
+python_linters=(ruff==0.17.9 mypy==2.5.0)
+javascript_linters=(eslint@10.17.0 @eslint/js@10.0.1 globals@17.16.0 typescript@7.1.2 @types/node@26.6.13)
 
 lint() {
     local failures=() unchecked=() all language files

@@ -108,7 +108,7 @@ install_from_conda_forge() { # VARIABLE COMMAND PACKAGE VERSION
 install_kubernetes() {
     local prefix=$cache/kubernetes-$kubernetes_version module=sigs.k8s.io/gateway-api source
     [ "$(id -u)" -eq 0 ] || missing root "the namespaces of the test cluster need it" || return
-    command -v go >/dev/null || missing Go "put Go 1.26 or newer on the PATH" || return
+    command -v go >/dev/null || missing Go "put Go 1.27 or newer on the PATH" || return
     PATH=$PATH:/usr/sbin
     need_command ip iproute2 || return
     export KUBERNETES_BIN=${KUBERNETES_BIN:-$prefix/bin} TEST_CLUSTER=$cache/go/test-cluster
@@ -223,7 +223,7 @@ install_model_modules() {
 # The plugin servers for JavaScript and Python, and a plugin in Go, which is its own server.
 install_plugin_sdks() {
     local wanted=$PWD/tests/clients/plugin-servers sdks=$cache/plugin-sdks
-    command -v go >/dev/null || missing Go "put Go 1.26 or newer on the PATH" || return
+    command -v go >/dev/null || missing Go "put Go 1.27 or newer on the PATH" || return
     need_command npm nodejs npm || return
     if ! cat "$wanted"/{package-lock.json,requirements.txt} | cmp -s - "$sdks/versions"; then
         say "installing Kong's plugin SDKs into $sdks"
@@ -240,16 +240,16 @@ install_plugin_sdks() {
 
 # Servers that Debian lacks, or has in too old a version. Go builds only what has changed.
 install_go_programs() {
-    command -v go >/dev/null || missing Go "put Go 1.26 or newer on the PATH" || return
+    command -v go >/dev/null || missing Go "put Go 1.27 or newer on the PATH" || return
     export TROOP_GO_PROGRAMS=$cache/go
     mkdir -p "$TROOP_GO_PROGRAMS"
     GOBIN=$TROOP_GO_PROGRAMS go -C tests/clients/go install tool >&2 ||
-        missing "the Go programs" "they need Go 1.26 or newer"
+        missing "the Go programs" "they need Go 1.27 or newer"
 }
 
 # Clients with net/http and quic-go, and the slow line that they use.
 install_go_clients() {
-    command -v go >/dev/null || missing Go "put Go 1.26 or newer on the PATH" || return
+    command -v go >/dev/null || missing Go "put Go 1.27 or newer on the PATH" || return
     export TROOP_GO_PROGRAMS=$cache/go
     go -C tests/clients/lines build -o "$TROOP_GO_PROGRAMS/lines" . >&2
 }

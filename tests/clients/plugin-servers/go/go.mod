@@ -1,6 +1,6 @@
 module troop/tests/probe
 
-go 1.26.0
+go 1.27.0
 
 require github.com/Kong/go-pdk v0.11.2
 
