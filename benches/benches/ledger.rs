@@ -5,7 +5,7 @@
 
 #![allow(clippy::print_stdout, reason = "the figures are the output")]
 
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::index::sample};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::index::sample};
 use std::{
     env, fs, io,
     path::Path,

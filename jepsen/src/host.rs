@@ -42,7 +42,8 @@ impl Host {
             console: ports[5],
             namespace: None,
         };
-        Ok(addresses.chunks_exact(PORTS_PER_HOST).map(host).collect())
+        let (of_hosts, _) = addresses.as_chunks::<PORTS_PER_HOST>();
+        Ok(of_hosts.iter().map(|ports| host(ports)).collect())
     }
 
     /// A host with its own address and namespace, where every port is free.

@@ -6,7 +6,7 @@
 //! data is lost, as with a real disk.
 
 use anyhow::{Context as _, Result, ensure};
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::{
     fs::{self, File},
     io,
@@ -211,7 +211,7 @@ fn index_of(what: FailingCall) -> MemoryIndex {
 }
 
 /// The length of a clock jump. All orders of magnitude and both directions are equally likely.
-pub fn jump(random: &mut impl rand::RngCore, seconds: RangeInclusive<i64>) -> i64 {
+pub fn jump(random: &mut impl rand::Rng, seconds: RangeInclusive<i64>) -> i64 {
     let (least, most) = ((*seconds.start() as f64).ln(), (*seconds.end() as f64).ln());
     let seconds = random.random_range(least..=most).exp().round() as i64;
     if random.random_bool(0.5) {

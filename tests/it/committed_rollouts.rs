@@ -19,7 +19,7 @@ use crate::harmless_verdicts::{
 use application::Application;
 use effect::{Effect, effect};
 use rand::{
-    Rng, SeedableRng,
+    RngExt, SeedableRng,
     rngs::StdRng,
     seq::{IndexedRandom, SliceRandom},
 };

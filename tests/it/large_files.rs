@@ -1,7 +1,7 @@
 //! A large file is sent to the node once, and is not linted again while it is unchanged. Neither shows in what a command prints.
 
 use crate::selected_downloads::relay;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 use std::{fs, sync::mpsc};
 use tempfile::TempDir;

@@ -1,7 +1,7 @@
 //! Large bodies and TCP streams arrive unchanged at any pace of the receiver. Without TLS the kernel moves most of their
 //! bytes, and the node copies what a receiver does not accept at once, so each transfer changes between the two ways.
 
-use rand::{Rng as _, RngCore as _, SeedableRng as _, rngs::SmallRng};
+use rand::{Rng as _, RngExt as _, SeedableRng as _, rngs::SmallRng};
 use serde_json::json;
 use std::{
     io::{self, Read as _, Write as _},

@@ -14,7 +14,7 @@ mod warnings;
 use callers::{Call, Outcome};
 use changes::{Change, Generator};
 use plugins::Servers;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,6 +1,6 @@
 //! A command with select tags prints the same whether the node selects the entities or sends all of them.
 
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 use std::{
     fs,

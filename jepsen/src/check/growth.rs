@@ -46,7 +46,7 @@ pub fn trend(points: &[Point], tolerance: f64) -> Option<Trend> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+    use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
     use troop_test_kit::seeds::seeds;
 
     const TOLERANCE: f64 = 1_000.0;

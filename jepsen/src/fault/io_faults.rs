@@ -12,7 +12,7 @@ use crate::{
     conditions::Trouble,
     shim::{self, FailingCall, HangingCalls},
 };
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 

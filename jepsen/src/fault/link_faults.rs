@@ -2,7 +2,7 @@
 
 use super::Kind;
 use crate::network::rules::{LinkQuality, ROUND_TRIP_MAX, Rules};
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use std::{ops::RangeInclusive, time::Duration};
 
 /// In milliseconds: from a little more than troop promises to work with, to more than an election may take.

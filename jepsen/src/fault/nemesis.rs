@@ -22,7 +22,7 @@ use crate::{
     network::rules::{LinkQuality, Rules},
     stalls::StallWatch,
 };
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 use std::time::{Duration, Instant};
 use tokio::{sync::watch, time::sleep};
 

@@ -6,7 +6,7 @@ use super::{
     nemesis::{ActiveFault, Nemesis, Repair, counted},
 };
 use crate::network::rules::Rules;
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use std::time::Duration;
 
 /// Between the restarts of two nodes, in milliseconds, so that both versions serve clients together for a while.

@@ -5,7 +5,7 @@
 //! the first one lasts.
 
 use super::{Kind, Requirement};
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 use std::time::Duration;
 
 /// How long a fault lasts, in milliseconds: from shorter than an election to several of them.

@@ -5,7 +5,7 @@
 
 use super::rules::{LinkQuality, Rules};
 use anyhow::{Context as _, Result};
-use rand::Rng as _;
+use rand::RngExt as _;
 use std::{
     cmp::Reverse,
     collections::{BinaryHeap, HashMap},
@@ -231,7 +231,7 @@ impl Inner {
     }
 }
 
-fn delay_of(link: LinkQuality, random: &mut impl rand::Rng) -> Duration {
+fn delay_of(link: LinkQuality, random: &mut impl rand::RngExt) -> Duration {
     link.delay + link.jitter.mul_f64(random.random::<f64>())
 }
 

@@ -20,7 +20,7 @@ use crate::{
 };
 use anyhow::{Context as _, Result, bail, ensure};
 use http::Method;
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::{Value, json};
 use std::{
     fs,

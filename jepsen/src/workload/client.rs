@@ -6,7 +6,7 @@ use crate::{
     connection::{AdminRequest, Connection, NoResponse, Reply},
     history::{End, recorder::Process},
 };
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use std::{collections::HashMap, time::Duration};
 use tokio::time::sleep;
 

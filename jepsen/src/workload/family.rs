@@ -15,7 +15,7 @@ use crate::{
     model::family::{CHILDREN_MAX, Family, Response, State},
 };
 use http::Method;
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::json;
 use std::{
     future::Future,

@@ -20,7 +20,7 @@ use crate::{
     history::{End, Nanos, nanos},
 };
 use http::Method;
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::{Value, json};
 use settling::{Deadline, SETTLE_TIMEOUT};
 use std::{

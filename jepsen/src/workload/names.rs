@@ -15,7 +15,7 @@ use crate::{
     model::unique_name::{Response, UniqueName},
 };
 use http::Method;
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::json;
 use std::{
     future::Future,

@@ -62,7 +62,7 @@ impl<C: Invocation, X> TestObject<C, X> {
         // Saturating, because several clients may do the last operation at once.
         let _ = self
             .left
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
                 Some(left.saturating_sub(1))
             });
         let started = self.recorder.invoke(*process, node, invocation);

@@ -15,7 +15,7 @@ use crate::{
     history::Counts,
 };
 use http::Method;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use serde_json::json;
 use std::{
     collections::HashMap,

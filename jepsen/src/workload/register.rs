@@ -23,7 +23,7 @@ use crate::{
     model::register::{Register, Response},
 };
 use http::Method;
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::json;
 use std::{
     future::Future,

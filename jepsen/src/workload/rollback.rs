@@ -15,7 +15,7 @@ use crate::{
     history::{End, Invocation as _, edn},
 };
 use http::Method;
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::{Value, json};
 use std::{future::Future, pin::Pin, sync::Arc};
 

@@ -14,7 +14,7 @@ use crate::{
     history::{End, Invocation as _, edn},
 };
 use http::Method;
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::json;
 use std::{
     collections::BTreeSet,

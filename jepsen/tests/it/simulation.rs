@@ -6,7 +6,7 @@
 //! nodes must reach the same state. With a new id for each retry the same test must fail.
 
 use bytes::Bytes;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use std::collections::BTreeSet;
 use troop_store::{
     EventBody, Guard, Key, Op, Outcome, Overlay, RequestId, StateView, Table, Txn,

@@ -5,7 +5,7 @@ use super::{
     bind::{Dns, Server, TSIG_ALGORITHMS, TSIG_SECRET, Zone},
     orders_at_authority, plugin, serial, single,
 };
-use rand::{Rng as _, SeedableRng as _, rngs::SmallRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng, seq::IndexedRandom as _};
 use serde_json::{Value, json};
 use std::{
     env,

@@ -1,6 +1,6 @@
 //! Generates a line, the exchanges of one client on it, and the way in which its connections end.
 
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 use std::{fmt, time::Duration};
 

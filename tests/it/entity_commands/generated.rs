@@ -2,7 +2,7 @@
 //! with its result, so no code of the commands says what it should do. The node refuses many values, which costs only time.
 
 use rand::{
-    Rng, SeedableRng,
+    RngExt, SeedableRng,
     rngs::StdRng,
     seq::{IndexedRandom, IteratorRandom},
 };

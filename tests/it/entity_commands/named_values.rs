@@ -5,7 +5,7 @@
 
 use super::generated::{edit, is_scalar, members, rounds, sample};
 use rand::{
-    Rng,
+    RngExt,
     rngs::StdRng,
     seq::{IndexedRandom, SliceRandom},
 };

@@ -2,7 +2,7 @@
 //! and from a file. The command and the file are dry runs. The console saves the change, and the history says what it did.
 
 use super::generated::{assignments, is_scalar, members, rounds, sample};
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use serde_json::Value;
 use std::{collections::BTreeMap, fs, net::SocketAddr};
 use troop_tests::{

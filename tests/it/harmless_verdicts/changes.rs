@@ -11,7 +11,7 @@ use super::{
     servers::Servers,
 };
 use rand::{
-    Rng, SeedableRng,
+    RngExt, SeedableRng,
     rngs::StdRng,
     seq::{IndexedRandom, SliceRandom},
 };

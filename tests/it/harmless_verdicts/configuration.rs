@@ -9,7 +9,7 @@ use super::{
     schemas::{Schemas, items},
     servers::Servers,
 };
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use troop_tests::{admin::merged, node::Node};

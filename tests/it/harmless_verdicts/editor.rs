@@ -7,7 +7,7 @@ use super::{
     servers::Servers,
     values::{Place, candidates, is_host, is_port},
 };
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 
 pub struct Editor<'a> {

@@ -5,7 +5,7 @@ use super::{
     callers::key,
     plugins::{AUTHORITY, NAMES, Servers},
 };
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 use troop_tests::{admin::merged, node::Node, wire::Request};
 

@@ -58,10 +58,6 @@ fn router_flavor(seed: u64) -> &'static str {
 }
 
 /// Makes a sequence of changes to a new configuration, and checks the preview of each.
-#[expect(
-    clippy::print_stdout,
-    reason = "a long run reports each failure when it occurs"
-)]
 fn round(seed: u64, servers: &Servers, oracle: &mut Oracle, counts: &mut Counts) {
     let mut values = Values::new(seed, servers.ports());
     // Responses of weighted backends vary. The oracle has its own generator, so that they do not affect the changes.

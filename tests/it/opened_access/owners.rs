@@ -1,7 +1,7 @@
 //! Roles, files and exports agree on whose an entity is. The oracle is what the role of a team can see.
 
 use super::{clear, saved};
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use troop_tests::{node::Node, program::Finished, response::Response, seeds::seeds, wire::Request};

@@ -1,6 +1,6 @@
 //! Generates exchanges with a fault at some point, and the configuration that gives each of them a service of its own.
 
-use rand::{Rng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, rngs::StdRng, seq::IndexedRandom as _};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::net::SocketAddr;

@@ -1,7 +1,7 @@
 //! The commands name a target that is down, the cause and the nodes, and no check of a node fails because of it.
 
 use crate::{name_servers::name_server, verdict::wait_named};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,

@@ -10,7 +10,7 @@
 
 use super::{clock, disk, machine::Machine};
 use libc::{c_int, c_long, c_uint, c_void, clockid_t, off_t, timespec};
-use rand::{RngCore as _, SeedableRng as _, rngs::StdRng};
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use std::{cell::RefCell, mem::ManuallyDrop, slice, sync::OnceLock};
 
 /// The environment in which the TLS library takes no randomness from the processor, on x86-64 and on arm64.

@@ -16,7 +16,7 @@ use crate::{
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use clap::ValueEnum;
-use rand::{RngCore as _, random_range};
+use rand::{Rng as _, random_range};
 use std::time::Duration;
 use troop_cluster::token::Role;
 use troop_raft_store::options::PIECE_BYTES;

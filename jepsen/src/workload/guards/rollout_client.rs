@@ -13,7 +13,7 @@ use crate::{
     workload::client::Client,
 };
 use http::Method;
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::{Instant, sleep};

@@ -145,7 +145,7 @@ impl Charge {
         let fits = self
             .budget
             .used_bytes
-            .fetch_update(Relaxed, Relaxed, raised)
+            .try_update(Relaxed, Relaxed, raised)
             .is_ok();
         if fits {
             self.add(more);

@@ -77,7 +77,7 @@ impl LineLimit {
             // The low half cannot overflow: 2^32 lines are not written in ten seconds.
             if is_same_period { before + 1 } else { period + 1 }
         };
-        let before = counter.fetch_update(Relaxed, Relaxed, |before| Some(next(before)));
+        let before = counter.try_update(Relaxed, Relaxed, |before| Some(next(before)));
         let lines = next(before.unwrap_or_default()) & u64::from(u32::MAX);
         match lines.saturating_sub(LINES_MAX.into()) {
             0 => LineAction::Written,

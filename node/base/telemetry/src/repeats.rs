@@ -108,7 +108,7 @@ impl Repeats {
         };
         let before = counter
             .lines
-            .fetch_update(Relaxed, Relaxed, |before| Some(next(before)));
+            .try_update(Relaxed, Relaxed, |before| Some(next(before)));
         let is_written = next(before.unwrap_or_default()) & u64::from(u32::MAX) <= LINES_MAX;
         if !is_written && counter.left_out.fetch_add(1, Relaxed) == 0 {
             _ = self.due.try_send(Folded {

@@ -71,7 +71,7 @@ impl WriteWatch {
 
     fn check(&self) {
         let older = |age: u64| (age > 0).then_some(age + 1);
-        if let Ok(seconds @ CHECKS_MAX..) = self.age.fetch_update(Relaxed, Relaxed, older) {
+        if let Ok(seconds @ CHECKS_MAX..) = self.age.try_update(Relaxed, Relaxed, older) {
             let name = &self.name;
             incident::report(LogBlocked, name, || {
                 format!("{name} has been blocked for {seconds} s")

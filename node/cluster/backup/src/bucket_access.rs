@@ -52,7 +52,7 @@ impl BucketAccess {
             // An unusable CA bundle only causes a warning, because a node whose backups work without it must still
             // start.
             match read_authorities(false, &[PemSource::File(file.into())]) {
-                Ok(more) => authorities.extend([b'\n'].into_iter().chain(more)),
+                Ok(more) => authorities.extend(std::iter::once(b'\n').chain(more)),
                 Err(error) => tracing::warn!(%error, "the ca_bundle of AWS cannot be used"),
             }
         }

@@ -268,7 +268,7 @@ fn moved_requests(change: &Change, counts: &Counts, routes: &Routes) -> Group {
     ] {
         outcomes.count(Measure::Signal(Signal::SessionFailed), count);
     }
-    let unrouted = Some(&unrouted).filter(|_| !change.narrowed.is_empty());
+    let unrouted = (!change.narrowed.is_empty()).then_some(&unrouted);
     let mut sides = Sides::sum(members.iter().map(|id| &routes[id]).chain(unrouted));
     // A request that has moved can fail only on a route that gained requests, or by matching no route.
     let at_gaining_routes = Sides::sum(gaining_routes.iter().map(|id| &routes[id]).chain(unrouted)).changed;

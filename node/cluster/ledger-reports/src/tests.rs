@@ -1,7 +1,7 @@
 //! Reports are compared with sums over the list of all requests.
 
 use crate::pages::{self, By, Offset, UsageQuery};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;

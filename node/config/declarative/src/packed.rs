@@ -84,7 +84,7 @@ impl PackedRecord {
 
     /// Returns whether the texts of two entities differ at most in the values of `fields`.
     pub(crate) fn is_same_except(&self, other: &PackedRecord, fields: &[&str]) -> bool {
-        let compared = |(name, value)| (name, Some(value).filter(|_| !fields.contains(&name)));
+        let compared = |(name, value)| (name, (!fields.contains(&name)).then_some(value));
         self.is_clone_of(other) || members(&self.0).map(compared).eq(members(&other.0).map(compared))
     }
 }

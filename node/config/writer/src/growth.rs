@@ -130,7 +130,7 @@ impl Growth {
         let memory = budget.memory_bytes.load(Relaxed);
         let limit = memory / 100 * share;
         let with_this = |reserved: u64| (total + reserved + bytes <= limit).then_some(reserved + bytes);
-        let Err(reserved) = budget.reserved_bytes.fetch_update(Relaxed, Relaxed, with_this) else {
+        let Err(reserved) = budget.reserved_bytes.try_update(Relaxed, Relaxed, with_this) else {
             return Ok(Some(Reservation(Arc::clone(budget), bytes)));
         };
         let [after, now, limit, memory] = [total + reserved + bytes, total, limit, memory].map(size);

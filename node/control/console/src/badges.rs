@@ -2,13 +2,13 @@
 
 use crate::json::text;
 use httpdate::fmt_http_date;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use std::time::{Duration, UNIX_EPOCH};
 use troop_api_types::{history::Operation, targets::HealthState, traffic::MissingNode};
 
 /// Renders a badge that says whether an entity was created, changed or deleted.
-pub(crate) fn operation(operation: Operation) -> Markup {
+pub(crate) fn operation(operation: Operation) -> Html {
     match operation {
         Operation::Create => html! { span.badge.good { "created" } },
         Operation::Delete => html! { span.badge.bad { "deleted" } },
@@ -17,7 +17,7 @@ pub(crate) fn operation(operation: Operation) -> Markup {
 }
 
 /// Renders a badge that says whether a planned change would create, change or delete an entity.
-pub(crate) fn planned(operation: Operation) -> Markup {
+pub(crate) fn planned(operation: Operation) -> Html {
     match operation {
         Operation::Create => html! { span.badge.good { "create" } },
         Operation::Delete => html! { span.badge.bad { "delete" } },
@@ -26,13 +26,13 @@ pub(crate) fn planned(operation: Operation) -> Markup {
 }
 
 /// Renders an "off" badge if the entity is disabled, and nothing otherwise.
-pub(crate) fn off(record: &Value) -> Markup {
+pub(crate) fn off(record: &Value) -> Html {
     html! { @if record["enabled"] == false { " " span.badge.warn { "off" } } }
 }
 
 /// Renders up to `max` short values, such as tags, methods or hosts, side by side, followed by the number of omitted
 /// values.
-pub(crate) fn chips(values: &Value, max: usize) -> Markup {
+pub(crate) fn chips(values: &Value, max: usize) -> Html {
     let values = values.as_array().map(Vec::as_slice).unwrap_or_default();
     html! {
         @for value in values.iter().take(max) { span.chip { (text(value)) } " " }
@@ -41,7 +41,7 @@ pub(crate) fn chips(values: &Value, max: usize) -> Markup {
 }
 
 /// Renders a badge for the health of a target. `None` means that the node did not respond.
-pub(crate) fn health(health: Option<HealthState>) -> Markup {
+pub(crate) fn health(health: Option<HealthState>) -> Html {
     match health {
         Some(HealthState::Healthy) => html! { span.badge.good { "healthy" } },
         Some(HealthState::HealthchecksOff) => html! { span.badge { "not checked" } },
@@ -53,7 +53,7 @@ pub(crate) fn health(health: Option<HealthState>) -> Markup {
 }
 
 /// Renders a Unix timestamp as a date and time in UTC. The console's JavaScript then shows how long ago that was.
-pub(crate) fn time(value: &Value) -> Markup {
+pub(crate) fn time(value: &Value) -> Html {
     match value.as_f64().filter(|seconds| *seconds >= 0.0) {
         Some(seconds) => time_at(seconds as u64),
         None => html! { (text(value)) },
@@ -61,7 +61,7 @@ pub(crate) fn time(value: &Value) -> Markup {
 }
 
 /// Like [`time`], but takes the Unix timestamp as a number.
-pub(crate) fn time_at(seconds: u64) -> Markup {
+pub(crate) fn time_at(seconds: u64) -> Html {
     // The HTTP date format supports only four-digit years.
     if seconds >= 250_000_000_000 {
         return html! { (seconds) };
@@ -72,7 +72,7 @@ pub(crate) fn time_at(seconds: u64) -> Markup {
 }
 
 /// Returns the interval for which a node's requests are missing, in parentheses, if it is known.
-pub(crate) fn gap_interval(gap: &MissingNode) -> Markup {
+pub(crate) fn gap_interval(gap: &MissingNode) -> Html {
     match (gap.from, gap.until) {
         (Some(from), Some(until)) => html! { " (from " (time_at(from)) " to " (time_at(until)) ")" },
         (Some(from), None) => html! { " (since " (time_at(from)) ")" },

@@ -7,7 +7,7 @@ use crate::{
     headings::manual_link,
 };
 use http::{HeaderMap, HeaderValue};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The prefix of the input names for the change options. It cannot collide with an entity field, because field names
 /// contain no colon.
@@ -55,7 +55,7 @@ const PERIODS: [Period; 3] = [
     },
 ];
 
-pub(crate) fn inputs(typed: &Form) -> Markup {
+pub(crate) fn inputs(typed: &Form) -> Html {
     html! {
         fieldset.part.options {
             legend { "This change" (manual_link("guides/safe-changes")) }

@@ -8,7 +8,7 @@ use crate::{
     schema::{Kinds, PARENTS},
     titles,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use troop_api_types::history::{FieldChange, Operation, RecordChange};
 
@@ -19,8 +19,8 @@ const OPEN_RECORDS: usize = 3;
 pub(crate) async fn differences(
     api: &AdminApi,
     changes: &[RecordChange],
-    mark: fn(Operation) -> Markup,
-) -> Markup {
+    mark: fn(Operation) -> Html,
+) -> Html {
     let kinds = Kinds::read(api).await.unwrap_or_default();
     let wanted = changes
         .iter()
@@ -63,7 +63,7 @@ fn parent_at(path: &str) -> Option<(&'static str, &'static str)> {
 }
 
 /// Renders the value of a changed field. If it refers to an entity of `schema`, that entity is shown by its name.
-fn shown(names: &Names, schema: Option<&str>, value: &Value) -> Markup {
+fn shown(names: &Names, schema: Option<&str>, value: &Value) -> Html {
     match schema.zip(value.get("id").unwrap_or(value).as_str()) {
         Some((schema, id)) => names.link(&(schema.to_owned(), id.to_owned())),
         None => html! { (text(value)) },

@@ -1,7 +1,7 @@
 //! Renders the validation errors of a form. The Admin API reports them as a JSON object keyed by field name.
 
 use crate::schema::{Field, Shape};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 /// The key under which the Admin API reports errors that concern the whole entity rather than one field.
@@ -44,7 +44,7 @@ pub(crate) fn name_missing_records(fields: &[Field], errors: &mut Value) {
 }
 
 /// Renders a list of all errors of a form, each with a link to its input.
-pub(crate) fn error_list(errors: &Value) -> Markup {
+pub(crate) fn error_list(errors: &Value) -> Html {
     let mut found = Vec::new();
     collect(errors, "", &mut found);
     html! {

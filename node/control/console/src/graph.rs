@@ -2,7 +2,7 @@
 //! latest values, and the console's JavaScript shows the values under the pointer. Positions are percentages, so that a
 //! graph fills any width while its text keeps its size.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use troop_ledger::calendar::{DAY_S, Day};
 
 const HEIGHT: f64 = 48.0;
@@ -50,7 +50,7 @@ pub(crate) struct Mark {
 }
 
 impl Graph<'_> {
-    pub(crate) fn shown(&self) -> Markup {
+    pub(crate) fn shown(&self) -> Html {
         let all = self.lines.iter().flat_map(|line| line.values.iter().flatten());
         let highest = all.copied().fold(0.0, f64::max);
         let top = round_up(highest.max(self.top_min));
@@ -89,7 +89,7 @@ impl Graph<'_> {
 
     /// Renders the revision markers. They are ordered newest first, so the newer marker keeps its label when two would
     /// overlap.
-    fn marks(&self) -> Markup {
+    fn marks(&self) -> Html {
         let mut labelled = f64::INFINITY;
         let placed = self
             .marks
@@ -124,7 +124,7 @@ impl Times {
     }
 
     /// Renders the labels of the time axis in UTC. The console's JavaScript converts them to local time.
-    fn axis(self) -> Markup {
+    fn axis(self) -> Html {
         let tick = TICKS
             .into_iter()
             .find(|tick| self.span() / tick <= TICKS_MAX)
@@ -171,7 +171,7 @@ fn area(points: &str) -> String {
 }
 
 /// Renders a small graph for a table row. Each of its points is the mean of six samples.
-pub(crate) fn sparkline(title: &str, values: &[Option<f64>]) -> Markup {
+pub(crate) fn sparkline(title: &str, values: &[Option<f64>]) -> Html {
     let means: Vec<Option<f64>> = values
         .chunks(POINTS_PER_MEAN)
         .map(|part| {

@@ -9,7 +9,7 @@ use crate::{
     frame::Frame,
     icons::Icon,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use troop_api_types::guards::{GuardMeasure, GuardState, GuardedChange, Rollout};
 use troop_stdx::clock::now_ms;
 
@@ -23,7 +23,7 @@ const EARLY_END_SHOWN_S: u64 = 600;
 const ROLLOUT_SHOWN_S: u64 = 600 + END_SHOWN_S;
 const BANNERS_MAX: usize = 3;
 
-pub(crate) fn banners(frame: &Frame<'_>, api: &AdminApi) -> Markup {
+pub(crate) fn banners(frame: &Frame<'_>, api: &AdminApi) -> Html {
     let now = now_ms() / 1_000;
     let is_open = |guard: &GuardedChange| guard.state == GuardState::Pending || !frame.closed.contains(guard);
     let mut shown: Vec<&GuardedChange> = frame
@@ -72,7 +72,7 @@ fn is_news(guard: &GuardedChange, now: u64) -> bool {
 
 /// Renders the banner of one guarded change or roll-out. If `page` is given, a finished change gets a Close button that
 /// returns to that path.
-pub(crate) fn banner(guard: &GuardedChange, api: &AdminApi, page: Option<&str>) -> Markup {
+pub(crate) fn banner(guard: &GuardedChange, api: &AdminApi, page: Option<&str>) -> Html {
     let revision = guard.revision;
     let is_same_role = api
         .caller()
@@ -142,7 +142,7 @@ pub(crate) fn banner(guard: &GuardedChange, api: &AdminApi, page: Option<&str>) 
     }
 }
 
-fn measures(rows: &[GuardMeasure]) -> Markup {
+fn measures(rows: &[GuardMeasure]) -> Html {
     html! {
         details {
             summary { "Compared measures" }
@@ -156,7 +156,7 @@ fn measures(rows: &[GuardMeasure]) -> Markup {
     }
 }
 
-fn stages(rollout: &Rollout, state: GuardState) -> Markup {
+fn stages(rollout: &Rollout, state: GuardState) -> Html {
     let warning = rollout.warning.as_ref().filter(|_| state == GuardState::Pending);
     html! {
         @if !rollout.changes.is_empty() { div { "Changes: " (rollout.changes.join(", ")) } }

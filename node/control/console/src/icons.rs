@@ -1,6 +1,6 @@
 //! Line icons on a 24 by 24 grid. They are inlined as SVG, so that they inherit the text color.
 
-use maud::{Markup, Render, html};
+use maud::{Output, ToHtml, html};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Icon {
@@ -83,8 +83,8 @@ impl Icon {
     }
 }
 
-impl Render for Icon {
-    fn render(&self) -> Markup {
-        html! { svg.icon viewBox="0 0 24 24" aria-hidden="true" { path d=(self.path()) {} } }
+impl ToHtml for Icon {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(html! { svg.icon viewBox="0 0 24 24" aria-hidden="true" { path d=(self.path()) {} } });
     }
 }

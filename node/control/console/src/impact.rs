@@ -2,7 +2,7 @@
 //! shown in green.
 
 use crate::{headings::manual_link, icons::Icon, titles::capitalized};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize as _;
 use serde_json::Value;
 use troop_api_types::impact::{Impact, Verdict};
@@ -16,7 +16,7 @@ pub(crate) fn needs_attention(impact: Option<&Impact>) -> bool {
     impact.is_some_and(Impact::needs_attention)
 }
 
-pub(crate) fn shown(impact: Option<&Impact>) -> Markup {
+pub(crate) fn shown(impact: Option<&Impact>) -> Html {
     let Some(impact) = impact else { return html! {} };
     let (class, icon) = match impact.verdict {
         Verdict::Harmless => ("good", Icon::Good),

@@ -4,7 +4,7 @@
 use crate::{admin_api::AdminApi, assets, frame::Frame, guards, icons::Icon, navigation, page_request::Page};
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, StatusCode, header};
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 use troop_admin::{Body, Response};
 
 const HEADERS: [(HeaderName, &str); 6] = [
@@ -65,7 +65,7 @@ pub(crate) fn login(status: StatusCode, page: &Page) -> Response {
     response(status, document(&page.title, "login", &body))
 }
 
-fn document(title: &str, class: &str, body: &Markup) -> Markup {
+fn document(title: &str, class: &str, body: &Html) -> Html {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -85,7 +85,7 @@ fn document(title: &str, class: &str, body: &Markup) -> Markup {
 
 /// Renders the "Saved as revision N" notice. It is omitted for a guarded change, whose banner has more detail and
 /// updates itself.
-fn saved(revision: u64, frame: &Frame<'_>) -> Markup {
+fn saved(revision: u64, frame: &Frame<'_>) -> Html {
     let is_guarded = frame.guards.iter().any(|guard| guard.revision == revision);
     html! { @if !is_guarded {
         p #saved .good.row role="status" {
@@ -132,7 +132,7 @@ pub(crate) fn see_other(address: &str) -> Response {
     response
 }
 
-fn response(status: StatusCode, document: Markup) -> Response {
+fn response(status: StatusCode, document: Html) -> Response {
     let mut response = Response::new(Body::Whole(Bytes::from(document.into_string())));
     *response.status_mut() = status;
     for (name, value) in HEADERS {

@@ -1,7 +1,7 @@
 //! Renders the manual of this version as HTML. The manual is embedded in the binary, so that links to it work offline.
 //! Images are omitted, and links to pages that are not embedded become plain text.
 
-use maud::{Markup, PreEscaped};
+use maud::Html;
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd, html::push_html};
 use std::collections::HashMap;
 
@@ -12,7 +12,7 @@ const BOOK: &str = include_str!("../../../../docs/book.toml");
 pub(crate) const CONTENTS: &str = "SUMMARY";
 
 /// Returns the title and the rendered HTML of a page of the manual.
-pub(crate) fn page(path: &str) -> Option<(String, Markup)> {
+pub(crate) fn page(path: &str) -> Option<(String, Html)> {
     let (_, markdown) = PAGES.iter().find(|(page_path, _)| *page_path == path)?;
     let markdown = if path == CONTENTS {
         markdown
@@ -44,7 +44,7 @@ pub(crate) fn replacement_of(path: &str) -> Option<String> {
     address(path, &link.replace(".html", ".md"))
 }
 
-fn rendered(path: &str, markdown: &str) -> Markup {
+fn rendered(path: &str, markdown: &str) -> Html {
     let events: Vec<Event<'_>> = Parser::new_ext(markdown, Options::ENABLE_TABLES).collect();
     let (mut shown, mut anchors) = (Vec::new(), HashMap::new());
     let (mut is_in_picture, mut is_link_left_out) = (false, false);
@@ -79,7 +79,7 @@ fn rendered(path: &str, markdown: &str) -> Markup {
     }
     let mut html = String::new();
     push_html(&mut html, shown.into_iter());
-    PreEscaped(html)
+    Html::from_already_escaped(html)
 }
 
 /// Returns the anchor for the heading at the start of `events`. As in mdBook, a repeated anchor gets a numeric suffix.

@@ -2,7 +2,7 @@
 //! menu button.
 
 use crate::{admin_api::AdminApi, assets, frame::Frame, icons::Icon};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub(crate) struct Entry {
     pub(crate) address: &'static str,
@@ -53,7 +53,7 @@ const GROUPS: [(&str, &[Entry]); 3] = [
     ]),
 ];
 
-pub(crate) fn sidebar(frame: &Frame<'_>) -> Markup {
+pub(crate) fn sidebar(frame: &Frame<'_>) -> Html {
     let current = current(frame).map(|entry| entry.address);
     html! {
         aside #menu .sidebar popover {
@@ -75,7 +75,7 @@ pub(crate) fn sidebar(frame: &Frame<'_>) -> Markup {
     }
 }
 
-pub(crate) fn brand() -> Markup {
+pub(crate) fn brand() -> Html {
     html! { a.brand href="/" { img src=(assets::ICON) alt="" width="28" height="28"; "troop" } }
 }
 

@@ -6,7 +6,7 @@ use crate::{
     traffic::TrafficHistory,
 };
 use http::Method;
-use maud::Markup;
+use maud::Html;
 use std::sync::Arc;
 use troop_admin::Response;
 
@@ -26,9 +26,9 @@ pub(crate) struct PageRequest {
 /// The content of an HTML page, which the layout wraps with the navigation and the banners.
 pub(crate) struct Page {
     pub(crate) title: String,
-    /// Markup that is placed at the very top, above both the content and the banners of finished roll-outs.
-    pub(crate) lead: Markup,
-    pub(crate) content: Markup,
+    /// Html that is placed at the very top, above both the content and the banners of finished roll-outs.
+    pub(crate) lead: Html,
+    pub(crate) content: Html,
     /// The revision that the user has just created, for the "Saved" notice.
     pub(crate) changed: Option<u64>,
     /// On the search results page, the query to show in the search field.
@@ -76,10 +76,10 @@ impl PageRequest {
 }
 
 impl Page {
-    pub(crate) fn new(title: impl Into<String>, content: Markup) -> Self {
+    pub(crate) fn new(title: impl Into<String>, content: Html) -> Self {
         Page {
             title: title.into(),
-            lead: Markup::default(),
+            lead: Html::default(),
             content,
             changed: None,
             searched: None,

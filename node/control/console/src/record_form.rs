@@ -10,7 +10,7 @@ use crate::{
     typed_record::sent_rows,
     typed_text::{BETWEEN_SCRIPTS, OPENED, REMOVED, is_untouched, typed_text, written},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 /// The commonly used fields, which a form shows first and in this order. Other fields follow in schema order.
@@ -55,7 +55,7 @@ pub(crate) struct Filled<'a> {
     pub(crate) is_new: bool,
 }
 
-pub(crate) fn inputs(fields: &[Field], filled: &Filled<'_>) -> Markup {
+pub(crate) fn inputs(fields: &[Field], filled: &Filled<'_>) -> Html {
     let mut ordered: Vec<&Field> = fields.iter().filter(|field| !field.is_auto).collect();
     ordered.sort_by_key(|field| {
         let place = FIRST.iter().position(|name| *name == field.name);
@@ -127,11 +127,11 @@ fn is_in_use(field: &Field, filled: &Filled<'_>, name: &str, value: &Value) -> b
 }
 
 /// Renders the inputs for the given top-level fields of the entity.
-pub(crate) fn some_inputs(fields: &[&Field], filled: &Filled<'_>) -> Markup {
+pub(crate) fn some_inputs(fields: &[&Field], filled: &Filled<'_>) -> Html {
     group(fields, filled, "", filled.record, filled.errors)
 }
 
-fn group(fields: &[&Field], filled: &Filled<'_>, path: &str, value: &Value, errors: &Value) -> Markup {
+fn group(fields: &[&Field], filled: &Filled<'_>, path: &str, value: &Value, errors: &Value) -> Html {
     html! {
         div.inputs { @for field in fields {
             @let name = format!("{path}{}", field.name);
@@ -153,7 +153,7 @@ fn nested(
     name: &str,
     value: &Value,
     errors: &Value,
-) -> Markup {
+) -> Html {
     let members: Vec<&Field> = members.iter().filter(|member| !member.is_auto).collect();
     let record_errors = error_messages(&[texts(errors), texts(&errors[WHOLE])].concat());
     if members.is_empty() {
@@ -182,7 +182,7 @@ fn table(
     name: &str,
     stored: &[Value],
     errors: &Value,
-) -> Markup {
+) -> Html {
     let nothing = Form::default();
     let typed = filled.typed.unwrap_or(&nothing);
     let sent = sent_rows(rows, typed, name, stored.len());
@@ -238,7 +238,7 @@ fn table(
     }
 }
 
-fn removal(filled: &Filled<'_>, name: &str, label: &str) -> Markup {
+fn removal(filled: &Filled<'_>, name: &str, label: &str) -> Html {
     let name = format!("{REMOVED}{name}");
     let is_removed = filled.typed.is_some_and(|typed| typed.get(&name).is_some());
     html! { label.inline { input type="checkbox" name=(name) value="true" checked[is_removed]; (label) } }
@@ -246,7 +246,7 @@ fn removal(filled: &Filled<'_>, name: &str, label: &str) -> Markup {
 
 /// Renders a plugin's `config`. Essential settings, and settings with a non-default value or an error, come first. The
 /// rest are collapsed.
-fn configuration(members: &[&Field], filled: &Filled<'_>, value: &Value, errors: &Value) -> Markup {
+fn configuration(members: &[&Field], filled: &Filled<'_>, value: &Value, errors: &Value) -> Html {
     let is_divided = members.iter().any(|member| member.is_essential);
     let (first, others): (Vec<&Field>, Vec<&Field>) = members.iter().partition(|member| {
         let is_set = is_in_use(
@@ -269,11 +269,11 @@ fn configuration(members: &[&Field], filled: &Filled<'_>, value: &Value, errors:
     }
 }
 
-fn error_messages(errors: &[String]) -> Markup {
+fn error_messages(errors: &[String]) -> Html {
     html! { @for text in errors { p.field-error { (text) } } }
 }
 
-fn input(field: &Field, filled: &Filled<'_>, name: &str, value: &Value, errors: &Value) -> Markup {
+fn input(field: &Field, filled: &Filled<'_>, name: &str, value: &Value, errors: &Value) -> Html {
     // An input that the user did not touch shows the stored value, which another client may have changed in the
     // meantime.
     let typed = filled
@@ -369,7 +369,7 @@ fn placeholder(field: &Field, filled: &Filled<'_>, value: &Value) -> String {
 
 /// Renders a field's description, with the text in backticks as code. "null" is replaced by "empty", because a form has
 /// only empty inputs.
-fn description(field: &Field) -> Markup {
+fn description(field: &Field) -> Html {
     html! {
         @for (at, part) in field.description.split('`').enumerate() {
             @if at % 2 == 1 { code { (part) } } @else { (part.replace("null", "empty").replace("Null", "Empty")) }
@@ -385,7 +385,7 @@ fn placeholder_option(default: &str) -> String {
     }
 }
 
-fn checkboxes(field: &Field, name: &str, shown: &str, use_default: bool, described: Option<&str>) -> Markup {
+fn checkboxes(field: &Field, name: &str, shown: &str, use_default: bool, described: Option<&str>) -> Html {
     let default = written(&field.shape, &field.default);
     let chosen: Vec<&str> = if use_default { &default } else { shown }.lines().collect();
     html! {

@@ -8,7 +8,7 @@ use crate::{
     titles,
 };
 use futures_util::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,7 +48,7 @@ impl Names {
         self.0.entry(reference).or_insert_with(|| (name.to_owned(), None));
     }
 
-    pub(crate) fn link(&self, reference: &Reference) -> Markup {
+    pub(crate) fn link(&self, reference: &Reference) -> Html {
         html! { @match self.0.get(reference) {
             Some((name, Some(address))) => a.name href=(address) { (name) },
             Some((name, None)) => span.name { (name) },
@@ -57,7 +57,7 @@ impl Names {
     }
 
     /// Renders a list of linked references, as in `service orders and consumer ann`.
-    pub(crate) fn listed(&self, references: &[Reference]) -> Markup {
+    pub(crate) fn listed(&self, references: &[Reference]) -> Html {
         html! { @for (at, reference) in references.iter().enumerate() {
             @if at > 0 { " and " }
             (titles::one(&reference.0)) " " (self.link(reference))
@@ -65,7 +65,7 @@ impl Names {
     }
 
     /// Renders the text after an entity's name that says what it belongs to, as in ` on service orders`.
-    pub(crate) fn place(&self, schema: &str, parents: &[Reference]) -> Markup {
+    pub(crate) fn place(&self, schema: &str, parents: &[Reference]) -> Html {
         html! { @match (schema, parents) {
             ("plugins", []) => " for all requests",
             (_, []) => {},

@@ -12,7 +12,7 @@ use crate::{
     page_request::{Page, PageRequest},
 };
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize as _;
 use serde_json::Value;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -39,7 +39,7 @@ pub(crate) struct Review {
     /// The impact of the change on recent requests, or the reason why it could not be evaluated.
     impact: Result<Option<Impact>, String>,
     /// The rendered diff and warnings from the dry run.
-    plan: Markup,
+    plan: Html,
     fingerprint: String,
 }
 
@@ -74,7 +74,7 @@ impl Change<'_> {
     }
 
     async fn review_with(&self, request: &PageRequest, headers: HeaderMap) -> Result<Review, Refused> {
-        let (api, mut plan) = (&request.api, Markup::default());
+        let (api, mut plan) = (&request.api, Html::default());
         let impact = match api
             .preview(self.method.clone(), self.path, self.body, headers)
             .await
@@ -108,7 +108,7 @@ impl Change<'_> {
 }
 
 /// Renders the warnings in the response to a dry run.
-pub(crate) fn warnings(preview: &Value) -> Markup {
+pub(crate) fn warnings(preview: &Value) -> Html {
     html! { @for warning in rows(preview, "warnings") { p.warn role="alert" { (text(warning)) } } }
 }
 
@@ -136,7 +136,7 @@ impl Review {
 
     /// Renders the impact and the diff. The result must be placed inside the form, because with a warning it includes
     /// the hidden input that confirms it. A change without a warning is evaluated again when it is saved.
-    pub(crate) fn shown(&self) -> Markup {
+    pub(crate) fn shown(&self) -> Html {
         html! {
             @if self.is_warning() { input type="hidden" name=(SEEN) value=(self.fingerprint); }
             @match &self.impact {
@@ -168,7 +168,7 @@ impl Review {
 }
 
 /// Renders the Save, Preview and Cancel buttons. If `review` has an impact warning, Save becomes "Save anyway".
-pub(crate) fn buttons(review: Option<&Review>, origin: &str) -> Markup {
+pub(crate) fn buttons(review: Option<&Review>, origin: &str) -> Html {
     html! {
         div.save {
             @if review.is_some_and(Review::is_warning) { button.danger { "Save anyway" } } @else { button { "Save" } }

@@ -1,7 +1,7 @@
 //! The order of a table that the user can sort by clicking a column's header. The order is a part of the page's address.
 
 use crate::page_request::PageRequest;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// So many rows are shown at once.
 const ROWS_SHOWN: usize = 100;
@@ -47,13 +47,13 @@ impl<'r> Sorting<'r> {
     }
 
     /// Renders the header of a column. A column of numbers is first sorted with the greatest on top.
-    pub(crate) fn head(&self, title: &str, sort: &str, is_number: bool) -> Markup {
+    pub(crate) fn head(&self, title: &str, sort: &str, is_number: bool) -> Html {
         let current = (self.sort == sort).then_some(self.is_descending);
         head(title, &format!("{}sort={sort}", self.address), current, is_number)
     }
 
     /// Renders the link to the next page, if `total` rows need one.
-    pub(crate) fn further(&self, total: usize) -> Markup {
+    pub(crate) fn further(&self, total: usize) -> Html {
         let (next, order) = (
             self.skip.saturating_add(ROWS_SHOWN),
             if self.is_descending { "desc" } else { "asc" },
@@ -68,7 +68,7 @@ impl<'r> Sorting<'r> {
 }
 
 /// Renders a header that links to `address` with the next order. `is_descending` is `None` unless the rows are sorted by this column.
-pub(crate) fn head(title: &str, address: &str, is_descending: Option<bool>, is_number: bool) -> Markup {
+pub(crate) fn head(title: &str, address: &str, is_descending: Option<bool>, is_number: bool) -> Html {
     let state = is_descending.map(|is_descending| if is_descending { "descending" } else { "ascending" });
     let order = if is_descending.map_or(is_number, |now| !now) {
         "desc"

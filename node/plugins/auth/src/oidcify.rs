@@ -88,7 +88,7 @@ impl Plugin for Oidcify {
             named_file::read(path).map_err(|error| wrong("ca_cert_files", &error.to_string()))
         };
         let authorities = files.iter().map(read).collect::<Result<Vec<_>, _>>()?.join("\n");
-        let authorities = Some(authorities.as_str()).filter(|_| !files.is_empty());
+        let authorities = (!files.is_empty()).then_some(authorities.as_str());
         let is_verified = !config.insecure_skip_verify;
         let http = http_client(authorities, is_verified, TIMEOUT, "ca_cert_files")?.for_provider();
         let secrets = [

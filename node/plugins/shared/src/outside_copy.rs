@@ -155,7 +155,7 @@ impl<S: Source> OutsideCopy<S> {
     /// Drops the value because the other side has refused it, so that the next request gets a new one.
     pub fn note_refusal(&self) {
         let next = |last_ms| has_passed(last_ms, RETRY_INTERVAL).then(monotonic_ms);
-        if self.0.refused_ms.fetch_update(Relaxed, Relaxed, next).is_ok() {
+        if self.0.refused_ms.try_update(Relaxed, Relaxed, next).is_ok() {
             self.0.value.store(None);
         }
     }

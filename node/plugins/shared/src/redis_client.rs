@@ -189,7 +189,7 @@ impl RedisClient {
 
     fn is_report_due(&self, now_s: u64) -> bool {
         let due = |last_s: u64| (now_s.abs_diff(last_s) >= REPORT_INTERVAL_S).then_some(now_s);
-        self.reported_s.fetch_update(Relaxed, Relaxed, due).is_ok()
+        self.reported_s.try_update(Relaxed, Relaxed, due).is_ok()
     }
 }
 

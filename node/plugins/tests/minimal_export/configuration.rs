@@ -2,7 +2,7 @@
 //! its schema. No plugin is started, so no host in these records is contacted.
 
 use crate::values::{changed, changed_entity, members};
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 use troop_declarative::Records;
 use troop_schema::{Record, Registry, Sent, WriteContext};

@@ -12,7 +12,7 @@ mod values;
 mod variables;
 
 use configuration::{Configuration, NOW_MS, SECRET, schema};
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use troop_declarative::{

@@ -2,7 +2,7 @@
 //! export either has its old value or is new. So an old secrets file can never bring a revoked credential back.
 
 use crate::{configuration::Configuration, registry, rounds::rounds};
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 use serde_json::{Value, json};
 use troop_declarative::{MinimalExport, Records};
 use troop_schema::Registry;

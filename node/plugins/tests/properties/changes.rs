@@ -2,7 +2,7 @@
 //! that entities refer to each other, take each other's names, and compete for requests.
 
 use crate::node::Cluster;
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc};
 use troop_catalog::{Catalog, PluginCode};

@@ -6,7 +6,7 @@ use crate::{
     node::{Cluster, Node},
     rounds::rounds,
 };
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 use serde_json::json;
 use std::{collections::BTreeSet, sync::Arc};
 use troop_gateway::Plugins;

@@ -2,7 +2,7 @@
 //! a reason. The plugins are taken from their descriptors, so a new one fails here until it has an example.
 
 use crate::{node::Cluster, rounds::rounds};
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 use troop_gateway::Plugins;
@@ -130,7 +130,7 @@ fn server() -> HttpServer {
 
 fn request(random: &mut StdRng) -> (ExplainRequest, String) {
     let count = random.random_range(0..4);
-    let headers = HEADERS.choose_multiple(random, count);
+    let headers = HEADERS.sample(random, count);
     let headers = headers
         .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
         .collect();

@@ -3,7 +3,7 @@
 //! What counts as a secret is written down here from the manual, and not asked of the code that masks. A field whose
 //! name suggests a secret must be listed as secret or as public, so that a new field needs a decision.
 
-use rand::{Rng, distr::Alphanumeric, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, distr::Alphanumeric, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 use troop_schema::Registry;
 

@@ -1,6 +1,6 @@
 //! Values for a field, made from its description in the Admin API's schemas. Many are refused, which costs only time.
 
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 
 /// The only hosts among them end in `.test`, or have one label.

@@ -90,7 +90,7 @@ impl ConcurrencyLimit {
 /// Increments `count` if it is below `max`, and returns the previous value. Returns `None` if it is at the limit.
 fn increment_below(count: &AtomicU32, max: u32) -> Option<u32> {
     count
-        .fetch_update(SeqCst, SeqCst, |now| (now < max).then(|| now + 1))
+        .try_update(SeqCst, SeqCst, |now| (now < max).then(|| now + 1))
         .ok()
 }
 

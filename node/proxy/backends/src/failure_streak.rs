@@ -25,15 +25,13 @@ impl FailureStreak {
     /// cache line.
     #[inline]
     pub fn record_success(&self) {
-        _ = self
-            .lead
-            .fetch_update(Relaxed, Relaxed, |lead| lead.checked_sub(1));
+        _ = self.lead.try_update(Relaxed, Relaxed, |lead| lead.checked_sub(1));
     }
 
     pub fn record_failure(&self, now_ms: u64) {
         let has_paused = now_ms > self.last_failure_ms.swap(now_ms, Relaxed) + PAUSE_MAX_MS;
         let raised = |lead: u8| Some(if has_paused { 1 } else { lead.saturating_add(1) });
-        if self.lead.fetch_update(Relaxed, Relaxed, raised) == Ok(0) || has_paused {
+        if self.lead.try_update(Relaxed, Relaxed, raised) == Ok(0) || has_paused {
             self.began_at_ms.store(now_ms, Relaxed);
         }
     }

@@ -82,13 +82,13 @@ impl RetryBudget {
 
     fn reserve(&self, now_ms: u64) -> Option<RetryPermit<'_>> {
         let one_more = |count: u8| (count < RESERVE).then_some(count + 1);
-        self.reserved.fetch_update(Relaxed, Relaxed, one_more).ok()?;
+        self.reserved.try_update(Relaxed, Relaxed, one_more).ok()?;
         let permit = RetryPermit(self);
         let later = |at_ms: u64| {
             let next = at_ms.max(now_ms) + RESERVE_INTERVAL_MS;
             (next <= now_ms + RESERVE_BURST * RESERVE_INTERVAL_MS).then_some(next)
         };
-        self.refilled_at_ms.fetch_update(Relaxed, Relaxed, later).ok()?;
+        self.refilled_at_ms.try_update(Relaxed, Relaxed, later).ok()?;
         Some(permit)
     }
 }

@@ -44,7 +44,7 @@ impl RecentFaults {
             let next = ((now_ms / 1_000) << 24) | (u64::from(count) << 16) | u64::from(fault.code());
             (next != word).then_some(next)
         };
-        _ = self.requests.fetch_update(Relaxed, Relaxed, next);
+        _ = self.requests.try_update(Relaxed, Relaxed, next);
     }
 
     /// Whether a request has failed since the last response. Only then does the next response have to be recorded.

@@ -96,7 +96,7 @@ impl BackendStats {
     /// never ends does not block the next one.
     pub(crate) fn begin_recovery_probe(&self, now_ms: u64, interval_ms: u64) -> bool {
         let next = |at_ms: u64| (at_ms != 0 && now_ms >= at_ms + interval_ms).then_some(now_ms);
-        self.ejected_at_ms.fetch_update(Relaxed, Relaxed, next).is_ok()
+        self.ejected_at_ms.try_update(Relaxed, Relaxed, next).is_ok()
     }
 
     /// The number of active requests.
@@ -144,7 +144,7 @@ impl BackendStats {
             Some(latency.pack())
         };
         // `next` always returns `Some`.
-        let _ = self.latency.fetch_update(Relaxed, Relaxed, next);
+        let _ = self.latency.try_update(Relaxed, Relaxed, next);
     }
 
     /// Raises the latency to at least `at_least_ms` after an attempt without a good response. The value is set

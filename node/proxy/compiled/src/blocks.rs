@@ -172,7 +172,7 @@ fn bits(address: IpAddr) -> u128 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
 
     /// Returns a random address and its bit length. The range is small, so that networks are often nested.
     fn address(random: &mut StdRng) -> (String, u32) {

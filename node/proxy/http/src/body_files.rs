@@ -165,7 +165,7 @@ impl BodyFile {
             Purpose::SlowClient => files.total_max_bytes / 2,
         };
         let raised = |total: u64| Some(total + bytes).filter(|sum| *sum <= max_bytes);
-        let taken = files.total_bytes.fetch_update(Relaxed, Relaxed, raised);
+        let taken = files.total_bytes.try_update(Relaxed, Relaxed, raised);
         taken.map_err(|_| io::Error::other("the limit for all such files is reached"))?;
         self.bytes.fetch_add(bytes, Relaxed);
         Ok(())

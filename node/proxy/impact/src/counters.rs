@@ -117,7 +117,7 @@ fn oldest_first<'b>(bursts: impl IntoIterator<Item = &'b Burst>) -> Vec<Burst> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
 
     /// Counts requests as the nodes do: by the second at first, and by ten seconds after half a minute.
     fn counter(ages_ms: &[u64]) -> Counter {

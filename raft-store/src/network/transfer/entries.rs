@@ -147,7 +147,7 @@ pub(crate) fn read_header(headers: &MetadataMap) -> Option<wire::ReceivedPieces>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+    use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
     fn log_id(index: u64) -> Option<wire::LogId> {
         Some(wire::LogId {

@@ -75,7 +75,7 @@ impl Pieces {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rand::{Rng as _, RngCore as _, SeedableRng as _, rngs::StdRng};
+    use rand::{Rng as _, RngExt as _, SeedableRng as _, rngs::StdRng};
 
     fn value(random: &mut StdRng) -> Bytes {
         let mut value = vec![0; random.random_range(0..6) * PIECE_BYTES + random.random_range(0..2)];

@@ -2,7 +2,7 @@
 //!
 //! Every entity has an explicit id, because the router breaks ties by ids, and two nodes have to route alike.
 
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, fmt};
 use troop_tests::wire::Request;

@@ -7,7 +7,7 @@ use super::{
     configuration::{Configuration, Kind},
     values::{PROTECTIONS, REROUTERS, SERVICE_NAMES, UPSTREAM_NAMES, Values},
 };
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use troop_tests::admin::merged;

@@ -135,7 +135,7 @@ impl Oracle {
     pub fn check_search(&mut self, probes: &[Call], random: &mut StdRng, seed: u64) {
         let pages = Vec::from_iter(self.survey(probes));
         self.before.load(self.after.configuration());
-        for (page, fetchers) in pages.choose_multiple(random, 4) {
+        for (page, fetchers) in pages.sample(random, 4) {
             let (caller, call) = fetchers.first_key_value().expect("a caller");
             let calls = self.before.calls_for(page);
             let is_found = [1, TRIES_TO_PROVE].into_iter().any(|tries| {

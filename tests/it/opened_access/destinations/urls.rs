@@ -3,7 +3,7 @@
 //! [`probes`] is only a sample. [`calls_for`] has to be complete: if any request leads to a page, one of its requests does.
 
 use super::callers::{ALTERNATIVE, CANARY, Call, HOSTS};
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use serde_json::json;
 use std::collections::BTreeSet;
 

@@ -7,7 +7,7 @@ use super::{
     configuration::{Configuration, Kind},
     urls::{BASES, PLAIN, Pattern, REGEXES, SPELLINGS},
 };
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 use troop_tests::admin::merged;
 
@@ -45,7 +45,7 @@ pub struct Values {
 impl Values {
     pub fn new(seed: u64, ports: [u16; 3]) -> Values {
         let mut random = StdRng::seed_from_u64(seed);
-        let mut patterns = Vec::from_iter(PLAIN.choose_multiple(&mut random, 4).copied());
+        let mut patterns = Vec::from_iter(PLAIN.sample(&mut random, 4).copied());
         if random.random_bool(0.3) {
             patterns[0] = *REGEXES.choose(&mut random).expect("a pattern");
         }

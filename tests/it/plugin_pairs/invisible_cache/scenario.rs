@@ -6,7 +6,7 @@ use super::{
     service::{MARKS, Page, VARIABLE},
 };
 use crate::plugin_pairs::logins::{SECOND_LOGIN, USERS};
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use troop_tests::wire::Request;
@@ -283,7 +283,7 @@ fn page(random: &mut StdRng) -> Page {
         status: pick(random, &[200, 200, 200, 200, 301, 404]),
         cache_control,
         audience,
-        vary: VARIABLE.choose_multiple(random, count).copied().collect(),
+        vary: VARIABLE.sample(random, count).copied().collect(),
     }
 }
 

@@ -3,7 +3,7 @@
 
 use super::{cluster, report};
 use crate::verdict;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use std::ops::Range;
 use troop_api_types::cluster::ReasonCode;
 use troop_traffic::{Cause, ErrorKind, Failures, Routing, ServiceFacts, Tally};

@@ -205,7 +205,7 @@ impl<K: AccountKey> Account<K> {
         let _ = self
             .local
             .used
-            .fetch_update(SeqCst, SeqCst, |used| Some(used.saturating_sub(amount)));
+            .try_update(SeqCst, SeqCst, |used| Some(used.saturating_sub(amount)));
         self.mark_changed();
     }
 
@@ -216,7 +216,7 @@ impl<K: AccountKey> Account<K> {
         let (others, credit) = (self.others.used.load(SeqCst), self.credit());
         let total = |local: u64| local.saturating_add(others).saturating_sub(credit);
         let with_call = |local: u64| (total(local) < limit).then(|| local.saturating_add(amount));
-        let before = self.local.used.fetch_update(SeqCst, SeqCst, with_call).ok()?;
+        let before = self.local.used.try_update(SeqCst, SeqCst, with_call).ok()?;
         self.local.reserved.fetch_add(amount, SeqCst);
         self.mark_changed();
         Some(total(before))
@@ -226,7 +226,7 @@ impl<K: AccountKey> Account<K> {
     pub fn settle(self: &Arc<Self>, reserved: u64, spent: u64) {
         let settled = |used: u64| Some(used.saturating_sub(reserved).saturating_add(spent));
         // The closure always returns a value, so this cannot fail.
-        let _ = self.local.used.fetch_update(SeqCst, SeqCst, settled);
+        let _ = self.local.used.try_update(SeqCst, SeqCst, settled);
         self.local.reserved.fetch_sub(reserved, SeqCst);
         self.mark_changed();
     }

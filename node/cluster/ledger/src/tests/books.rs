@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{book::Page, calendar::DAY_S, key::Kind};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{collections::BTreeMap, time::Duration};
 use troop_test_kit::seeds::seeds;
 

@@ -2,7 +2,7 @@
 
 use super::history::*;
 use crate::{Caller, CallerCounts, NodeCounts, Question, Routing, Tally, report};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{collections::HashMap, net::IpAddr, net::Ipv4Addr};
 use troop_api_types::{
     traffic::TrafficGroup,

@@ -18,7 +18,7 @@ mod truth;
 
 use changes::{APPLICATIONS, KINDS, changed, changed_routes, document, prepared};
 use proxy::{Proxy, World};
-use rand::{Rng as _, SeedableRng as _, rngs::SmallRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng, seq::IndexedRandom as _};
 use run::Run;
 use serde_json::Value;
 use std::ops::Range;

@@ -11,7 +11,7 @@ mod rounds;
 mod secret_fields;
 
 use crate::{guarded::Guarded, test_admin::TestAdmin};
-use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use secret_fields::{Example, OWNER, examples, has_marker, marker};
 use serde_json::{Value, json};
 use std::{

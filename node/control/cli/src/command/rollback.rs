@@ -77,7 +77,7 @@ pub(super) fn run(
     let text = format!("done at revision {revision}\n");
     // If another client made the same changes in the meantime, the rollback changed nothing and there is no guard to
     // wait for.
-    let guard = Some(args.change.guard).filter(|_| made.counts.total() > 0);
+    let guard = (made.counts.total() > 0).then_some(args.change.guard);
     guard::finish(
         guard.unwrap_or_default(),
         target,

@@ -8,7 +8,7 @@ use crate::{
     pages::{lint, verdict},
 };
 use futures_util::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 use troop_api_types::cluster::{ClusterStatus, ReasonCode};
 
 /// The maximum number of upstreams whose health the overview checks, to keep that page fast. The Targets page covers
@@ -16,7 +16,7 @@ use troop_api_types::cluster::{ClusterStatus, ReasonCode};
 const UPSTREAMS_MAX: usize = 20;
 const TARGETS_MAX: usize = 100;
 
-pub(super) async fn section(api: &AdminApi, status: &ClusterStatus) -> Result<Markup, Refused> {
+pub(super) async fn section(api: &AdminApi, status: &ClusterStatus) -> Result<Html, Refused> {
     let targets = unhealthy_targets(api, status).await?;
     let mistakes = lint::notices(api).await;
     let reasons = status.verdict.iter().flat_map(|verdict| &verdict.reasons);
@@ -28,7 +28,7 @@ pub(super) async fn section(api: &AdminApi, status: &ClusterStatus) -> Result<Ma
         .any(|reason| reason.service.is_none() && reason.code != ReasonCode::TargetDown);
     Ok(html! {
         section #attention data-live data-every="3" aria-label="What needs attention" {
-            @if status.warnings.is_empty() && targets.is_empty() && mistakes.0.is_empty() {
+            @if status.warnings.is_empty() && targets.is_empty() && mistakes.clone().into_string().is_empty() {
                 div.notice.good { (Icon::Good) div { "Everything is in order." } }
             }
             (verdict::reasons(status))
@@ -41,7 +41,7 @@ pub(super) async fn section(api: &AdminApi, status: &ClusterStatus) -> Result<Ma
 }
 
 /// Describes the unhealthy targets that the verdict does not name, such as those that were marked by hand.
-async fn unhealthy_targets(api: &AdminApi, status: &ClusterStatus) -> Result<Vec<Markup>, Refused> {
+async fn unhealthy_targets(api: &AdminApi, status: &ClusterStatus) -> Result<Vec<Html>, Refused> {
     let reasons = status.verdict.iter().flat_map(|verdict| &verdict.reasons);
     let named = Vec::from_iter(reasons.filter_map(|reason| Some(reason.target.as_ref()?.id.to_string())));
     let upstreams = api.find(&format!("/upstreams?size={UPSTREAMS_MAX}")).await?;

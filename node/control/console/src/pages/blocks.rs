@@ -8,7 +8,7 @@ use crate::{
     page_request::{PageError, PageRequest, PageResult, Reply},
 };
 use http::Method;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use troop_stdx::clock::now_s;
 
@@ -28,7 +28,7 @@ pub(super) enum Caller {
 
 /// Renders the Block button. `sent` is a sentence about the caller's share of recent traffic, for the confirmation
 /// dialog. Unless `has_choice` is set, there is no duration menu and the block lasts one hour.
-pub(super) fn button(caller: &Caller, name: &str, sent: &str, has_choice: bool) -> Markup {
+pub(super) fn button(caller: &Caller, name: &str, sent: &str, has_choice: bool) -> Html {
     let (field, value) = match caller {
         Caller::Address(address) => ("address", address),
         Caller::Consumer(id) => ("consumer", id),
@@ -49,7 +49,7 @@ pub(super) fn button(caller: &Caller, name: &str, sent: &str, has_choice: bool) 
 }
 
 /// Renders the notice on the page of a blocked consumer, including the button that lifts the block.
-pub(super) fn notice(request: &PageRequest, block: &Value) -> Markup {
+pub(super) fn notice(request: &PageRequest, block: &Value) -> Html {
     html! { div.warn.row {
         span { "This consumer is blocked on all routes." @if let Some(left) = block["ttl"].as_u64() { " The block ends " (time_at(now_s() + left)) "." } }
         @if request.api.may_write() { form method="post" action=(format!("/blocks/{}/lift", text(&block["id"]))) {

@@ -13,7 +13,7 @@ use crate::{
     pages::verdict,
 };
 use http::Method;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use troop_api_types::{
@@ -115,11 +115,7 @@ async fn act(request: &PageRequest, action: &str) -> PageResult {
 
 /// Renders the Cluster page. `refused` names the action that has just failed, whose form is filled in again with the
 /// user's input.
-async fn page(
-    request: &PageRequest,
-    message: Option<Markup>,
-    refused: Option<&str>,
-) -> Result<Page, Refused> {
+async fn page(request: &PageRequest, message: Option<Html>, refused: Option<&str>) -> Result<Page, Refused> {
     let nothing = Form::default();
     let typed = |action: &str| {
         if refused == Some(action) {
@@ -153,7 +149,7 @@ async fn optional<T: DeserializeOwned>(request: &PageRequest, path: &str) -> Opt
     request.api.find_as(path).await.ok().flatten()
 }
 
-fn backup(backups: &BackupState) -> Markup {
+fn backup(backups: &BackupState) -> Html {
     html! {
         h2 { "Backups" }
         @if let Some(failure) = &backups.failure { p.error { (failure) } }

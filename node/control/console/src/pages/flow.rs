@@ -9,7 +9,7 @@ use crate::{
     pages::traffic::{figures, report::Report},
     route_text, service_url, titles,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use troop_api_types::{
     effective_plugins::{EffectivePlugin, EffectivePlugins, PluginState},
@@ -63,7 +63,7 @@ impl Backend {
         Ok(Backend { service, targets })
     }
 
-    fn stages(&self, traffic: Traffic<'_>) -> Markup {
+    fn stages(&self, traffic: Traffic<'_>) -> Html {
         let (service, typed) = (&self.service, ServiceRecord::shown(&self.service));
         html! {
             (stage(Icon::Service, "Service", &html! {
@@ -81,7 +81,7 @@ impl Backend {
         }
     }
 
-    fn of_upstream(&self, targets: &[TargetWithHealth], traffic: Option<&Report>) -> Markup {
+    fn of_upstream(&self, targets: &[TargetWithHealth], traffic: Option<&Report>) -> Html {
         let upstream = text(&self.service["host"]);
         html! {
             @if targets.is_empty() { p.field-error { "The upstream has none: requests get 503." } }
@@ -99,7 +99,7 @@ impl Backend {
 
     /// For a service without an upstream, renders the addresses to which its requests were recently sent, or else its
     /// host and port.
-    fn without_upstream(&self, traffic: Option<&Report>) -> Markup {
+    fn without_upstream(&self, traffic: Option<&Report>) -> Html {
         let rows = traffic.map_or(&[][..], |report| &report.counted.rows);
         html! { ul {
             @if rows.is_empty() { li { span.name { (text(&self.service["host"])) ":" (text(&self.service["port"])) } } }
@@ -111,12 +111,7 @@ impl Backend {
     }
 }
 
-pub(super) async fn of_route(
-    api: &AdminApi,
-    route: &Value,
-    backend: &Backend,
-    traffic: Traffic<'_>,
-) -> Markup {
+pub(super) async fn of_route(api: &AdminApi, route: &Value, backend: &Backend, traffic: Traffic<'_>) -> Html {
     let (id, typed) = (text(&route["id"]), RouteRecord::shown(route));
     let request = html! {
         div { a.name href=(format!("/entities/routes/{id}")) { (name_of(route)) } }
@@ -149,7 +144,7 @@ pub(super) async fn of_route(
     } }
 }
 
-fn weighted(backends: &[BackendRecord]) -> Markup {
+fn weighted(backends: &[BackendRecord]) -> Html {
     html! {
         ul { @for backend in backends { li {
             @match &backend.service {
@@ -168,7 +163,7 @@ pub(super) async fn of_service(
     routes: &SortedPage,
     backend: &Backend,
     traffic: Traffic<'_>,
-) -> Markup {
+) -> Html {
     let id = text(&backend.service["id"]);
     let listed = html! {
         @if routes.total == 0 { p.soft { "None has it as its service. A route may still name it among its backends or mirrors." } }
@@ -187,11 +182,11 @@ pub(super) async fn of_service(
     } }
 }
 
-fn stage(icon: Icon, title: &str, content: &Markup) -> Markup {
+fn stage(icon: Icon, title: &str, content: &Html) -> Html {
     html! { div.stage { h3 { (icon) (title) } (content) } }
 }
 
-async fn plugins(api: &AdminApi, query: &str) -> Markup {
+async fn plugins(api: &AdminApi, query: &str) -> Html {
     let found = api.local(&format!("/troop/effective-plugins?{query}")).await;
     let content = match found.and_then(|found| typed(found).ok()) {
         Some(plugins) => plugin_list(&plugins),
@@ -201,7 +196,7 @@ async fn plugins(api: &AdminApi, query: &str) -> Markup {
 }
 
 /// Renders the plugins in execution order. Only the plugins that run for every request are numbered.
-fn plugin_list(plugins: &EffectivePlugins) -> Markup {
+fn plugin_list(plugins: &EffectivePlugins) -> Html {
     html! {
         @if plugins.data.is_empty() && plugins.routes.is_empty() && plugins.sees_all { p.soft { "None" } }
         ol.plugins { @for plugin in &plugins.data {

@@ -16,7 +16,7 @@ use crate::{
     titles,
 };
 use http::{HeaderMap, Method, StatusCode};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 use troop_api_types::history::{
     ChangeList, Counts, Entry, EntryRecord, HistoryPage, RevisionHead, RollbackHead, RolledBack,
@@ -82,7 +82,7 @@ async fn list(request: &PageRequest) -> PageResult {
     Ok(Page::new("History", content).into())
 }
 
-pub(crate) async fn entries(api: &AdminApi, kinds: &Kinds, entries: &[Entry]) -> Markup {
+pub(crate) async fn entries(api: &AdminApi, kinds: &Kinds, entries: &[Entry]) -> Html {
     let named = entries
         .iter()
         .flat_map(|entry| entry.records.iter().take(RECORDS_NAMED));
@@ -110,7 +110,7 @@ fn places(record: &EntryRecord) -> Vec<Reference> {
         .collect()
 }
 
-fn one_entry(api: &AdminApi, names: &Names, entry: &Entry) -> Markup {
+fn one_entry(api: &AdminApi, names: &Names, entry: &Entry) -> Html {
     let revision = entry.head.revision;
     let others = entry
         .changes
@@ -137,7 +137,7 @@ fn one_entry(api: &AdminApi, names: &Names, entry: &Entry) -> Markup {
 }
 
 /// Renders the time, the author and the comment of a revision.
-fn author(head: &RevisionHead) -> Markup {
+fn author(head: &RevisionHead) -> Html {
     html! {
         @if let Some(at) = head.at { (time_at(at as u64)) } @else { "–" }
         " by " (head.actor.as_deref().unwrap_or("–"))
@@ -152,7 +152,7 @@ pub(crate) async fn of_record(
     kinds: &Kinds,
     (schema, id): (&str, &str),
     revision: Option<u64>,
-) -> Result<Markup, Refused> {
+) -> Result<Html, Refused> {
     // The section is omitted if the user's role may not read the history.
     if !request.api.sees_all() {
         return Ok(html! {});
@@ -288,7 +288,7 @@ async fn rollback(request: &PageRequest, revision: &str, mode: &str) -> PageResu
 }
 
 /// When undoing a single revision fails, suggests undoing it together with all later revisions, which may depend on it.
-fn instead(revision: &str, is_undo: bool) -> Markup {
+fn instead(revision: &str, is_undo: bool) -> Html {
     let before = revision
         .parse::<u64>()
         .ok()

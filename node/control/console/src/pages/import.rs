@@ -9,7 +9,7 @@ use crate::{
     service_url, titles,
 };
 use http::{Method, StatusCode};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::time::Duration;
 use tokio::{sync::Semaphore, task::spawn_blocking};
 use troop_api_types::import::ImportReport;
@@ -91,7 +91,7 @@ async fn import(request: &PageRequest) -> Result<Result<ImportReport, String>, R
     })
 }
 
-fn shown(report: &ImportReport) -> Markup {
+fn shown(report: &ImportReport) -> Html {
     let (is_dry, entities, refused) = (report.dry_run, &report.entities, &report.refused);
     html! {
         div #report .card {

@@ -12,7 +12,7 @@ use crate::{
     saving::{self, fingerprint},
 };
 use http::{HeaderMap, Method};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use troop_api_types::history::{ChangeList, PreviewHead};
 
@@ -44,7 +44,7 @@ pub(crate) async fn page(request: &PageRequest) -> PageResult {
     .into())
 }
 
-async fn preview(request: &PageRequest, body: &Value, fingerprint: &str) -> Result<Markup, Refused> {
+async fn preview(request: &PageRequest, body: &Value, fingerprint: &str) -> Result<Html, Refused> {
     let planned = request
         .api
         .preview(Method::POST, "/config", body, HeaderMap::new())
@@ -69,7 +69,7 @@ async fn preview(request: &PageRequest, body: &Value, fingerprint: &str) -> Resu
     })
 }
 
-fn form(config: &str, refused: Option<&Value>, preview: &Markup) -> Page {
+fn form(config: &str, refused: Option<&Value>, preview: &Html) -> Page {
     let content = html! {
         (above("/start", "First steps"))
         (heading("Load a file", &html! { "In the format of decK or Kong." (manual_link("guides/declarative")) }, &html! {}))
@@ -88,7 +88,7 @@ fn form(config: &str, refused: Option<&Value>, preview: &Markup) -> Page {
 }
 
 /// Renders the error for a rejected file. Kong: `fields` holds the validation errors of all entities.
-fn reason(refused: &Value) -> Markup {
+fn reason(refused: &Value) -> Html {
     html! {
         (text(&refused["message"]))
         @if refused["fields"].is_object() { pre { (troop_declarative::to_yaml(&refused["fields"])) } }

@@ -5,7 +5,7 @@ use crate::{
     form::Form,
     page_request::{Page, PageRequest},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The name prefix of the hidden inputs that carry another form through the login, if that form was submitted without a
 /// session.
@@ -40,7 +40,7 @@ pub(crate) fn preserved_form(form: &Form) -> Form {
         .collect()
 }
 
-fn hidden(form: &Form, prefix: &str) -> Markup {
+fn hidden(form: &Form, prefix: &str) -> Html {
     html! { @for (name, value) in form.pairs() { input type="hidden" name=(format!("{prefix}{name}")) value=(value); } }
 }
 

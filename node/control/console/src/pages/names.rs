@@ -7,7 +7,7 @@ use crate::{
     page_request::{Page, PageRequest, PageResult},
     schema::Kinds,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 const SHOWN: usize = 50;
@@ -28,7 +28,7 @@ pub(super) async fn page(request: &PageRequest, schema: &str) -> PageResult {
 }
 
 /// Renders the initial autocomplete list for inputs that refer to entities of type `schema`.
-pub(super) async fn first(api: &AdminApi, kinds: &Kinds, schema: &str) -> Result<Markup, Refused> {
+pub(super) async fn first(api: &AdminApi, kinds: &Kinds, schema: &str) -> Result<Html, Refused> {
     let Some(kind) = kinds.by_schema(schema) else {
         return Ok(html! {});
     };
@@ -49,7 +49,7 @@ pub(super) fn has_names(schema: &str) -> bool {
     .contains(&schema)
 }
 
-fn list(schema: &str, records: &[Value]) -> Markup {
+fn list(schema: &str, records: &[Value]) -> Html {
     let has_name = has_names(schema);
     html! {
         datalist id=(format!("names-of-{schema}")) data-names=(format!("/names/{}", escape(schema))) {

@@ -19,7 +19,7 @@ use crate::{
     schema::Kinds,
 };
 use futures_util::future::join;
-use maud::{Markup, html};
+use maud::{Html, html};
 use troop_api_types::cluster::{ClusterStatus, MemberStatus};
 use troop_api_types::history::HistoryPage;
 
@@ -71,7 +71,7 @@ pub(crate) async fn page(request: &PageRequest) -> PageResult {
     .into())
 }
 
-fn first_steps(may_write: bool) -> Markup {
+fn first_steps(may_write: bool) -> Html {
     html! {
         div.card {
             h2 { "This cluster has no routes yet" }
@@ -81,7 +81,7 @@ fn first_steps(may_write: bool) -> Markup {
     }
 }
 
-fn nodes(request: &PageRequest, status: &ClusterStatus) -> Markup {
+fn nodes(request: &PageRequest, status: &ClusterStatus) -> Html {
     html! {
         h2 { "Nodes" }
         div.scroll { table.cards {
@@ -97,7 +97,7 @@ fn nodes(request: &PageRequest, status: &ClusterStatus) -> Markup {
     }
 }
 
-fn node(request: &PageRequest, status: &ClusterStatus, member: &MemberStatus) -> Markup {
+fn node(request: &PageRequest, status: &ClusterStatus, member: &MemberStatus) -> Html {
     let points = request.traffic.points(Some(member.id));
     let last = points.last().copied().flatten();
     let requests: Vec<Option<f64>> = points

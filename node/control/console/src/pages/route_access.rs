@@ -6,7 +6,7 @@ use crate::{
     page_request::{Page, PageRequest, PageResult},
     sorting::Sorting,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeMap;
 use troop_api_types::route_access::{AccessPage, Audience, RouteAccess};
 
@@ -62,7 +62,7 @@ async fn routes(api: &AdminApi, filter: &str) -> Result<Option<AccessPage>, Refu
 }
 
 /// By default, the routes that admit the most clients come first.
-fn table(page: &mut AccessPage, sorting: &Sorting<'_>) -> Markup {
+fn table(page: &mut AccessPage, sorting: &Sorting<'_>) -> Html {
     let (total, is_whole, mut counts) = (
         page.data.len(),
         page.offset.is_none(),
@@ -99,7 +99,7 @@ fn class(audience: Audience) -> &'static str {
     }
 }
 
-fn row(access: &RouteAccess) -> Markup {
+fn row(access: &RouteAccess) -> Html {
     html! { tr {
         th scope="row" { a.name href={ "/entities/routes/" (access.route.id) } { (access.route.name_or_id()) } }
         td.long data-label="Requests" { (access.requests()) }

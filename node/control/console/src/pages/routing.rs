@@ -19,7 +19,7 @@ use crate::{
     service_url,
 };
 use http::Method;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use troop_api_types::{
@@ -93,7 +93,7 @@ async fn unrouted_page(request: &PageRequest) -> PageResult {
     Ok(Page::new("Routing", content).into())
 }
 
-async fn flows(request: &PageRequest, routes: &[Value]) -> Result<Vec<Markup>, Refused> {
+async fn flows(request: &PageRequest, routes: &[Value]) -> Result<Vec<Html>, Refused> {
     let report = Report::of_rows(&request.api, "routes", Window::of(request), "").await;
     let traffic = Traffic {
         routes: report.as_ref(),
@@ -113,7 +113,7 @@ async fn flows(request: &PageRequest, routes: &[Value]) -> Result<Vec<Markup>, R
 
 /// Renders the "Try a request" form. `may_send` adds the button that really sends the request, which needs the role
 /// `admin`.
-fn test_request_form(typed: &Form, may_send: bool) -> Markup {
+fn test_request_form(typed: &Form, may_send: bool) -> Html {
     html! {
         form.card action="/routing" {
             h2 { "Try a request" }
@@ -147,7 +147,7 @@ fn test_request(typed: &Form) -> Value {
     json!({ "method": typed.get("method"), "url": url, "headers": headers, "body": typed.text("body") })
 }
 
-async fn explained(request: &PageRequest, kinds: &Kinds, test_request: &Value) -> Markup {
+async fn explained(request: &PageRequest, kinds: &Kinds, test_request: &Value) -> Html {
     match request
         .api
         .send_as::<Explanation>(Method::POST, "/troop/explain", test_request)

@@ -7,7 +7,7 @@ use crate::{
     schema::Kinds,
     titles::{self, capitalized},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use troop_api_types::search::{Hit, SearchResults};
 
 const SHOWN: usize = 50;
@@ -43,7 +43,7 @@ pub(crate) async fn page(request: &PageRequest) -> PageResult {
     Ok(page.into())
 }
 
-fn one(kinds: &Kinds, hit: &Hit) -> Markup {
+fn one(kinds: &Kinds, hit: &Hit) -> Html {
     let (schema, id) = (&hit.entity, hit.id.to_string());
     let address = kinds.by_schema(schema).map(|kind| kind.address(&id));
     // For an entity without a name, the hit's `name` is its id, so the hit's text is shown instead.

@@ -10,7 +10,7 @@ use crate::{
     service_url,
 };
 use http::Method;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use troop_api_types::changes::BatchResponse;
 use troop_entities::RouteRecord;
@@ -219,7 +219,7 @@ async fn plain_port(api: &AdminApi) -> Result<Option<u64>, Refused> {
     Ok(plain.find_map(|listener| listener["port"].as_u64()))
 }
 
-fn arrived(traffic: &Value) -> Markup {
+fn arrived(traffic: &Value) -> Html {
     let sum = |name: &str| {
         let counts = rows(traffic, "nodes")
             .iter()

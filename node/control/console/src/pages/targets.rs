@@ -15,7 +15,7 @@ use crate::{
 };
 use futures_util::future::join;
 use http::Method;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use troop_api_types::targets::{HealthState, TargetPage, TargetWithHealth};
@@ -160,7 +160,7 @@ pub(super) async fn of_upstream(
     upstream: &Value,
     traffic: Option<&Report>,
     refused: Option<&Value>,
-) -> Result<Markup, Refused> {
+) -> Result<Html, Refused> {
     let (nodes, page) = join(node_names(request), health_of(request, &text(&upstream["id"]))).await;
     let (nodes, targets) = (nodes?, page?.unwrap_or_default().data);
     Ok(
@@ -177,7 +177,7 @@ fn section(
     upstream: &Value,
     targets: &[TargetWithHealth],
     refused: Option<&Value>,
-) -> Markup {
+) -> Html {
     let (id, name, may_write) = (
         text(&upstream["id"]),
         text(&upstream["name"]),
@@ -210,7 +210,7 @@ fn section(
 }
 
 /// Renders a small form that enables active health checks. Of their many settings, it asks only for the path.
-fn without_checks(upstream: &str) -> Markup {
+fn without_checks(upstream: &str) -> Html {
     html! {
         form.row method="post" action=(format!("/targets/{upstream}/checks")) {
             span.hint { "Targets that fail get requests all the same. Ask them every " (CHECK_SECONDS) " seconds for" }
@@ -243,7 +243,7 @@ fn reason(refused: &Value) -> String {
     found.map_or_else(|| text(&refused["message"]), str::to_owned)
 }
 
-fn new_target(request: &PageRequest, upstream: &str, name: &str, is_refused: bool) -> Markup {
+fn new_target(request: &PageRequest, upstream: &str, name: &str, is_refused: bool) -> Html {
     // Refill this form only if it was the rejected one. The form that sets a weight has no `target` input.
     let is_refused = is_refused && request.form.get("target").is_some();
     let typed = |field| request.form.get(field).filter(|_| is_refused);
@@ -259,7 +259,7 @@ fn new_target(request: &PageRequest, upstream: &str, name: &str, is_refused: boo
     }
 }
 
-fn row(shared: &SharedData<'_>, upstream: &str, target: &TargetWithHealth, may_write: bool) -> Markup {
+fn row(shared: &SharedData<'_>, upstream: &str, target: &TargetWithHealth, may_write: bool) -> Html {
     let address = |action: &str| format!("/targets/{upstream}/{}/{action}", escape(&target.id));
     let name = &target.target;
     let is_drained = target.weight == 0;
@@ -308,7 +308,7 @@ fn row(shared: &SharedData<'_>, upstream: &str, target: &TargetWithHealth, may_w
 }
 
 /// Renders a target's health as each node sees it, or just "all agree" if the nodes report the same.
-fn views(nodes: &BTreeMap<String, String>, views: &BTreeMap<String, Option<HealthState>>) -> Markup {
+fn views(nodes: &BTreeMap<String, String>, views: &BTreeMap<String, Option<HealthState>>) -> Html {
     let agree = views
         .values()
         .zip(views.values().skip(1))

@@ -15,7 +15,7 @@ use crate::{
     schema::Kinds,
     titles::capitalized,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use report::{Report, Window};
 
 const GROUPS: [&str; 5] = ["services", "routes", "targets", "consumers", "clients"];
@@ -72,7 +72,7 @@ pub(super) async fn live_page(request: &PageRequest) -> PageResult {
     Ok(Page::new("Live requests", content).into())
 }
 
-fn tabs(current: &str, window: Window) -> Markup {
+fn tabs(current: &str, window: Window) -> Html {
     html! { nav.tabs aria-label="Rows" { @for tab in GROUPS.into_iter().chain(["live"]) {
         a href=(format!("/traffic/{tab}?window={}", window.name)) aria-current=[(tab == current).then_some("page")] { (capitalized(tab)) }
     } } }

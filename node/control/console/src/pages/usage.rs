@@ -12,7 +12,7 @@ use crate::{
     titles::capitalized,
 };
 use http::{HeaderValue, Method, header};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use troop_admin::{Body, Response};
 use troop_api_types::{
@@ -124,7 +124,7 @@ pub(super) async fn csv(request: &PageRequest) -> PageResult {
 }
 
 /// Renders the sections of a consumer's page. One that cannot be read is left out, so that the consumer is still shown.
-pub(super) async fn of_consumer(api: &AdminApi, id: &str) -> Markup {
+pub(super) async fn of_consumer(api: &AdminApi, id: &str) -> Html {
     let report = api
         .local(&format!(
             "/troop/usage?by=service&consumer={id}&from={}&size=1000",
@@ -160,7 +160,7 @@ pub(super) async fn reset_quotas(request: &PageRequest, id: &str) -> PageResult 
     Ok(Reply::SeeOther(format!("/entities/consumers/{id}")))
 }
 
-fn quota_table(api: &AdminApi, consumer: &str, quotas: &[QuotaCount]) -> Markup {
+fn quota_table(api: &AdminApi, consumer: &str, quotas: &[QuotaCount]) -> Html {
     html! {
         div.scroll { table.cards {
             thead { tr { @for name in ["Plugin", "Counts", "Window", "Used", "Resets"] { th scope="col" { (name) } } } }
@@ -179,7 +179,7 @@ fn quota_table(api: &AdminApi, consumer: &str, quotas: &[QuotaCount]) -> Markup 
 }
 
 /// Renders the accounts of budgets in their current periods, which only an admin may read.
-async fn budgets(api: &AdminApi, query: &str) -> Markup {
+async fn budgets(api: &AdminApi, query: &str) -> Html {
     let page = api
         .find(&format!("/ai-budget/spending{query}"))
         .await
@@ -216,6 +216,6 @@ async fn budgets(api: &AdminApi, query: &str) -> Markup {
     } } }
 }
 
-fn used(used: f64, limit: f64) -> Markup {
+fn used(used: f64, limit: f64) -> Html {
     html! { span.bad[used >= limit] { (used.to_string()) " of " (limit.to_string()) } " " meter.bar max=(limit) value=(used) aria-hidden="true" {} }
 }

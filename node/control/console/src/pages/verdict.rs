@@ -1,19 +1,19 @@
 //! Renders the cluster's health verdict and the status of its nodes.
 
 use crate::{icons::Icon, titles::capitalized};
-use maud::{Markup, html};
+use maud::{Html, html};
 use troop_api_types::cluster::{ClusterStatus, MemberStatus, Reason, Severity};
 
 pub(super) const STATUS: &str = "/troop/status";
 
 /// Renders the summary of the health verdict, which says how many node failures the cluster tolerates.
-pub(super) fn summary(status: &ClusterStatus) -> Markup {
+pub(super) fn summary(status: &ClusterStatus) -> Html {
     html! { @if let Some(verdict) = &status.verdict { p.hint { "Verdict: " (verdict.summary) "." } } }
 }
 
 /// Renders a notice for each problem of the cluster, with a link if it concerns a service. Renders nothing for a
 /// healthy cluster.
-pub(super) fn reasons(status: &ClusterStatus) -> Markup {
+pub(super) fn reasons(status: &ClusterStatus) -> Html {
     let reasons = status
         .verdict
         .as_ref()
@@ -44,11 +44,11 @@ pub(super) fn reasons(status: &ClusterStatus) -> Markup {
 }
 
 /// Renders a warning, with the commands in backticks formatted as code.
-fn warning(sentence: &str) -> Markup {
+fn warning(sentence: &str) -> Html {
     html! { @for (at, part) in sentence.split('`').enumerate() { @if at % 2 == 1 { code { (part) } } @else { (part) } } }
 }
 
-pub(super) fn role(status: &ClusterStatus, member: &MemberStatus) -> Markup {
+pub(super) fn role(status: &ClusterStatus, member: &MemberStatus) -> Html {
     html! {
         @if status.leader == Some(member.id) && member.responds() { span.badge.info { "leader" } } @else { (member.role.as_str()) }
         @if !member.responds() { " " span.badge.bad { "no answer" } }

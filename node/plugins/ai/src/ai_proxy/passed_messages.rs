@@ -124,7 +124,7 @@ pub(super) async fn prepare(
     let target = Target {
         name: &name,
         streams,
-        query: Some(&*query).filter(|_| !is_on_vertex),
+        query: (!is_on_vertex).then_some(&*query),
         ..Target::default()
     };
     let request = options.caller.request(model, target, None, object.write()).await;

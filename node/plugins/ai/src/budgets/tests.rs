@@ -6,7 +6,7 @@ use super::{
     spending::{Denial, Reservation, Spending},
 };
 use crate::call_limits::Measure;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     sync::Arc,
     thread,

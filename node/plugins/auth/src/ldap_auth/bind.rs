@@ -132,7 +132,7 @@ impl Directory {
             name: self.host.clone(),
             verify: self.verify,
         };
-        let from_start = Some(&tls).filter(|_| self.encryption == Encryption::Ldaps);
+        let from_start = (self.encryption == Encryption::Ldaps).then_some(&tls);
         let generation = TrustGeneration::current();
         let (stream, peer) = connect(&self.host, self.port, from_start, self.egress).await?;
         let mut connection = Connection {

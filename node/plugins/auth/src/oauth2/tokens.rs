@@ -1,7 +1,7 @@
 //! Issues OAuth 2.0 tokens into the replicated store, and validates the tokens that requests present.
 
 use super::{binding, reply::Members, settings::Settings};
-use rand::{Rng as _, distr::Alphanumeric};
+use rand::{RngExt as _, distr::Alphanumeric};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::Semaphore, time::timeout};

@@ -250,7 +250,7 @@ impl State {
         let mut keys = KeySet::default();
         keys.add(&json!({ "keys": self.client_keys })).expect("a JWK set");
         let secret = VerifyingKey::of_secret(b"secret", "HS256").expect("a key");
-        let secret = Some(&secret).filter(|_| token.algorithm == "HS256");
+        let secret = (token.algorithm == "HS256").then_some(&secret);
         let mut keys = keys
             .candidates(token.header("kid"), token.algorithm)
             .chain(secret);

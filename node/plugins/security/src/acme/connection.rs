@@ -75,11 +75,8 @@ impl Connection {
     async fn send(self, request: Request<BodyWrapper<Bytes>>) -> Result<BytesResponse, Error> {
         let (head, body) = request.into_parts();
         let url = head.uri.clone();
-        let body = body
-            .collect()
-            .await
-            .map_err(|error| Error::Other(error.into()))?
-            .to_bytes();
+        let Ok(body) = body.collect().await;
+        let body = body.to_bytes();
         let body = match self.key.as_ref().filter(|_| !body.is_empty()) {
             Some(key) => key.sign_again(&body).ok_or(Error::Crypto)?.into(),
             None => body,

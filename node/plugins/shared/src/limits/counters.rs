@@ -355,7 +355,7 @@ impl Counters {
             return;
         };
         // The update fails only if the stored count is already at least as high.
-        let _ = others.fetch_update(Relaxed, Relaxed, |held| {
+        let _ = others.try_update(Relaxed, Relaxed, |held| {
             let (ends, known) = unpacked(held);
             (ends != ends_s || known < count).then(|| packed(ends_s, count))
         });
@@ -399,7 +399,7 @@ impl Counters {
         // update.
         slot.tag.store(key.tag.0, Relaxed);
         // The closure always returns a value, so this cannot fail.
-        let _ = slot.count.fetch_update(Relaxed, Relaxed, |held| {
+        let _ = slot.count.try_update(Relaxed, Relaxed, |held| {
             let (ends_s, count) = unpacked(held);
             let after = if ends_s == key.ends_s {
                 count.saturating_add(by)
@@ -419,7 +419,7 @@ impl Counters {
             account.take_back(by.into());
         } else if let Some((row, slot)) = self.find(key) {
             // If the slot belongs to another window by now, there is nothing to subtract.
-            let _ = slot.count.fetch_update(Relaxed, Relaxed, |held| {
+            let _ = slot.count.try_update(Relaxed, Relaxed, |held| {
                 let (ends_s, count) = unpacked(held);
                 (ends_s == key.ends_s).then(|| packed(ends_s, count.saturating_sub(by)))
             });

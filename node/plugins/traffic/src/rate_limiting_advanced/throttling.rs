@@ -77,7 +77,7 @@ impl Throttling {
 
     pub fn place(&self) -> Option<Place<'_>> {
         let one_more = |waiting| (waiting < self.waiting_max).then_some(waiting + 1);
-        let taken = self.waiting.fetch_update(Relaxed, Relaxed, one_more);
+        let taken = self.waiting.try_update(Relaxed, Relaxed, one_more);
         taken.ok().map(|_| Place(&self.waiting))
     }
 }

@@ -11,7 +11,7 @@ use hickory_resolver::{
     },
 };
 use rand::{
-    Rng,
+    RngExt,
     rngs::StdRng,
     seq::{IndexedRandom, SliceRandom},
 };

@@ -8,7 +8,7 @@ use crate::{
     raw_client::fetch,
 };
 use futures_util::future::{LocalBoxFuture, join_all, ready};
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::json;
 use std::{
     collections::{BTreeSet, HashMap, VecDeque},
@@ -150,7 +150,7 @@ impl Case {
                 .random_bool(0.5)
                 .then(|| (random.random_range(0..4), statuses)),
             has_attempt_timeout: random.random(),
-            upstreams: UPSTREAMS.choose_multiple(random, count).copied().collect(),
+            upstreams: UPSTREAMS.sample(random, count).copied().collect(),
             repeats_sent: random.random(),
             reactions,
         }

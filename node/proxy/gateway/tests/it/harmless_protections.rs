@@ -7,7 +7,7 @@ use crate::{
     honest_loads::{Load, PAUSED_READ_TIMEOUT_MS, Scene},
     raw_client::until,
 };
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     env,
     time::{Duration, Instant},

@@ -28,7 +28,7 @@ fn listener_options() -> GatewayOptions {
     GatewayOptions {
         workers: NonZeroUsize::new(2).expect("not zero"),
         listener_bounds: ListenerBounds {
-            ports: vec![1_024..=32_767],
+            ports: std::iter::once(1_024..=32_767).collect(),
             addresses: vec![Ipv4Addr::LOCALHOST.into()],
             reserved_ports: [(8_001, "admin_listen")].into(),
         },

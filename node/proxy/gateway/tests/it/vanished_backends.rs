@@ -36,7 +36,7 @@ async fn backend(is_http2: bool) -> (u16, Arc<Notify>) {
         Arc::clone(&signal),
     );
     tokio::spawn(async move {
-        for number in 1_u32.. {
+        for number in 1..=u32::MAX {
             let (stream, signal) = (
                 TokioIo::new(listener.accept().await.expect("a connection").0),
                 Arc::clone(&signal),
@@ -114,7 +114,7 @@ async fn idle_connections_that_a_firewall_has_forgotten_fail_one_request_for_eac
     // them serves two requests, and is closed without a response at the third.
     let together = Arc::new(Barrier::new(CONNECTIONS));
     tokio::spawn(async move {
-        for number in 0.. {
+        for number in 0..=usize::MAX {
             let (mut stream, together) = (listener.accept().await.unwrap().0, Arc::clone(&together));
             tokio::spawn(async move {
                 let mut answered = 0;

@@ -68,7 +68,7 @@ impl RequestBody {
             let has_room = self.memory.try_keep(held);
             let is_lasting = time > LASTING;
             // Ignore how little is left if the upload has already taken long, because such a client may pause again.
-            let counted_left = Some(left).filter(|_| !is_lasting);
+            let counted_left = (!is_lasting).then_some(left);
             if left == 0 || (self.received >= judged_from as u64 && is_fast(bytes, time, counted_left)) {
                 // With nothing left, every client would count as fast, so evaluate how long one more part would take.
                 was_fast.set(bytes >= PART_BYTES as u64 && is_fast(bytes, time, Some(PART_BYTES as u64)));

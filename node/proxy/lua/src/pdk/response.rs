@@ -140,10 +140,10 @@ fn upstream_status(stage: &mut dyn Stage) -> Result<Option<u16>> {
         });
     }
     if let Some(response) = &*state(stage)?.response.borrow() {
-        return Ok(Some(response.upstream_status).filter(|_| response.source == Source::Upstream));
+        return Ok((response.source == Source::Upstream).then_some(response.upstream_status));
     }
     on_response(stage, |response| {
-        Ok(Some(response.status()).filter(|_| response.source() == Source::Upstream))
+        Ok((response.source() == Source::Upstream).then_some(response.status()))
     })
 }
 

@@ -3,7 +3,7 @@
 
 use super::traffic::KEYS;
 use crate::teams::certificate;
-use rand::{Rng as _, rngs::SmallRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, rngs::SmallRng, seq::IndexedRandom as _};
 use serde_json::{Value, json};
 use uuid::Uuid;
 

@@ -8,7 +8,7 @@ use super::{
     truth::Truth,
 };
 use crate::test_admin::TestAdmin;
-use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng};
 use serde_json::Value;
 use std::{sync::Arc, time::Duration};
 use troop_admin::Options;

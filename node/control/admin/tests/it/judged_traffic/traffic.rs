@@ -2,7 +2,7 @@
 //! same whatever the judge decides. The change is made at second 0.
 
 use super::proxy::{Request, World};
-use rand::{Rng as _, SeedableRng as _, rngs::SmallRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::SmallRng, seq::IndexedRandom as _};
 use std::{net::Ipv4Addr, ops::Range};
 
 pub const ALWAYS: Range<i64> = i64::MIN..i64::MAX;

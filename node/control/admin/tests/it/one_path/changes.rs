@@ -1,7 +1,7 @@
 //! Generated roles and changes, and the ways to send a change. There are few names, hosts and tags, so that they collide.
 
 use super::cluster::{Cluster, Reply};
-use rand::{Rng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, rngs::StdRng, seq::IndexedRandom as _};
 use serde_json::{Value, json};
 
 pub const TEAMS: [&str; 2] = ["a", "b"];
@@ -75,7 +75,7 @@ pub fn new_role(random: &mut StdRng) -> (String, Value) {
         "secrets": random.random_bool(0.5),
         "tags": pick::<&[&str]>(random, &[&[team], &[team], &TEAMS, &["c"]]),
         "plugins": pick::<Option<&[&str]>>(random, &[None, Some(&["cors"]), Some(&["cors", "rate-limiting"])]),
-        "hosts": HOSTS.choose_multiple(random, 1).filter(|_| team == "b").collect::<Vec<_>>(),
+        "hosts": HOSTS.sample(random, 1).filter(|_| team == "b").collect::<Vec<_>>(),
     });
     (format!("PUT /troop/admin-roles/{team}"), role)
 }
@@ -136,7 +136,7 @@ pub fn edit(random: &mut StdRng, team: Option<&str>) -> Edit {
     }
     let id = id(entity, number);
     (after["id"], after["tags"]) = (json!(id), json!([tag]));
-    let after = Some(after).filter(|_| random.random_ratio(5, 6));
+    let after = random.random_ratio(5, 6).then_some(after);
     Edit { entity, id, after }
 }
 

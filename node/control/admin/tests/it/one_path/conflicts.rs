@@ -9,7 +9,7 @@ use super::{
     cluster::{Cluster, Records},
     for_seeds,
 };
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use troop_store::Txn;

@@ -6,7 +6,7 @@ use super::{
     cluster::{Cluster, Reply},
     for_seeds,
 };
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +36,7 @@ async fn a_dry_run_gives_what_the_write_gives_and_a_retry_gets_the_first_respons
                 keyed.iter().filter(|(own, ..)| own.role == role).count()
             );
             let takes_key = !matches!(change.way, Way::Document | Way::ChangeSet);
-            let key = Some(key).filter(|_| takes_key && random.random_bool(0.3));
+            let key = (takes_key && random.random_bool(0.3)).then_some(key);
             let reply = compare(&cluster, &change, key.as_deref()).await;
             assert_ne!(reply.status, 422, "{change:?}");
             let kind = match (reply.status, reply.warnings.is_empty()) {

@@ -8,7 +8,7 @@ use super::{
     cluster::{Cluster, Records},
     for_seeds,
 };
-use rand::{Rng as _, rngs::StdRng};
+use rand::{RngExt as _, rngs::StdRng};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -182,7 +182,7 @@ async fn check(cluster: &Cluster, revision: u64, records: &Records, seen: &mut S
                 reply.status, 403,
                 "revision {revision} ({comment}) was made for '{actor}', who gets {reply:?} for {request} {body}"
             );
-            edits.extend(Some(edit).filter(|_| reply.status >= 400));
+            edits.extend((reply.status >= 400).then_some(edit));
         }
     }
 }

@@ -33,7 +33,7 @@ pub(super) fn apply(
 ) -> Result<u8, CommandError> {
     let is_with_usage = counts.choice.with_usage;
     let replaces_lost_cluster = |current: &Records| current.is_empty() || is_with_usage;
-    let mut counts = Some(counts).filter(|_| !args.dry_run);
+    let mut counts = (!args.dry_run).then_some(counts);
     apply_changes(args, target, output, errors, |errors| {
         let changes_of = |Inventory {
                               registry,

@@ -2,14 +2,14 @@
 
 use super::members::revoke;
 use crate::{badges::time_at, form::Form};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use troop_admin::BUILT_IN_ROLES;
 use troop_api_types::access::{ListedAdminToken, NewAdminToken, Rights, Role, SavedRole};
 
 /// Renders the Admin tokens and the form that creates one. `typed` holds the user's input if that form was just
 /// rejected.
-pub(super) fn tokens(tokens: &[ListedAdminToken], roles: &[Role], typed: &Form) -> Markup {
+pub(super) fn tokens(tokens: &[ListedAdminToken], roles: &[Role], typed: &Form) -> Html {
     html! {
         h2 { "Admin tokens" }
         p.hint { "With one, people log in to the console from other machines, and programs use the Admin API." }
@@ -36,7 +36,7 @@ pub(super) fn tokens(tokens: &[ListedAdminToken], roles: &[Role], typed: &Form) 
     }
 }
 
-pub(super) fn new_token(token: &NewAdminToken) -> Markup {
+pub(super) fn new_token(token: &NewAdminToken) -> Html {
     html! {
         div.card role="status" {
             h2 { "Admin token for " (token.info.name) }
@@ -87,7 +87,7 @@ fn describe_rights(rights: &Rights) -> String {
 }
 
 /// Renders the RBAC roles and the form that creates one. `typed` holds the user's input if that form was just rejected.
-pub(super) fn roles(roles: &[Role], typed: &Form) -> Markup {
+pub(super) fn roles(roles: &[Role], typed: &Form) -> Html {
     html! {
         h2 { "Roles" }
         ul.changes { @for role in roles { li.row {
@@ -155,7 +155,7 @@ pub(super) fn rights(form: &Form) -> Value {
 
 /// Renders a warning if, after a role was saved, entities outside the role still use hosts, paths or upstreams that it
 /// reserves.
-pub(super) fn conflicts(saved: &SavedRole) -> Option<Markup> {
+pub(super) fn conflicts(saved: &SavedRole) -> Option<Html> {
     let names = saved.conflicts.as_ref()?;
     (!names.is_empty()).then(|| html! {
         p.warn role="status" { "The role is saved. These entities are not of it and still get or use what it owns: " (names.join(", ")) }

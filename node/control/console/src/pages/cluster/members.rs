@@ -6,7 +6,7 @@ use crate::{
     form::Form,
     pages::verdict::{self, figure},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use troop_api_types::cluster::{ClusterStatus, MemberRole, MemberStatus};
 use troop_api_types::members::{JoinToken, NewJoinToken};
@@ -17,7 +17,7 @@ const SECOND_NODE_FLAGS: &str = "--data-dir troop-2 --proxy-listen 127.0.0.1:801
 
 /// Renders the table of cluster members. Action buttons are included only if `is_admin`, because only the role `admin`
 /// may change the membership.
-pub(super) fn table(status: &ClusterStatus, is_admin: bool) -> Markup {
+pub(super) fn table(status: &ClusterStatus, is_admin: bool) -> Html {
     html! {
         (verdict::summary(status))
         (verdict::reasons(status))
@@ -36,7 +36,7 @@ pub(super) fn table(status: &ClusterStatus, is_admin: bool) -> Markup {
     }
 }
 
-fn row(status: &ClusterStatus, member: &MemberStatus, is_admin: bool) -> Markup {
+fn row(status: &ClusterStatus, member: &MemberStatus, is_admin: bool) -> Html {
     let node = &member.name;
     let may_lead = member.role == MemberRole::Voter && status.leader != Some(member.id) && member.responds();
     let button = |action: &str, name: &str, question: Option<String>| {
@@ -67,7 +67,7 @@ fn row(status: &ClusterStatus, member: &MemberStatus, is_admin: bool) -> Markup 
 
 /// Renders the form for choosing the voters. All changes are submitted together, because changing one node at a time
 /// would leave an even number of voters.
-fn votes(members: &[MemberStatus]) -> Markup {
+fn votes(members: &[MemberStatus]) -> Html {
     let candidates = members.iter().filter(|member| match member.role {
         MemberRole::Voter => true,
         MemberRole::Learner => member.responds(),
@@ -99,7 +99,7 @@ pub(super) fn voter_change(form: &Form) -> Value {
     json!({ "promote": without(&votes, &was), "demote": without(&was, &votes) })
 }
 
-pub(super) fn join(tokens: &[JoinToken]) -> Markup {
+pub(super) fn join(tokens: &[JoinToken]) -> Html {
     html! {
         h2 { "Add a node" }
         form method="post" action="/cluster/join-token" {
@@ -123,7 +123,7 @@ pub(super) fn join(tokens: &[JoinToken]) -> Markup {
     }
 }
 
-pub(super) fn revoke(kind: &str, id: &str, name: &str) -> Markup {
+pub(super) fn revoke(kind: &str, id: &str, name: &str) -> Html {
     // Revoking an Admin token needs a confirmation, because it cannot be undone and programs may be using the token.
     let question =
         (kind == "admin").then(|| format!("Revoke the token {name}? Whoever uses it is refused at once."));
@@ -136,7 +136,7 @@ pub(super) fn revoke(kind: &str, id: &str, name: &str) -> Markup {
     }
 }
 
-pub(super) fn joining(token: &NewJoinToken) -> Markup {
+pub(super) fn joining(token: &NewJoinToken) -> Html {
     let command = &token.join;
     let is_local = ["--join 127.", "--join localhost", "--join [::1]"]
         .iter()

@@ -11,7 +11,7 @@ use crate::{
     service_url,
     titles::capitalized,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use troop_entities::{RouteRecord, ServiceRecord};
 
@@ -75,15 +75,15 @@ impl<'a> Columns<'a> {
         Columns { columns, names }
     }
 
-    pub(super) fn heads(&self) -> Markup {
+    pub(super) fn heads(&self) -> Html {
         html! { @for column in &self.columns { th scope="col" { (column.title()) } } }
     }
 
-    pub(super) fn cells(&self, record: &Value) -> Markup {
+    pub(super) fn cells(&self, record: &Value) -> Html {
         html! { @for column in &self.columns { td.long data-label=(column.title()) { (self.cell(column, record)) } } }
     }
 
-    fn cell(&self, column: &Column<'_>, record: &Value) -> Markup {
+    fn cell(&self, column: &Column<'_>, record: &Value) -> Html {
         match column {
             Column::Address => {
                 html! { span.name.soft { (service_url::of(&ServiceRecord::shown(record)).unwrap_or_default()) } }

@@ -18,7 +18,7 @@ use crate::{
     schema::Kind,
 };
 use http::Method;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 use troop_api_types::usage::LastUseReport;
 use troop_stdx::clock::now_s;
@@ -35,7 +35,7 @@ const OVERLAPS: [(u64, &str); 4] = [
 ];
 
 /// Renders the block, traffic and API key sections of a consumer's page. Renders nothing for other entity types.
-pub(super) async fn section(request: &PageRequest, kind: &Kind, record: &Value) -> Result<Markup, Refused> {
+pub(super) async fn section(request: &PageRequest, kind: &Kind, record: &Value) -> Result<Html, Refused> {
     if kind.schema != "consumers" {
         return Ok(html! {});
     }
@@ -89,7 +89,7 @@ async fn keys(api: &AdminApi, kind: &Kind, id: &str) -> Result<(Vec<Value>, bool
     Ok((keys, page["offset"].is_string()))
 }
 
-async fn key_table(api: &AdminApi, keys: &[Value]) -> Markup {
+async fn key_table(api: &AdminApi, keys: &[Value]) -> Html {
     let ids = Vec::from_iter(keys.iter().map(|key| text(&key["id"]))).join(",");
     let uses = api.local(&format!("/troop/usage/credentials?ids={ids}")).await;
     let uses = uses

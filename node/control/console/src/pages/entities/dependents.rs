@@ -7,7 +7,7 @@ use crate::{
     json::{name_of, rows, sorted},
     schema::{Kind, Kinds},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use std::borrow::Cow;
 
@@ -52,7 +52,7 @@ impl<'a> Dependents<'a> {
 }
 
 /// Renders an entity's name, linked to its page if it has one, with a badge if it is disabled.
-pub(super) fn link(listed: Option<&Kind>, record: &Value) -> Markup {
+pub(super) fn link(listed: Option<&Kind>, record: &Value) -> Html {
     let address = listed
         .zip(record["id"].as_str())
         .map(|(kind, id)| kind.address(id));

@@ -21,7 +21,7 @@ use crate::{
     typed_record::changed,
 };
 use http::{Method, StatusCode};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Map, Value, json};
 use troop_entities::ServiceRecord;
 
@@ -38,7 +38,7 @@ struct RecordForm<'a> {
     kind: &'a Kind,
     title: String,
     /// The description below the form's title.
-    about: Markup,
+    about: Html,
     /// Whether the form has the inputs that select the route, service or consumer to which a plugin applies.
     has_scope: bool,
     fields: Vec<Field>,
@@ -49,7 +49,7 @@ struct RecordForm<'a> {
     /// The entity's revision when the form was rendered, which is used to detect concurrent changes.
     revision: Option<String>,
     /// The autocomplete lists with entity names, for the foreign key inputs.
-    names: Markup,
+    names: Html,
     /// The URL of the Cancel link.
     origin: String,
 }
@@ -96,7 +96,7 @@ fn subschema<'a>(request: &'a PageRequest, all: &'a Subschemas) -> Option<&'a st
 }
 
 /// Renders links that switch the form to another subschema, such as another vault type.
-fn types(request: &PageRequest, all: &Subschemas, chosen: &str) -> Markup {
+fn types(request: &PageRequest, all: &Subschemas, chosen: &str) -> Html {
     html! { span.switch { @for name in &all.names {
         a href=(with_query(request.path(), &format!("type={}", escape(name)))) aria-current=[(name == chosen).then_some("true")] { (name) }
     } } }
@@ -395,7 +395,7 @@ impl RecordForm<'_> {
     }
 }
 
-async fn names_for(request: &PageRequest, kinds: &Kinds, fields: &[Field]) -> Result<Markup, Refused> {
+async fn names_for(request: &PageRequest, kinds: &Kinds, fields: &[Field]) -> Result<Html, Refused> {
     let mut lists = Vec::new();
     for field in fields {
         if let Shape::Foreign(schema) = &field.shape {

@@ -6,7 +6,7 @@ use crate::{
     json::{rows, text},
     schema::Kind,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 /// The maximum number of issued certificates to show, which equals the page size of entity lists.
@@ -14,7 +14,7 @@ const SHOWN: usize = 100;
 
 /// Renders the table of ACME certificates on the Certificates page. Returns `None` if there are none, if the plugin is
 /// not loaded, or if the user's role may not read them.
-pub(super) async fn section(api: &AdminApi, kind: &Kind, words: Option<&str>) -> Option<Markup> {
+pub(super) async fn section(api: &AdminApi, kind: &Kind, words: Option<&str>) -> Option<Html> {
     if kind.schema != "certificates" {
         return None;
     }
@@ -24,7 +24,7 @@ pub(super) async fn section(api: &AdminApi, kind: &Kind, words: Option<&str>) ->
     )
 }
 
-fn table(list: &Value, words: &str) -> Option<Markup> {
+fn table(list: &Value, words: &str) -> Option<Html> {
     let issued: Vec<&Value> = rows(list, "data")
         .iter()
         .filter(|one| text(&one["host"]).contains(words))

@@ -17,7 +17,7 @@ use crate::{
     titles,
 };
 use futures_util::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use troop_api_types::lists::SortedPage;
 
@@ -127,7 +127,7 @@ impl<'a> ListPosition<'a> {
         self.request.api.get_as(&path).await
     }
 
-    fn more(&self, records: &SortedPage) -> Markup {
+    fn more(&self, records: &SortedPage) -> Html {
         let next = self.skip.saturating_add(records.data.len() as u64);
         html! { @if next < records.total {
             p { a.button.quiet data-more href=(format!("{}?{}", self.request.path(), self.query(next))) { "More" } }
@@ -135,7 +135,7 @@ impl<'a> ListPosition<'a> {
     }
 
     /// Renders the header of a sortable column. `first` is the sort order that the first click selects.
-    fn head(&self, title: &str, sort: &str, first: &str) -> Markup {
+    fn head(&self, title: &str, sort: &str, first: &str) -> Html {
         // Filter results are ordered by relevance, so no column is marked as sorted.
         let is_filtered = self.request.query.get("q").is_some();
         let (state, order) = match self.order {
@@ -167,7 +167,7 @@ async fn found(api: &AdminApi, kind: &Kind, words: &str) -> Result<(SortedPage, 
     Ok((found, hits["more"] == true))
 }
 
-fn filter(list_url: &str, words: Option<&str>) -> Markup {
+fn filter(list_url: &str, words: Option<&str>) -> Html {
     html! {
         form.row action=(list_url) data-search {
             input type="search" name="q" value=[words] aria-label="Filter" placeholder="Filter by name, host, path or tag" autocomplete="off" size="32";
@@ -186,7 +186,7 @@ async fn table(
     kind: &Kind,
     fields: &[Field],
     records: &[Value],
-) -> Markup {
+) -> Html {
     let api = &place.request.api;
     let columns = Columns::of(api, kinds, &kind.schema, fields, records).await;
     let traffic = if has_traffic(kind) {

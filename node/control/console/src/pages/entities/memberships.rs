@@ -12,7 +12,7 @@ use crate::{
     schema::{Kind, Kinds},
 };
 use http::Method;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 
 const SHOWN: usize = 50;
@@ -44,7 +44,7 @@ pub(super) async fn section(
     kinds: &Kinds,
     kind: &Kind,
     id: &str,
-) -> Result<Markup, Refused> {
+) -> Result<Html, Refused> {
     let Some((listed, other)) =
         listed(kind).and_then(|listed| kinds.by_schema(listed.schema).map(|other| (listed, other)))
     else {

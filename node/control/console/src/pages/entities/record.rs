@@ -19,7 +19,7 @@ use crate::{
     schema::{Descriptor, Field, Kind, Kinds, PARENTS, Schema, Shape},
     titles::capitalized,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Map, Value};
 use std::collections::HashMap;
 use troop_entities::RouteRecord;
@@ -103,7 +103,7 @@ fn actions(
     record: &Value,
     plugin: Option<&Descriptor>,
     page_url: &str,
-) -> Markup {
+) -> Html {
     let api = &request.api;
     let may_write = plugin.map_or(api.may_write(), |plugin| {
         api.may_configure(&plugin.name, plugin.privileged)
@@ -120,7 +120,7 @@ fn actions(
     } }
 }
 
-fn switch(page_url: &str, enabled: bool) -> Markup {
+fn switch(page_url: &str, enabled: bool) -> Html {
     html! {
         form method="post" action=(format!("{page_url}/enabled")) {
             input type="hidden" name="enabled" value=(!enabled);
@@ -198,7 +198,7 @@ fn sort<'a>(
     }
 }
 
-fn field_row(row: &Row<'_>, record: &Value, others: &HashMap<String, (String, String)>) -> Markup {
+fn field_row(row: &Row<'_>, record: &Value, others: &HashMap<String, (String, String)>) -> Html {
     html! {
         tr {
             th scope="row" title=(row.field.description) { (row.name) }
@@ -213,7 +213,7 @@ fn field_row(row: &Row<'_>, record: &Value, others: &HashMap<String, (String, St
 }
 
 /// Renders a field value. Long values, such as certificates and code, are collapsed because few users read them here.
-fn value(value: &Value) -> Markup {
+fn value(value: &Value) -> Html {
     let text = text(value);
     let lines = text.lines().count();
     html! { @if lines > LINES_SHOWN { details { summary { (lines) " lines" } pre { (text) } } } @else { (text) } }
@@ -252,7 +252,7 @@ pub(crate) fn masked(fields: &[Field], record: &Value) -> Value {
     Value::Object(masked)
 }
 
-async fn used_by(request: &PageRequest, kinds: &Kinds, kind: &Kind, id: &str) -> Result<Markup, Refused> {
+async fn used_by(request: &PageRequest, kinds: &Kinds, kind: &Kind, id: &str) -> Result<Html, Refused> {
     let lists = Dependents::of(&request.api, kinds, kind, id, BELOW_SHOWN + 1).await?;
     Ok(html! {
         @if !lists.is_empty() { h2 { "Used by" } }
@@ -270,7 +270,7 @@ async fn used_by(request: &PageRequest, kinds: &Kinds, kind: &Kind, id: &str) ->
 }
 
 /// Renders links to the forms that create child entities of this entity.
-fn new_children(kinds: &Kinds, kind: &Kind, id: &str) -> Markup {
+fn new_children(kinds: &Kinds, kind: &Kind, id: &str) -> Html {
     let field = PARENTS
         .iter()
         .find(|(schema, _)| *schema == kind.schema)

@@ -16,12 +16,12 @@ use crate::{
     schema::Kind,
 };
 use futures_util::future::join;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 /// Renders the request flow and the traffic of a route, a service or an upstream. Renders nothing for other entity
 /// types.
-pub(super) async fn section(request: &PageRequest, kind: &Kind, record: &Value) -> Result<Markup, Refused> {
+pub(super) async fn section(request: &PageRequest, kind: &Kind, record: &Value) -> Result<Html, Refused> {
     let (api, window, id) = (&request.api, Window::of(request), text(&record["id"]));
     let (selection, service) = match kind.schema.as_str() {
         "routes" => (format!("route={id}"), record["service"]["id"].as_str()),
@@ -68,7 +68,7 @@ pub(super) async fn section(request: &PageRequest, kind: &Kind, record: &Value) 
     })
 }
 
-async fn of_upstream(request: &PageRequest, upstream: &Value) -> Result<Markup, Refused> {
+async fn of_upstream(request: &PageRequest, upstream: &Value) -> Result<Html, Refused> {
     let (api, window, id) = (&request.api, Window::of(request), text(&upstream["id"]));
     let report = Report::with_series(api, "targets", window, &format!("upstream={id}&size=1000")).await?;
     let health = crate::pages::targets::of_upstream(request, upstream, report.as_ref(), None).await?;

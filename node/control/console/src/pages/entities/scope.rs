@@ -6,7 +6,7 @@ use crate::{
     record_form::{Filled, some_inputs},
     schema::{Field, Shape},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Map, Value, json};
 
 const CHOICE: &str = "scope";
@@ -20,7 +20,7 @@ pub(super) fn is_part(field: &Field) -> bool {
 
 /// Renders the choice between a global and a scoped plugin. `may_be_global` is false if the user's role is limited to
 /// some entities.
-pub(super) fn inputs(fields: &[Field], filled: &Filled<'_>, may_be_global: bool) -> Markup {
+pub(super) fn inputs(fields: &[Field], filled: &Filled<'_>, may_be_global: bool) -> Html {
     let mut parts: Vec<&Field> = fields.iter().filter(|field| is_part(field)).collect();
     parts.sort_by_key(|field| field.name != "service");
     let is_limited = parts.iter().any(|field| !filled.record[&field.name].is_null());

@@ -3,11 +3,11 @@
 
 use crate::{admin_api::AdminApi, json::counted};
 use http::{Method, StatusCode};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 use troop_api_types::routing::{Step, StepResult, TriedRequest};
 
-pub(super) async fn section(api: &AdminApi, test_request: &Value) -> Markup {
+pub(super) async fn section(api: &AdminApi, test_request: &Value) -> Html {
     match api.send_as(Method::POST, "/troop/try", test_request).await {
         Ok(tried) => shown(&tried),
         Err(refused) => html! {
@@ -19,7 +19,7 @@ pub(super) async fn section(api: &AdminApi, test_request: &Value) -> Markup {
     }
 }
 
-fn shown(tried: &TriedRequest) -> Markup {
+fn shown(tried: &TriedRequest) -> Html {
     let (response, steps, by) = (tried.response.as_ref(), &tried.steps, responder(tried));
     let total = tried.took_us.max(1);
     html! {
@@ -71,7 +71,7 @@ fn responder(tried: &TriedRequest) -> Option<usize> {
     tried.responder().max(failed)
 }
 
-fn row(step: &Step, made_the_response: bool, total: u64) -> Markup {
+fn row(step: &Step, made_the_response: bool, total: u64) -> Html {
     html! {
         tr {
             th scope="row" { @match step.id {
@@ -90,7 +90,7 @@ fn row(step: &Step, made_the_response: bool, total: u64) -> Markup {
 }
 
 /// Renders a table row for the time that was spent outside all listed steps.
-fn rest(steps: &[Step], total: u64) -> Markup {
+fn rest(steps: &[Step], total: u64) -> Html {
     let rest = total.saturating_sub(steps.iter().map(|step| step.took_us).sum());
     html! { tr {
         th scope="row" { "the gateway itself" }
@@ -102,7 +102,7 @@ fn rest(steps: &[Step], total: u64) -> Markup {
 }
 
 /// Describes in plain words when a step ran, followed by the phase name that the plugin documentation uses.
-fn phase(step: &Step) -> Markup {
+fn phase(step: &Step) -> Html {
     let phase = &*step.phase;
     let when = match phase {
         "service" => "after routing and plugins",
@@ -117,7 +117,7 @@ fn phase(step: &Step) -> Markup {
     html! { (when) @if phase != "service" { " " small { "(" (phase) ")" } } }
 }
 
-fn result(step: &Step) -> Markup {
+fn result(step: &Step) -> Html {
     match &step.result {
         StepResult::Continued => html! { "went on" },
         StepResult::Responded { status } => html! { "responded " (status) },

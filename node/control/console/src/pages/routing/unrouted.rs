@@ -1,11 +1,11 @@
 //! The recent requests that matched no route. Each of them links to the explanation of why it matched none.
 
 use crate::form::Form;
-use maud::{Markup, html};
+use maud::{Html, html};
 use troop_api_types::routing::{UnroutedRequest, UnroutedRequests};
 use troop_web::query::written;
 
-pub(super) fn section(unrouted: &UnroutedRequests) -> Markup {
+pub(super) fn section(unrouted: &UnroutedRequests) -> Html {
     html! { section #unrouted {
         h2 { "Requests that matched no route" }
         @if unrouted.data.is_empty() {

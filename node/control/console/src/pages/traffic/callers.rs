@@ -10,10 +10,10 @@ use crate::{
     graph::number,
     pages::blocks::{self, Caller},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use troop_api_types::traffic::{TrafficRow, TrafficStats};
 
-pub(crate) fn rows(api: &AdminApi, report: &Report) -> Markup {
+pub(crate) fn rows(api: &AdminApi, report: &Report) -> Html {
     let rows = &report.counted.rows;
     html! {
         @if rows.is_empty() { p.empty { "No such callers in the last " (report.window.title) "." } }
@@ -31,7 +31,7 @@ pub(crate) fn rows(api: &AdminApi, report: &Report) -> Markup {
     }
 }
 
-fn line(api: &AdminApi, report: &Report, row: &TrafficRow) -> Markup {
+fn line(api: &AdminApi, report: &Report, row: &TrafficRow) -> Html {
     let (caller, name, query) = match (&row.consumer, row.client_text()) {
         (Some(consumer), _) => {
             let id = consumer.id.to_string();

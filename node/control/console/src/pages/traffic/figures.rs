@@ -2,7 +2,7 @@
 
 use super::report::Report;
 use crate::graph::number;
-use maud::{Markup, html};
+use maud::{Html, html};
 use troop_api_types::traffic::{FAILING_SHARE, TrafficStats};
 
 pub(crate) fn percent(part: u64, stats: &TrafficStats) -> Option<f64> {
@@ -31,7 +31,7 @@ pub(crate) fn milliseconds(value: Option<f64>) -> String {
     value.map_or_else(|| "–".to_owned(), |value| format!("{} ms", number(value)))
 }
 
-pub(crate) fn failures(stats: &TrafficStats) -> Markup {
+pub(crate) fn failures(stats: &TrafficStats) -> Html {
     let share = share(stats.failed(), stats);
     html! { @match stats.failed() {
         0 => span.soft { (share) },
@@ -40,13 +40,13 @@ pub(crate) fn failures(stats: &TrafficStats) -> Markup {
 }
 
 /// Renders the column headers for the table cells that [`cells`] renders.
-pub(crate) fn heads(report: &Report) -> Markup {
+pub(crate) fn heads(report: &Report) -> Html {
     html! { @for name in ["Requests/s", "Failed", "p99"] {
         th.number scope="col" title=(format!("In the last {}", report.window.title)) { (name) }
     } }
 }
 
-pub(crate) fn cells(report: &Report, stats: Option<&TrafficStats>) -> Markup {
+pub(crate) fn cells(report: &Report, stats: Option<&TrafficStats>) -> Html {
     let none = TrafficStats::default();
     let stats = stats.unwrap_or(&none);
     html! {
@@ -57,7 +57,7 @@ pub(crate) fn cells(report: &Report, stats: Option<&TrafficStats>) -> Markup {
 }
 
 /// Renders a one-line traffic summary such as `12.0/s`. If some requests fail, it adds their share and the main cause.
-pub(crate) fn line(report: &Report, stats: Option<&TrafficStats>) -> Markup {
+pub(crate) fn line(report: &Report, stats: Option<&TrafficStats>) -> Html {
     html! { div.figures { @match stats.filter(|stats| stats.requests > 0) {
         None => "no requests",
         Some(stats) => {
@@ -71,7 +71,7 @@ pub(crate) fn line(report: &Report, stats: Option<&TrafficStats>) -> Markup {
 
 /// Renders the most frequent error, as in `502: the target refuses connections`. No client has seen the status of a late
 /// error, so it is left out.
-pub(crate) fn main_cause(stats: &TrafficStats) -> Markup {
+pub(crate) fn main_cause(stats: &TrafficStats) -> Html {
     html! { @if let Some((error, is_late)) = stats.all_errors().first() { @if !is_late { (error.status) ": " } (error.message) } }
 }
 

@@ -11,7 +11,7 @@ use crate::{
     graph::{Graph, Line, Mark, Times, number},
     titles,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use troop_api_types::{
     history::{Entry, HistoryPage},
     traffic::{TrafficPoint, TrafficStats},
@@ -23,7 +23,7 @@ const MARKS_MAX: usize = 20;
 /// rate.
 const INTERVAL_MIN_S: u64 = 3;
 
-pub(crate) async fn shown(api: &AdminApi, report: &Report) -> Markup {
+pub(crate) async fn shown(api: &AdminApi, report: &Report) -> Html {
     let marks = marks(api, report).await;
     let (step, series) = (report.window.step, &report.counted.series);
     let is_long_enough = |point: &&TrafficPoint| point.at + INTERVAL_MIN_S <= report.counted.until;
@@ -103,7 +103,7 @@ fn span(seconds: u64) -> String {
     }
 }
 
-fn totals(report: &Report) -> Markup {
+fn totals(report: &Report) -> Html {
     let total = &report.counted.total;
     html! { dl.totals {
         div { dt { "Requests" } dd { @if report.window.is_long() { (total.requests) } @else { (number(report.per_second(total.requests))) " /s" } } }

@@ -5,7 +5,7 @@ use crate::{
     admin_api::{Refused, escape},
     page_request::PageRequest,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use troop_api_types::{
     tail::{TailReport, TailedRequest},
     traffic::TrafficEntity,
@@ -21,7 +21,7 @@ const FILTERS: [(&str, &str, &str); 5] = [
 ];
 const ROWS_MAX: usize = 200;
 
-pub(super) async fn shown(request: &PageRequest) -> Result<Markup, Refused> {
+pub(super) async fn shown(request: &PageRequest) -> Result<Html, Refused> {
     // The node delivers each line of a watch only once, so every open copy of the page needs a separate watch id.
     let watch = request
         .query
@@ -52,7 +52,7 @@ pub(super) async fn shown(request: &PageRequest) -> Result<Markup, Refused> {
     })
 }
 
-fn table(report: &TailReport, query: &str) -> Markup {
+fn table(report: &TailReport, query: &str) -> Html {
     let of_nodes = report
         .nodes
         .iter()
@@ -79,7 +79,7 @@ fn table(report: &TailReport, query: &str) -> Markup {
     }
 }
 
-fn row(node: &str, line: &TailedRequest) -> Markup {
+fn row(node: &str, line: &TailedRequest) -> Html {
     let seconds = line.at_ms / 1_000;
     let link = |path: &str, entity: &Option<TrafficEntity>| {
         html! { @if let Some(TrafficEntity { id, name }) = entity { @match name {

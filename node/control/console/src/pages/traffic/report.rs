@@ -4,7 +4,7 @@ use crate::{
     admin_api::{AdminApi, Refused, escape},
     page_request::PageRequest,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use troop_api_types::traffic::{TrafficReport, TrafficRow, TrafficStats};
 
 /// The maximum number of rows that the Admin API returns. Rows with errors come first, so only low-traffic rows are cut
@@ -65,11 +65,11 @@ impl Window {
             .unwrap_or(WINDOWS[0])
     }
 
-    pub(crate) fn switch(self, request: &PageRequest) -> Markup {
+    pub(crate) fn switch(self, request: &PageRequest) -> Html {
         self.switch_with(request, false)
     }
 
-    pub(crate) fn switch_with(self, request: &PageRequest, has_long_windows: bool) -> Markup {
+    pub(crate) fn switch_with(self, request: &PageRequest, has_long_windows: bool) -> Html {
         let windows = WINDOWS
             .into_iter()
             .chain(LONG_WINDOWS.into_iter().filter(|_| has_long_windows));

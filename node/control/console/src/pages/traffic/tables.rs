@@ -10,12 +10,12 @@ use crate::{
     references::{Names, Reference},
     schema::Kinds,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use troop_api_types::traffic::{TrafficEntity, TrafficRow};
 
 const CAUSES_SHOWN: usize = 6;
 
-pub(crate) async fn rows(api: &AdminApi, kinds: &Kinds, report: &Report) -> Markup {
+pub(crate) async fn rows(api: &AdminApi, kinds: &Kinds, report: &Report) -> Html {
     let rows = &report.counted.rows;
     let names = Names::read(api, kinds, rows.iter().flat_map(references).collect()).await;
     let most = rows
@@ -65,14 +65,14 @@ fn references(row: &TrafficRow) -> Vec<Reference> {
     references.into_iter().flatten().collect()
 }
 
-fn name(row: &TrafficRow, names: &Names) -> Markup {
+fn name(row: &TrafficRow, names: &Names) -> Html {
     let address = row
         .target
         .clone()
         .or(row.address.map(|address| address.to_string()));
     let references = references(row);
     let links = references.iter().map(|reference| names.link(reference));
-    let parts: Vec<Markup> = address
+    let parts: Vec<Html> = address
         .map(|address| html! { span.name { (address) } })
         .into_iter()
         .chain(links)
@@ -84,7 +84,7 @@ fn name(row: &TrafficRow, names: &Names) -> Markup {
 }
 
 /// Renders the table of error causes, or nothing if there were no errors.
-pub(crate) fn causes(report: &Report) -> Markup {
+pub(crate) fn causes(report: &Report) -> Html {
     let total = &report.counted.total;
     let errors = total.all_errors();
     html! { @if !errors.is_empty() {

@@ -1,7 +1,7 @@
 //! The tables of a usage report.
 
 use crate::{badges::gap_interval, sorting::Sorting, titles::capitalized};
-use maud::{Markup, html};
+use maud::{Html, html};
 use troop_api_types::{
     traffic::TrafficEntity,
     usage::{UsageReport, UsageRow},
@@ -32,7 +32,7 @@ const COLUMNS: [Column; 9] = [
 const MODEL_COLUMNS_AT: usize = 6;
 
 /// Renders one page of the rows of consumers or services, below the total of all rows.
-pub(super) fn sorted(report: &mut UsageReport, by: &str, sorting: &Sorting<'_>) -> Markup {
+pub(super) fn sorted(report: &mut UsageReport, by: &str, sorting: &Sorting<'_>) -> Html {
     let (columns, total, notes) = (columns(report), report.data.len(), notes(report));
     let sums = Vec::from_iter(
         columns
@@ -67,7 +67,7 @@ pub(super) fn sorted(report: &mut UsageReport, by: &str, sorting: &Sorting<'_>) 
 }
 
 /// Renders the rows of one consumer, the latest month first.
-pub(super) fn by_month(report: &UsageReport) -> Markup {
+pub(super) fn by_month(report: &UsageReport) -> Html {
     let columns = columns(report);
     html! {
         @if !report.data.is_empty() { div.scroll { table.cards {
@@ -96,13 +96,13 @@ fn name(row: &UsageRow) -> Option<&str> {
     row.consumer.as_ref().or(row.service.as_ref())?.name.as_deref()
 }
 
-fn cells(columns: &[Column], row: &UsageRow) -> Markup {
+fn cells(columns: &[Column], row: &UsageRow) -> Html {
     html! { @for column in columns { @let value = (column.value)(row);
         td.number.soft[value == 0.0] data-label=(column.title) { ((column.text)(value)) }
     } }
 }
 
-fn notes(report: &UsageReport) -> Markup {
+fn notes(report: &UsageReport) -> Html {
     html! {
         @if report.data.is_empty() { p.empty { "No requests were counted in this period." } }
         @for node in &report.missing { p.warn { "These figures may lack requests of " (node.name) ", which " (node.reason) (gap_interval(node)) "." } }
@@ -113,7 +113,7 @@ fn count(value: f64) -> String {
     format!("{value:.0}")
 }
 
-fn link(kind: &str, entity: Option<&TrafficEntity>) -> Markup {
+fn link(kind: &str, entity: Option<&TrafficEntity>) -> Html {
     html! { @match entity {
         Some(TrafficEntity { id, name }) => a.name href=(format!("/entities/{kind}s/{id}")) { (name.clone().unwrap_or_else(|| id.to_string())) },
         None => span.soft { "No " (kind) },

@@ -9,7 +9,7 @@ use super::super::{
     storage::Storage,
 };
 use bytes::Bytes;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use serde_json::{Value, json};
 use std::{collections::HashMap, future::ready, sync::Mutex};
 use troop_plugin_api::{RecordError, RecordFuture, Records};

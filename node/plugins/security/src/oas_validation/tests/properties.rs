@@ -3,7 +3,7 @@
 //! The seeds are fixed, unless `TROOP_PROPERTY_SEED` sets the first seed.
 
 use super::allowed_requests::Plugins;
-use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use serde_json::{Map, Value, json};
 
 const ROUNDS: u64 = 120;

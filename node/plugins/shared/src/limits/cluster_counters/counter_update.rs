@@ -87,7 +87,7 @@ impl CounterUpdate {
         if head[0] != VERSION || !whole {
             return None;
         }
-        let mut counts: Vec<Counted> = counts.chunks_exact(COUNT_BYTES).filter_map(count).collect();
+        let mut counts: Vec<Counted> = counts_in(counts);
         let position = counts.pop_if(|last| last.ends_s == 0).map(|last| last.name);
         let incarnation = long(head, 9)?;
         Some(CounterUpdate {
@@ -114,7 +114,12 @@ pub(super) fn read_edge_reply(bytes: &[u8]) -> Option<(Ack, Vec<Counted>)> {
     let (ack, counts) = bytes.split_at_checked(ACK_BYTES)?;
     let whole = counts.len() % COUNT_BYTES == 0 && counts.len() <= 2 * COUNTS_MAX * COUNT_BYTES;
     let ack = Ack::read(ack).filter(|_| whole)?;
-    Some((ack, counts.chunks_exact(COUNT_BYTES).filter_map(count).collect()))
+    Some((ack, counts_in(counts)))
+}
+
+fn counts_in(bytes: &[u8]) -> Vec<Counted> {
+    let (counts, _) = bytes.as_chunks::<COUNT_BYTES>();
+    counts.iter().filter_map(|bytes| count(bytes)).collect()
 }
 
 impl Ack {

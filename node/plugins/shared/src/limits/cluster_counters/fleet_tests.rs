@@ -9,7 +9,7 @@ use crate::limits::{
     counters::{Counters, Key},
     eviction::Tag,
 };
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     collections::BTreeMap,
     sync::Arc,

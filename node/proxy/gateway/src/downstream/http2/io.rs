@@ -230,7 +230,7 @@ fn with_head_limit(bytes: &[u8], head_max_bytes: u32) -> Bytes {
     if let [0, high, low, SETTINGS, ..] = *bytes {
         let end = FRAME_HEAD_BYTES + usize::from(u16::from_be_bytes([high, low]));
         let settings = changed.get_mut(FRAME_HEAD_BYTES..end).unwrap_or_default();
-        for setting in settings.chunks_exact_mut(SETTING_BYTES) {
+        for setting in settings.as_chunks_mut::<SETTING_BYTES>().0 {
             if setting.starts_with(&MAX_HEADER_LIST_SIZE) {
                 setting[MAX_HEADER_LIST_SIZE.len()..].copy_from_slice(&head_max_bytes.to_be_bytes());
             }

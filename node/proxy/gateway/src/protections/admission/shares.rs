@@ -197,7 +197,7 @@ impl Drop for Share {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rand::{Rng, SeedableRng, rngs::StdRng};
+    use rand::{RngExt, SeedableRng, rngs::StdRng};
     use std::ops::Range;
 
     fn take(shares: &Shares, service: u128) -> Option<Share> {

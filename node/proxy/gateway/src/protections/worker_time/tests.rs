@@ -1,7 +1,7 @@
 //! Tests which requests wait or are refused and which plugins are reported, using a simulated clock.
 
 use super::*;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use troop_plugin_api::Phases;
 
 const ROUTE: u64 = 7;

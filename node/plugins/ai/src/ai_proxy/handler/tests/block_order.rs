@@ -5,7 +5,7 @@ use super::{
     anthropic,
     exchanges::{append, call, content_of, events, output_of, rounds, sent, whole},
 };
-use rand::{Rng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, rngs::StdRng, seq::IndexedRandom as _};
 use serde_json::{Value, json};
 use troop_plugins_testing::TestResult;
 

@@ -6,7 +6,7 @@ use super::{
     exchanges::{rounds, sent},
     run,
 };
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde_json::{Value, json};
 use troop_plugins_testing::{TestExchange, TestResult};
 

@@ -2,7 +2,7 @@
 //! output for that form is converted back to a value that matches the client's schema.
 
 use super::exchanges::{call, content_of, output_of, rounds, sent, whole};
-use rand::{Rng as _, rngs::StdRng, seq::IndexedRandom as _};
+use rand::{RngExt as _, rngs::StdRng, seq::IndexedRandom as _};
 use serde_json::{Map, Value, json};
 
 fn openai() -> Value {
