@@ -6,7 +6,7 @@
 # A program is a line of shell words: its package, its directory, its path and its arguments.
 
 # Matches the program of tests/it/, whose tests start real processes.
-with_nodes='^troop-tests .*/deps/it-'
+with_nodes='^troop-tests .*/out/it-'
 
 # Prints the programs that `cargo test` would run with these arguments.
 list_test_programs() { # [ARGUMENTS OF CARGO TEST]

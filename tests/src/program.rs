@@ -32,11 +32,11 @@ fn find() -> PathBuf {
             .unwrap_or_else(|error| panic!("TROOP_BIN={}: {error}", path.display()));
     }
     let tests = env::current_exe().expect("a running test has a path");
-    // target/<profile>/deps/it-<hash>
+    // target/<profile>/build/troop-tests/<hash>/out/it-<hash>
     let profile = tests
         .ancestors()
-        .nth(2)
-        .expect("cargo puts tests two directories deep");
+        .nth(5)
+        .expect("cargo puts tests five directories deep");
     let path = profile.join("troop");
     if is_old(&path) {
         build(profile);
