@@ -124,7 +124,7 @@ mod tests {
                 "line 3, column 5: a character is not in UTF-8",
             ),
             (
-                b"a:\tx\n\xf6: 1\n",
+                b"a: 'x'#\n\xf6: 1\n",
                 "line 2, column 1: a character is not in UTF-8",
             ),
             (

@@ -102,7 +102,7 @@ mod tests {
     #[test]
     fn what_only_libyaml_reads_has_lines_too() {
         check(
-            "a:\tx\nb:\n  c: 1\n",
+            "a: 'x'#\nb:\n  c: 1\n",
             Path::root().key("b").key("c"),
             Some((3, 3)),
         );

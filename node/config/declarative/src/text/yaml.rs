@@ -406,7 +406,7 @@ mod tests {
         check("a:\tx\n", json!({"a": "x"}));
         check("a: [\"/a\"]# comment\n", json!({"a": ["/a"]}));
         check(
-            "a:\tx\nb: &b {c: !!str 1}\nd: {<<: *b}\ne: &b on\nf: *b\ng: {vault://env/x}\n",
+            "a: 'x'#\nb: &b {c: !!str 1}\nd: {<<: *b}\ne: &b on\nf: *b\ng: {vault://env/x}\n",
             json!({"a": "x", "b": {"c": "1"}, "d": {"c": "1"}, "e": true, "f": true, "g": "{vault://env/x}"}),
         );
     }
@@ -421,14 +421,14 @@ mod tests {
     #[test]
     fn the_last_line_needs_no_end() {
         check("a: x\nb: |\n  y", json!({"a": "x", "b": "y\n"}));
-        check("a:\tx\nb: |\n  y", json!({"a": "x", "b": "y\n"}));
-        assert!(reading("a:\tx\nb: \"\\").is_err());
+        check("a: 'x'#\nb: |\n  y", json!({"a": "x", "b": "y\n"}));
+        assert!(reading("a: 'x'#\nb: \"\\").is_err());
     }
 
     #[test]
     fn an_error_behind_what_only_libyaml_reads_has_its_own_line() {
         for rest in ["b: c: d", "b: *none", "b: &b [*b]", "b: [!tag, c]"] {
-            let refused = reading(&format!("a:\tx\nz: 1\n{rest}\n"))
+            let refused = reading(&format!("a: 'x'#\nz: 1\n{rest}\n"))
                 .unwrap_err()
                 .to_string();
             assert!(refused.starts_with("line 3, "), "{rest}: {refused}");
@@ -448,9 +448,9 @@ mod tests {
 
     #[test]
     fn limits_hold_for_what_only_libyaml_reads() {
-        let deep = format!("a:\tx\nb: {}", "[".repeat(100_000));
+        let deep = format!("a: 'x'#\nb: {}", "[".repeat(100_000));
         assert!(matches!(reading(&deep), Err(ReadError::TooDeep { .. })));
-        let mut text = format!("a:\tx\nb: &b {}\n", "x".repeat(1 << 20));
+        let mut text = format!("a: 'x'#\nb: &b {}\n", "x".repeat(1 << 20));
         text += &format!("c: [{}]\n", "*b, ".repeat(40));
         assert!(matches!(reading(&text), Err(ReadError::TooMuch { .. })));
     }
