@@ -1,7 +1,7 @@
 //! A certificate for the measured proxies: ECDSA on P-256, the default of public authorities.
 
 use anyhow::Result;
-use rcgen::{CertifiedKey, generate_simple_self_signed};
+use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256};
 use rustls_pki_types::CertificateDer;
 use std::{
     fs,
@@ -38,7 +38,8 @@ impl CertificateFiles {
 
     /// For a DNS name or an address.
     pub fn named(name: &str, dir: &Path) -> Result<Self> {
-        let CertifiedKey { cert, signing_key } = generate_simple_self_signed(vec![name.to_owned()])?;
+        let signing_key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+        let cert = CertificateParams::new([name.to_owned()])?.self_signed(&signing_key)?;
         let files = CertificateFiles {
             certificate: dir.join("bench.crt"),
             // HAProxy looks for it under this name.

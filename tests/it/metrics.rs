@@ -198,7 +198,7 @@ fn the_health_of_targets_is_reported_while_a_plugin_asks_for_it() {
 #[test]
 fn a_certificate_that_expires_soon_is_reported_and_named_in_the_status() {
     let node = Node::single(&[]);
-    let key = KeyPair::generate().expect("a key");
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
     let mut params = CertificateParams::new(vec!["a.test".to_owned()]).expect("a name");
     let expires_at = SystemTime::now() + Duration::from_secs(3 * 86_400 + 3_600);
     params.not_after = expires_at.into();

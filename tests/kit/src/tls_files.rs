@@ -24,7 +24,7 @@ impl TlsFiles {
     /// Makes the authority, with its certificate in `authorities.pem`.
     pub fn make() -> Self {
         let home = TempDir::with_prefix("troop-tls-").expect("a directory");
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         let mut authority = CertificateParams::default();
         authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let certificate = authority.self_signed(&key).expect("a certificate");
@@ -75,7 +75,7 @@ impl TlsFiles {
 
     /// Makes `file.pem` and `file.key`: a certificate for a host name, an address or a URI.
     pub fn add(&self, file: &str, name: &str) {
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         let mut names = CertificateParams::new([name.to_owned()]).expect("a name");
         if name.contains("://") {
             names.subject_alt_names = vec![SanType::URI(name.try_into().expect("a URI"))];

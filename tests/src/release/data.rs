@@ -126,13 +126,15 @@ pub fn fill_to_level_8(node: &Node) -> String {
 
 fn fill(node: &Node) {
     let leaf = rcgen::generate_simple_self_signed(["shop.test".to_owned()]).expect("a certificate");
-    let ca_key = KeyPair::generate().expect("a key");
+    let ca_key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
     let mut ca = CertificateParams::default();
     ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let ca = ca.self_signed(&ca_key).expect("a certificate");
     let certificate =
         json!({"cert": leaf.cert.pem(), "key": leaf.signing_key.serialize_pem(), "snis": ["shop.test"]});
-    let public_key = KeyPair::generate().expect("a key").public_key_pem();
+    let public_key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+        .expect("a key")
+        .public_key_pem();
     let answer = json!({"status_code": 200, "message": "stored"});
     for (path, entity) in [
         (

@@ -126,14 +126,14 @@ mod tests {
 
     /// Returns a CA certificate in PEM, and a certificate that this CA issued.
     fn authority(name: &str) -> (String, CertificateDer<'static>) {
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let pem = params.self_signed(&key).expect("a certificate").pem();
         let issuer = Issuer::new(params, key);
         let params = CertificateParams::new(vec!["client.test".to_owned()]).expect("a name");
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         let client = params.signed_by(&key, &issuer).expect("a certificate");
         (pem, client.der().clone())
     }

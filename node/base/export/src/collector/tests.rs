@@ -32,7 +32,7 @@ impl FakeCollector {
     async fn start(tls: bool, grpc: bool, outcome: &'static str) -> FakeCollector {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let params = CertificateParams::new(vec!["localhost".to_owned()]).expect("params");
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         let certificate = params.self_signed(&key).expect("a certificate");
         let fake = FakeCollector {
             address: listener.local_addr().expect("an address"),

@@ -306,7 +306,7 @@ fn a_ca_that_somebody_has_stored_is_used_and_an_invalid_one_leaves_its_list() {
     let mut params = rcgen::CertificateParams::default();
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     let pem = params
-        .self_signed(&rcgen::KeyPair::generate().unwrap())
+        .self_signed(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
         .unwrap()
         .pem();
     let theirs = rig.by_hand("ca_certificates", json!({"cert": pem}));

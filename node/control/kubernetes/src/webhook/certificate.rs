@@ -104,7 +104,7 @@ impl Certificate {
         let hosts = hosts.ok_or("a webhook has no valid address")?;
         let mut state = self.state();
         if state.hosts != hosts {
-            let key = rcgen::KeyPair::generate()?;
+            let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
             let certificate = rcgen::CertificateParams::new(hosts.clone())?.self_signed(&key)?;
             let key = PrivatePkcs8KeyDer::from(key.serialize_der());
             let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))

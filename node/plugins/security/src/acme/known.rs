@@ -352,7 +352,7 @@ fn challenge_certificate(name: &str, authorization: &str) -> Option<Arc<Certifie
     let mut parameters = CertificateParams::new([name.to_owned()]).ok()?;
     let hash = digest(&SHA256, authorization.as_bytes());
     parameters.custom_extensions = vec![CustomExtension::new_acme_identifier(hash.as_ref())];
-    let key = KeyPair::generate().ok()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).ok()?;
     let certificate = parameters.self_signed(&key).ok()?;
     let key = PrivateKeyDer::try_from(key.serialize_der()).ok()?;
     let key = default_provider().key_provider.load_private_key(key).ok()?;

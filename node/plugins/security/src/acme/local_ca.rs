@@ -58,7 +58,7 @@ fn new_root(now_s: u64) -> Result<StoredCertificate, rcgen::Error> {
             .into(),
         excluded_subtrees: all_addresses.map(GeneralSubtree::IpAddress).into(),
     });
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     Ok(stored(root.self_signed(&key)?.pem(), &key, now_s))
 }
 
@@ -73,7 +73,7 @@ fn sign(root: &StoredCertificate, name: &str, now_s: u64) -> Result<StoredCertif
     let mut leaf = parameters(vec![name.to_owned()], now_s, LEAF_S)?;
     leaf.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     leaf.use_authority_key_identifier_extension = true;
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     Ok(stored(leaf.signed_by(&key, &issuer)?.pem(), &key, now_s))
 }
 

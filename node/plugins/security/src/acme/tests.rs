@@ -315,7 +315,7 @@ async fn an_authority_that_does_not_respond_delays_no_certificate_that_is_there(
         assert!(Instant::now() < until, "no orders");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    let key = KeyPair::generate().expect("a key");
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
     let parameters = CertificateParams::new(["other.test".to_owned()]).expect("parameters");
     let certificate = parameters.self_signed(&key).expect("a certificate");
     let value = json!({"certificate": certificate.pem(), "key": key.serialize_pem()});

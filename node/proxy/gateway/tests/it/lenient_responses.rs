@@ -39,7 +39,7 @@ impl ResolvesServerCert for FixedCertificate {
 /// A server with a weak certificate. The key does not match, because no library signs with such a key any
 /// more.
 fn weak_tls() -> TlsAcceptor {
-    let key = rcgen::KeyPair::generate().expect("a key");
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
     let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
     let key = sign::any_supported_type(&key).expect("a key");
     let certificate = CertificateDer::from_pem_slice(WEAK.as_bytes()).expect("a certificate");

@@ -48,7 +48,10 @@ impl Authority {
         let mut params = CertificateParams::new(Vec::new()).expect("params");
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        (params, KeyPair::generate().expect("a key"))
+        (
+            params,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key"),
+        )
     }
 
     /// An intermediate authority signed by this one.
@@ -63,7 +66,7 @@ impl Authority {
     }
 
     fn sign(&self, name: &str) -> SignedCertificate {
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         let mut params = CertificateParams::new(vec![name.to_owned()]).expect("a name");
         params.distinguished_name.push(DnType::CommonName, name);
         let certificate = params.signed_by(&key, &self.issuer).expect("a certificate");
@@ -307,7 +310,7 @@ async fn a_self_signed_certificate_is_verified_if_it_is_an_authority_of_the_serv
     let harness = TestGateway::plain().await;
     let mut params = CertificateParams::new(vec!["localhost".to_owned()]).expect("a name");
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let key = KeyPair::generate().expect("a key");
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
     let certificate = params.self_signed(&key).expect("a certificate");
     let own = SignedCertificate {
         certificate: certificate.der().clone(),

@@ -55,7 +55,7 @@ mod tests {
         params.serial_number = Some(SerialNumber::from(vec![0xab, 1]));
         params.not_before = rcgen::date_time_ymd(2024, 1, 2);
         params.not_after = rcgen::date_time_ymd(2025, 11, 30);
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         let certificate = params.self_signed(&key).expect("a certificate");
         let of = |name| field(certificate.der(), name);
         let name = r"CN=\#1\ ,O=L\C3\B6we\, Inc,C=AT";

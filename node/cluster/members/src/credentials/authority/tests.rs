@@ -96,7 +96,7 @@ fn a_request_with_a_flipped_bit_is_refused() {
 fn names_and_extensions_in_a_request_are_ignored() {
     let mut params = CertificateParams::new(vec!["admin.example".into()]).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let csr = params.serialize_request(&key).unwrap();
     let signed = authority().sign(csr.der(), node(7), NOW_MS).unwrap();
     let der = CertificateDer::from_pem_slice(signed.certificate_pem.as_bytes()).unwrap();

@@ -138,7 +138,7 @@ fn metadata(name: &str) -> Value {
 }
 
 fn self_signed() -> (String, String) {
-    let key = KeyPair::generate().expect("a key");
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
     let mut parameters = CertificateParams::new(["a.test".to_owned()]).expect("a valid name");
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     (

@@ -52,7 +52,10 @@ impl TestAuthority {
         let mut parameters = CertificateParams::new(Vec::new()).expect("parameters");
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let authority = Authority {
-            issuer: Issuer::new(parameters, KeyPair::generate().expect("a key")),
+            issuer: Issuer::new(
+                parameters,
+                KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key"),
+            ),
             nodes: Arc::clone(nodes),
             accepts,
             accounts: Arc::clone(&accounts),

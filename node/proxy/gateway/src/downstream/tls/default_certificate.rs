@@ -206,7 +206,7 @@ fn read(source: &PemSource) -> Result<String, CertificateError> {
 }
 
 fn self_signed(provider: &CryptoProvider) -> Result<CertifiedKeys, CertificateError> {
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut params = CertificateParams::new(vec!["localhost".to_owned()])?;
     let now = troop_stdx::clock::now();
     params.not_before = (now - CLOCK_LEEWAY).into();
