@@ -333,6 +333,19 @@ fn pure_logic_does_not_read_the_clock() {
     }
 }
 
+/// The `http` crate refuses a string that is not ASCII, and most callers would then drop the header silently.
+#[test]
+fn header_values_are_made_from_bytes() {
+    let of_node = sources()
+        .into_iter()
+        .filter(|(path, _)| path.starts_with("node/"));
+    for (path, text) in of_node.filter(|(path, _)| !path.ends_with("stdx/src/header_value.rs")) {
+        for conversion in ["HeaderValue::from_str", "HeaderValue::try_from"] {
+            assert!(!text.contains(conversion), "{path}: use troop_stdx::header_value");
+        }
+    }
+}
+
 #[test]
 fn no_new_function_is_too_long() {
     let mut found = Vec::new();

@@ -401,7 +401,7 @@ impl HttpClient {
         if self.settings.protocol != Protocol::Http2 {
             let authority = url.authority().map_or("", |authority| authority.as_str());
             let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
-            let host = HeaderValue::from_str(host).map_err(|_| HttpError::Url)?;
+            let host = troop_stdx::header_value(host).map_err(|_| HttpError::Url)?;
             request.headers_mut().entry(HOST).or_insert(host);
             // RFC 9112 §3.2.2: proxies need the whole URL.
             if let Some(proxy) = self.settings.routing.relay(server) {

@@ -122,7 +122,7 @@ fn refusal(status: impl Display) -> io::Error {
 fn basic_authorization(login: &str) -> Option<HeaderValue> {
     let mut decoded = Vec::from_iter(percent_decode_str(login));
     decoded.extend((!login.contains(':')).then_some(b':'));
-    let mut value = HeaderValue::try_from(format!("Basic {}", BASE64_STANDARD.encode(decoded))).ok()?;
+    let mut value = troop_stdx::header_value(format!("Basic {}", BASE64_STANDARD.encode(decoded))).ok()?;
     value.set_sensitive(true);
     Some(value)
 }

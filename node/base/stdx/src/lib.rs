@@ -10,6 +10,7 @@
 //! | `clock.rs` | [`clock`]: the time since 1970 |
 //! | `descriptors.rs` | [`descriptors`]: a reserve of file descriptors |
 //! | `escape.rs` | [`escaped`]: any text, made safe to print |
+//! | `header_value.rs` | [`header_value()`]: an HTTP header value from text that may be UTF-8 |
 //! | `large_change.rs` | [`LargeChange`]: when freed memory is returned at once |
 //! | `masked_urls.rs` | [`masked_url`]: a URL with asterisks for its secrets |
 //! | `memory.rs` | [`memory`]: the size of each cache, history and buffer, and what it holds |
@@ -26,6 +27,7 @@ mod causes;
 pub mod clock;
 pub mod descriptors;
 mod escape;
+mod header_value;
 mod large_change;
 mod masked_urls;
 pub mod memory;
@@ -39,6 +41,7 @@ pub use crate::addr::{ClientAddr, ListenAddr};
 pub use crate::backoff::Backoff;
 pub use crate::causes::with_causes;
 pub use crate::escape::{escaped, escaped_lines};
+pub use crate::header_value::header_value;
 pub use crate::large_change::LargeChange;
 pub use crate::masked_urls::{MASK, masked_url, url_without_credentials, with_masked_urls};
 pub use crate::network::{CLIENT_PREFIX, Network};

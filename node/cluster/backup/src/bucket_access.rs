@@ -6,7 +6,7 @@ use crate::{credentials::FoundCredentials, http_client::Client};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use md5::{Digest as _, Md5};
 use object_store::{
-    ClientOptions, HeaderMap, HeaderValue, PutPayload, RetryConfig, StaticCredentialProvider,
+    ClientOptions, HeaderMap, PutPayload, RetryConfig, StaticCredentialProvider,
     aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, AwsCredentialProvider},
 };
 use std::{env, fmt, io, sync::Arc, time::Duration};
@@ -125,7 +125,7 @@ impl BucketAccess {
         // Directory buckets, whose names end in `--x-s3`, support neither Object Lock nor `Content-MD5`.
         if !has_checksum && !self.name.ends_with("--x-s3") {
             let digest = content.iter().fold(Md5::new(), Md5::chain_update).finalize();
-            let value = HeaderValue::try_from(STANDARD.encode(digest)).map_err(io::Error::other)?;
+            let value = troop_stdx::header_value(STANDARD.encode(digest)).map_err(io::Error::other)?;
             let mut headers = HeaderMap::new();
             headers.insert("content-md5", value);
             builder = builder.with_client_options(ClientOptions::new().with_default_headers(headers));

@@ -302,7 +302,8 @@ fn actor(caller: &Caller, client_addr: Option<&ClientAddr>) -> String {
 /// Kong: every path responds to `OPTIONS` with its allowed methods, in both `Allow` and `Access-Control-Allow-Methods`.
 fn options_response(endpoint: &Endpoint, request: &HeaderMap) -> Response {
     let mut response = response::empty(StatusCode::NO_CONTENT);
-    let allow = HeaderValue::from_str(&endpoint.allow()).expect("invariant: method names are tokens");
+    let allow =
+        troop_stdx::header_value(endpoint.allow().as_bytes()).expect("invariant: method names are tokens");
     let wanted = request.get(header::ACCESS_CONTROL_REQUEST_HEADERS).cloned();
     let headers = response.headers_mut();
     headers.insert(header::ALLOW, allow.clone());

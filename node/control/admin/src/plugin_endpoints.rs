@@ -15,7 +15,7 @@ use crate::{
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::{HeaderValue, Method, Request, StatusCode, Uri, header, request};
+use http::{Method, Request, StatusCode, Uri, header, request};
 use serde_json::Value;
 use std::{sync::Arc, time::Instant};
 use troop_plugin_api::{AdminEndpoints, AdminRequest};
@@ -141,7 +141,7 @@ fn with_methods(options: Response, plugin_methods: Vec<Method>) -> Response {
         .collect();
     names.sort_unstable();
     names.dedup();
-    let allow = HeaderValue::try_from(names.join(", ")).expect("invariant: method names are tokens");
+    let allow = troop_stdx::header_value(names.join(", ")).expect("invariant: method names are tokens");
     let mut response = response::empty(StatusCode::NO_CONTENT);
     *response.headers_mut() = options.headers().clone();
     response.headers_mut().remove(header::CONTENT_TYPE);

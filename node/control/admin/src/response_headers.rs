@@ -122,12 +122,12 @@ fn number(n: u64) -> HeaderValue {
 }
 
 fn quoted(revision: Revision) -> HeaderValue {
-    HeaderValue::from_str(&format!("\"{revision}\"")).expect("invariant: digits and quotes are header text")
+    troop_stdx::header_value(format!("\"{revision}\"")).expect("invariant: digits and quotes are header text")
 }
 
 fn ids(ids: &[NodeId]) -> HeaderValue {
     let text = ids.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
-    HeaderValue::from_str(&text).expect("invariant: digits and commas are header text")
+    troop_stdx::header_value(text.as_bytes()).expect("invariant: digits and commas are header text")
 }
 
 #[cfg(test)]

@@ -129,7 +129,7 @@ mod tests {
     #[track_caller]
     fn check_page(local: &str, host: &str, origin: &str, is_allowed: bool) {
         let allowed = allowed_origin(&head(local, host, Some(origin)), &options());
-        let expected = is_allowed.then(|| HeaderValue::from_str(origin).unwrap());
+        let expected = is_allowed.then(|| troop_stdx::header_value(origin).unwrap());
         assert_eq!(allowed.ok(), expected, "{origin} at {host}");
     }
 

@@ -140,7 +140,7 @@ impl Warnings {
                 false => '?',
             };
             let text: String = warning.chars().take(WARNING_MAX_CHARS).map(ascii).collect();
-            if let Ok(value) = HeaderValue::try_from(text) {
+            if let Ok(value) = troop_stdx::header_value(text) {
                 response.headers_mut().append(WARNING, value);
             }
         }

@@ -45,7 +45,7 @@ impl ClosedBanners {
             "{COOKIE}={}; Path=/; Max-Age={COOKIE_MAX_AGE_S}; HttpOnly; SameSite=Lax",
             ids.join(".")
         );
-        HeaderValue::from_str(&text).expect("invariant: ids have only digits and hyphens")
+        troop_stdx::header_value(text.as_bytes()).expect("invariant: ids have only digits and hyphens")
     }
 }
 

@@ -269,7 +269,7 @@ fn name_host(head: &mut request::Parts) {
     let host = head
         .uri
         .authority()
-        .and_then(|authority| HeaderValue::from_str(authority.as_str()).ok());
+        .and_then(|authority| troop_stdx::header_value(authority.as_str()).ok());
     if let Some(host) = host.filter(|_| !head.headers.contains_key(header::HOST)) {
         head.headers.insert(header::HOST, host);
     }

@@ -127,7 +127,7 @@ pub(crate) fn error(status: StatusCode, message: &str, frame: &Frame<'_>) -> Res
 /// Returns a 303 redirect. `address` must be a path within the console.
 pub(crate) fn see_other(address: &str) -> Response {
     let mut response = response(StatusCode::SEE_OTHER, html! {});
-    let address = HeaderValue::from_str(address).unwrap_or(HeaderValue::from_static("/"));
+    let address = troop_stdx::header_value(address).unwrap_or(HeaderValue::from_static("/"));
     response.headers_mut().insert(header::LOCATION, address);
     response
 }

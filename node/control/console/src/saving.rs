@@ -11,7 +11,7 @@ use crate::{
     json::{rows, text},
     page_request::{Page, PageRequest},
 };
-use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use http::{HeaderMap, Method, StatusCode, header};
 use maud::{Html, html};
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -121,7 +121,7 @@ pub(crate) fn fingerprint(text: &str) -> String {
 fn headers(form: &Form) -> HeaderMap {
     let mut headers = change_options::headers(form);
     let revision = form.get("revision").map(|revision| format!("\"{revision}\""));
-    if let Some(revision) = revision.and_then(|revision| HeaderValue::from_str(&revision).ok()) {
+    if let Some(revision) = revision.and_then(|revision| troop_stdx::header_value(revision.as_bytes()).ok()) {
         headers.insert(header::IF_MATCH, revision);
     }
     headers

@@ -31,7 +31,7 @@ pub(crate) enum Token {
 impl Token {
     /// Wraps the text as a bearer token. Returns `None` if it is not valid in a header.
     pub(crate) fn new(text: &str) -> Option<Self> {
-        let mut bearer = HeaderValue::from_str(&format!("Bearer {}", text.trim())).ok()?;
+        let mut bearer = troop_stdx::header_value(format!("Bearer {}", text.trim())).ok()?;
         bearer.set_sensitive(true);
         Some(Token::Bearer(bearer))
     }
@@ -121,7 +121,7 @@ impl Sessions {
             "{}=; Path=/; Max-Age=0; HttpOnly; SameSite=Lax",
             cookie_name(headers)
         );
-        HeaderValue::from_str(&text).expect("invariant: a port is a number")
+        troop_stdx::header_value(text.as_bytes()).expect("invariant: a port is a number")
     }
 }
 
@@ -130,7 +130,7 @@ pub(crate) fn cookie(name: &str, id: &str, is_https: bool) -> HeaderValue {
     // With `SameSite=Strict`, a link from an email or a chat would lead to the login page despite a valid session.
     // `Lax` is safe because GET requests change nothing, and cross-site forms are rejected by their `Origin`.
     let text = format!("{name}={id}; Path=/; HttpOnly; SameSite=Lax{secure}");
-    HeaderValue::from_str(&text).expect("invariant: an id is hexadecimal or Base64")
+    troop_stdx::header_value(text.as_bytes()).expect("invariant: an id is hexadecimal or Base64")
 }
 
 pub(crate) fn cookie_name(headers: &HeaderMap) -> String {

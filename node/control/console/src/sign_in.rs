@@ -75,7 +75,7 @@ impl Visit<'_> {
         let mut response = layout::login(StatusCode::OK, &Page::new("Logged out", content));
         response.headers_mut().insert(
             header::REFRESH,
-            HeaderValue::try_from(format!("0; url={url}")).ok()?,
+            troop_stdx::header_value(format!("0; url={url}")).ok()?,
         );
         Some(response)
     }

@@ -137,7 +137,7 @@ fn instructed(text: &str, status: u16) -> Option<Reply> {
     let headers = instructions["headers"].as_object().into_iter().flatten();
     let headers = headers.filter_map(|(name, value)| {
         let name = HeaderName::try_from(name).ok().filter(is_about_content)?;
-        Some((name, HeaderValue::try_from(value.as_str()?).ok()?))
+        Some((name, troop_stdx::header_value(value.as_str()?).ok()?))
     });
     let status = match instructions["status"].as_u64() {
         Some(requested @ 200..=599) => u16::try_from(requested).unwrap_or(status),

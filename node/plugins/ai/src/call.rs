@@ -155,7 +155,7 @@ impl ModelCaller {
         }
         if let Some(google) = &self.google {
             let token = google.token().await.map_err(|error| error.to_string())?;
-            let value = HeaderValue::try_from(format!("Bearer {token}"));
+            let value = troop_stdx::header_value(format!("Bearer {token}"));
             headers.extend(value.map(|value| (header::AUTHORIZATION, value)));
         }
         if let Some((credentials, region)) = &self.aws {

@@ -254,7 +254,8 @@ impl Model {
     pub fn headers(&self) -> Vec<(HeaderName, HeaderValue)> {
         let mut headers = Vec::new();
         let mut add = |name, value: &str| {
-            headers.extend(HeaderValue::try_from(value).map(|value| (HeaderName::from_static(name), value)));
+            headers
+                .extend(troop_stdx::header_value(value).map(|value| (HeaderName::from_static(name), value)));
         };
         match &*self.provider {
             "anthropic" => add(
@@ -321,7 +322,7 @@ impl Auth {
             Some((name, value)) => {
                 let name = HeaderName::try_from(name).map_err(|_| wrong("auth", "not a header name"))?;
                 let mut value =
-                    HeaderValue::from_str(value).map_err(|_| wrong("auth", "not a header value"))?;
+                    troop_stdx::header_value(value).map_err(|_| wrong("auth", "not a header value"))?;
                 value.set_sensitive(true);
                 Some((name, value))
             }

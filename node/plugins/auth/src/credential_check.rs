@@ -58,7 +58,7 @@ pub(crate) fn challenge(
         format!(" {name}=\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\""))
     };
     let parameters: Vec<String> = realm.iter().chain(parameters).map(quoted).collect();
-    HeaderValue::try_from(format!("{scheme}{}", parameters.join(",")))
+    troop_stdx::header_value(format!("{scheme}{}", parameters.join(",")))
         .map_err(|_| wrong("realm", "not a valid header value"))
 }
 

@@ -1,6 +1,6 @@
 //! A test wrapper that exposes the caller identity which a handler has recorded.
 
-use http::{HeaderName, HeaderValue};
+use http::HeaderName;
 use std::sync::Arc;
 use troop_plugin_api::{AccessResult, Exchange, Handler, Phases};
 use troop_plugins_testing::TestResult;
@@ -28,7 +28,7 @@ impl Handler for ShowsCaller {
             exchange
                 .caller()
                 .each_distinction(|kind, value| text += &format!("{kind}={};", value.escape_ascii()));
-            let value = HeaderValue::try_from(text).expect("printable text");
+            let value = troop_stdx::header_value(text).expect("printable text");
             exchange
                 .request
                 .set_header(HeaderName::from_static("x-caller"), value);

@@ -1,7 +1,7 @@
 //! Trace context propagation for the tracing plugins: reads the client's trace headers and writes the headers for the
 //! upstream. If the node's built-in tracing is on, the plugins and the node use the same trace.
 
-use http::{HeaderName, HeaderValue};
+use http::HeaderName;
 use serde::Deserialize;
 use serde_json::json;
 use std::borrow::Cow;
@@ -199,7 +199,7 @@ impl Propagation {
             let format = format.or(found).unwrap_or(self.default_format);
             let written = format.write(&ids);
             for (name, value) in written.headers {
-                if let Ok(value) = HeaderValue::try_from(value) {
+                if let Ok(value) = troop_stdx::header_value(value) {
                     let name = HeaderName::from_static(name);
                     exchange.request.set_header(name, value);
                 }

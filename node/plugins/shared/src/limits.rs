@@ -428,7 +428,7 @@ pub fn check_ascending(config: &Value, the: &str) -> Result<(), String> {
 pub fn to_header_value(number: f64) -> HeaderValue {
     match whole(number) {
         Some(number) => HeaderValue::from(number),
-        None => HeaderValue::try_from(number.max(0.0).to_string())
+        None => troop_stdx::header_value(number.max(0.0).to_string())
             .expect("invariant: a number is a valid header value"),
     }
 }

@@ -130,8 +130,8 @@ pub fn consumer(id: u128, name: &str) -> Arc<Consumer> {
     let id = Uuid::from_u128(id);
     Arc::new(Consumer {
         id,
-        id_text: HeaderValue::try_from(id.to_string()).expect("a uuid"),
-        username: Some(HeaderValue::try_from(name).expect("a name")),
+        id_text: troop_stdx::header_value(id.to_string()).expect("a uuid"),
+        username: Some(troop_stdx::header_value(name).expect("a name")),
         custom_id: None,
         tags: Vec::new(),
     })

@@ -122,7 +122,7 @@ impl Affinity {
                 let value = Uuid::new_v4().to_string();
                 // Kong: it spells the attribute `Same-Site` like this, so browsers ignore it.
                 let line = format!("{name}={value}; Path={path}; Same-Site=Lax; HttpOnly");
-                return hashed(value.as_bytes(), HeaderValue::try_from(line).ok());
+                return hashed(value.as_bytes(), troop_stdx::header_value(line).ok());
             }
         }
         hashed(b"", None)

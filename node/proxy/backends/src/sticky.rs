@@ -60,7 +60,7 @@ impl StickySessions {
         }
         let id = backends.pick(cursor, input)?;
         let (name, path, hash) = (&self.name, &self.path, self.hash(&backends.entry(id)?.backend));
-        *cookie = HeaderValue::try_from(format!("{name}={hash:08x}; Path={path}; HttpOnly")).ok();
+        *cookie = troop_stdx::header_value(format!("{name}={hash:08x}; Path={path}; HttpOnly")).ok();
         Some(id)
     }
 

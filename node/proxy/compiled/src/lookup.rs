@@ -331,7 +331,7 @@ fn pick_record(cached: CachedEntity) -> Option<Arc<Record>> {
 }
 
 fn id_text(id: Uuid) -> HeaderValue {
-    HeaderValue::try_from(id.to_string()).expect("invariant: an id is hexadecimal digits and hyphens")
+    troop_stdx::header_value(id.to_string()).expect("invariant: an id is hexadecimal digits and hyphens")
 }
 
 fn consumer(record: &Record) -> Option<Consumer> {

@@ -100,7 +100,7 @@ impl Rewrite {
         let host = record
             .host
             .as_ref()
-            .map(|host| HeaderValue::from_str(&in_brackets(host)));
+            .map(|host| troop_stdx::header_value(in_brackets(host).as_bytes()));
         Ok(Rewrite {
             host: host.transpose()?,
             path: record.path.as_ref().map(NewPath::compile),

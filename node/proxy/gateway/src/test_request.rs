@@ -125,12 +125,12 @@ impl TestRequest {
             Method::from_bytes(method.as_bytes()).map_err(|_| TestRequestError::Method(method))?;
         let target = url.path_and_query().map_or("/", |target| target.as_str());
         *request.uri_mut() = target.parse().map_err(|_| TestRequestError::Url)?;
-        let host = HeaderValue::from_str(authority.as_str()).map_err(|_| TestRequestError::Url)?;
+        let host = troop_stdx::header_value(authority.as_str()).map_err(|_| TestRequestError::Url)?;
         request.headers_mut().insert(header::HOST, host);
         for (name, value) in &wanted.headers {
             let refused = || TestRequestError::Header(name.clone());
             let parsed: HeaderName = name.parse().map_err(|_| refused())?;
-            let value = HeaderValue::from_str(value).map_err(|_| refused())?;
+            let value = troop_stdx::header_value(value.as_bytes()).map_err(|_| refused())?;
             if parsed == header::HOST {
                 request.headers_mut().insert(parsed, value);
             } else {

@@ -317,7 +317,7 @@ fn redirect(status: StatusCode, location: &str) -> ErrorResponse {
          </body>\r\n</html>\r\n"
     );
     let mut headers = vec![(header::CONTENT_TYPE, HeaderValue::from_static(content_type))];
-    if let Ok(location) = HeaderValue::try_from(location) {
+    if let Ok(location) = troop_stdx::header_value(location) {
         headers.push((header::LOCATION, location));
     }
     ErrorResponse {

@@ -72,7 +72,7 @@ fn grpc_message(response: &ErrorResponse) -> Option<HeaderValue> {
     if message.is_empty() {
         return None;
     }
-    HeaderValue::try_from(utf8_percent_encode(message, ENCODED).to_string()).ok()
+    troop_stdx::header_value(utf8_percent_encode(message, ENCODED).to_string()).ok()
 }
 
 /// Maps an HTTP status to a gRPC status. Kong: the mapping is the same, except that 502 becomes `UNAVAILABLE` as in

@@ -36,7 +36,9 @@ pub(crate) fn header_name(name: &[u8]) -> Result<HeaderName> {
 /// break does not fail the request.
 pub(crate) fn header_value(value: &[u8]) -> Result<HeaderValue> {
     HeaderValue::from_bytes(value)
-        .or_else(|_| HeaderValue::try_from(escaped(value, |byte| byte.is_ascii_control() && byte != b'\t')))
+        .or_else(|_| {
+            troop_stdx::header_value(escaped(value, |byte| byte.is_ascii_control() && byte != b'\t'))
+        })
         .map_err(Error::external)
 }
 

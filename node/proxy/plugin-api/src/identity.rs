@@ -53,7 +53,7 @@ type Derived = Arc<dyn Any + Send + Sync>;
 impl Credential {
     /// Creates a credential that belongs to `consumer` and has the fields of `record`.
     pub fn new(id: Uuid, consumer: Uuid, record: Record) -> Self {
-        let id_text = HeaderValue::try_from(id.to_string());
+        let id_text = troop_stdx::header_value(id.to_string());
         Credential {
             id,
             id_text: id_text.expect("invariant: an id is hexadecimal digits and hyphens"),

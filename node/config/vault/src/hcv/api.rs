@@ -61,7 +61,7 @@ impl Api {
             ("x-vault-namespace", self.namespace.as_deref()),
         ] {
             if let Some(value) = value {
-                request = request.header(name, value);
+                request = request.header(name, value.as_bytes());
             }
         }
         let request = request.body(body.map_or_else(Bytes::new, |body| body.to_string().into()));

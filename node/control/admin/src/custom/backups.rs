@@ -9,7 +9,7 @@ use crate::{
     error::{ApiError, ApiResult},
     response,
 };
-use http::{HeaderValue, StatusCode, header};
+use http::{StatusCode, header};
 use serde_json::json;
 use std::sync::Arc;
 use troop_api_types::backups::{Backup, BackupState};
@@ -40,7 +40,7 @@ async fn snapshot(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let (name, pieces) = backups(api)?.snapshot().await.map_err(failed)?;
     let disposition = format!("attachment; filename=\"{name}\"");
     let mut response = response::file(pieces);
-    if let Ok(disposition) = HeaderValue::from_str(&disposition) {
+    if let Ok(disposition) = troop_stdx::header_value(disposition.as_bytes()) {
         response
             .headers_mut()
             .insert(header::CONTENT_DISPOSITION, disposition);

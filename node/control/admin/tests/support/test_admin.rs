@@ -120,7 +120,7 @@ impl TestAdmin {
     pub async fn raw(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> TestResponse {
         let mut request = Request::builder().method(method).uri(path);
         for (name, value) in headers {
-            request = request.header(*name, *value);
+            request = request.header(*name, value.as_bytes());
         }
         let request = request.body(Bytes::copy_from_slice(body.as_bytes())).unwrap();
         let (head, body) = self.admin.respond(request).await.into_parts();

@@ -42,6 +42,6 @@ fn split(id: &[u8]) -> Option<(u32, HeaderValue)> {
     let (pin, server_id) = str::from_utf8(id).ok()?.strip_prefix(PREFIX)?.split_once('~')?;
     Some((
         u32::from_str_radix(pin, 16).ok()?,
-        HeaderValue::from_str(server_id).ok()?,
+        troop_stdx::header_value(server_id).ok()?,
     ))
 }

@@ -92,7 +92,7 @@ fn compile(options: &ToolOptions, default_acl: &Acl) -> Result<Tool, String> {
         listing["annotations"] = annotations(configured);
     }
     let method = options.method.as_deref().map(Method::try_from).transpose();
-    let host = options.host.as_deref().map(HeaderValue::try_from).transpose();
+    let host = options.host.as_deref().map(troop_stdx::header_value).transpose();
     Ok(Tool {
         name: options.name().map(str::to_owned),
         acl: options
@@ -131,7 +131,7 @@ fn headers(options: &ToolOptions) -> Result<HeaderMap, String> {
         let parsed = HeaderName::try_from(name).ok().filter(|_| !is_framing(name));
         let parsed = parsed.ok_or_else(wrong)?;
         for value in values {
-            let value = HeaderValue::try_from(value).map_err(|_| wrong())?;
+            let value = troop_stdx::header_value(value.as_bytes()).map_err(|_| wrong())?;
             headers.try_append(&parsed, value).map_err(|_| wrong())?;
         }
     }
@@ -197,7 +197,7 @@ fn body(object: &Value) -> Result<Option<Body>, String> {
         schema["description"] = object["description"].clone();
     }
     Ok(Some(Body {
-        content_type: HeaderValue::try_from(name).map_err(|_| unsupported())?,
+        content_type: troop_stdx::header_value(name).map_err(|_| unsupported())?,
         is_form: is_form(name),
         is_required: object["required"] == true,
         schema,

@@ -160,7 +160,7 @@ fn method(tool: &Tool, route: &Record) -> Method {
 
 fn host(tool: &Tool, route: &Record, of_client: HeaderValue) -> HeaderValue {
     let exact = texts(route, "hosts").find(|host| !host.contains('*'));
-    let of_route = exact.and_then(|host| HeaderValue::try_from(host).ok());
+    let of_route = exact.and_then(|host| troop_stdx::header_value(host).ok());
     tool.host.clone().or(of_route).unwrap_or(of_client)
 }
 
@@ -237,7 +237,7 @@ fn add_arguments(tool: &Tool, arguments: &Value, headers: &mut HeaderMap) -> Res
             // choose its identity.
             (Place::Header, Some(value)) => {
                 let name = HeaderName::try_from(&parameter.name).map_err(|_| invalid())?;
-                let value = HeaderValue::try_from(parameter.text(value)).map_err(|_| invalid())?;
+                let value = troop_stdx::header_value(parameter.text(value)).map_err(|_| invalid())?;
                 if name == header::ACCEPT || !headers.contains_key(&name) {
                     headers.insert(name, value);
                 }
@@ -267,7 +267,7 @@ fn add_route_headers(route: &Record, headers: &mut HeaderMap) {
         .flatten()
     {
         if let Some(value) = values[0].as_str().filter(|value| !value.starts_with("~*"))
-            && let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::try_from(value))
+            && let (Ok(name), Ok(value)) = (HeaderName::try_from(name), troop_stdx::header_value(value))
         {
             headers.entry(name).or_insert(value);
         }

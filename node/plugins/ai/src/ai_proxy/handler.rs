@@ -401,7 +401,7 @@ impl Handler for ModelProxy {
         }
         if self.options.has_model_header && response.status() == 200 {
             let name = format!("{}/{}", self.options.caller.model.provider, call.name);
-            if let Ok(name) = HeaderValue::try_from(name) {
+            if let Ok(name) = troop_stdx::header_value(name) {
                 response.set_header(MODEL_HEADER, name);
             }
         }

@@ -64,7 +64,7 @@ pub(super) fn send_instead(
     }
     // The plugin parses the response, so the response must not be compressed.
     request.set_header(header::ACCEPT_ENCODING, HeaderValue::from_static("identity"));
-    request.set_host(HeaderValue::from_str(authority.as_str()).map_err(|_| invalid())?);
+    request.set_host(troop_stdx::header_value(authority.as_str()).map_err(|_| invalid())?);
     request.set_path(head.uri.path().to_owned());
     request.set_query(head.uri.query().unwrap_or_default().to_owned());
     request.set_method(head.method);

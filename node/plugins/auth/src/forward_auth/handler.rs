@@ -91,7 +91,7 @@ impl Authorizer {
         for (name, value) in config.extra_headers.into_iter().flatten() {
             let header = HeaderName::try_from(name)
                 .ok()
-                .zip(HeaderValue::try_from(value).ok());
+                .zip(troop_stdx::header_value(value).ok());
             let header = header.filter(|(name, _)| is_about_content(name));
             let (name, mut value) =
                 header.ok_or_else(|| wrong("extra_headers", "not a header that can be sent"))?;
@@ -241,7 +241,7 @@ impl Authorizer {
             });
             for (name, value) in original.headers() {
                 headers.remove(name);
-                if let Ok(value) = HeaderValue::try_from(value) {
+                if let Ok(value) = troop_stdx::header_value(value) {
                     headers.insert(name, value);
                 }
             }
@@ -339,7 +339,7 @@ impl Signin {
         if let Some(argument) = &self.argument {
             url += &format!("{argument}{}", query::encoded(&original.url()));
         }
-        let location = HeaderValue::try_from(url);
+        let location = troop_stdx::header_value(url);
         let location =
             location.map_err(|error| PluginError::caused_by("signin_url is no header value", error))?;
         Ok(Reply::empty(302).with_header(header::LOCATION, location))

@@ -148,7 +148,7 @@ fn of_trusted_proxy(exchange: &Exchange<'_>, trusts_all: bool) -> HeaderMap {
         }
     });
     if !addresses.is_empty()
-        && let Ok(all) = HeaderValue::try_from(format!("{addresses}{}", exchange.info.peer.address))
+        && let Ok(all) = troop_stdx::header_value(format!("{addresses}{}", exchange.info.peer.address))
     {
         headers.insert("x-forwarded-for", all);
     }

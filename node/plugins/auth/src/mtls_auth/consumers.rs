@@ -7,7 +7,7 @@ use crate::{
     authentication::{admit_consumer, admit_owner, admit_without_consumer, find_consumer},
     openid::subject::{ConsumerField, find_consumer_by},
 };
-use http::{HeaderName, HeaderValue};
+use http::HeaderName;
 use serde::Deserialize;
 use std::sync::Arc;
 use troop_plugin_api::{
@@ -100,7 +100,10 @@ impl Consumers {
             None,
         );
         for (header, text) in [(CLIENT_DN, &subject.name), (CLIENT_SAN, &names)] {
-            if let Some(value) = HeaderValue::try_from(text).ok().filter(|value| !value.is_empty()) {
+            if let Some(value) = troop_stdx::header_value(text.as_bytes())
+                .ok()
+                .filter(|value| !value.is_empty())
+            {
                 exchange.request.set_header(header, value);
             }
         }
@@ -120,7 +123,12 @@ impl Consumers {
 
 fn admit_as(exchange: &mut Exchange<'_>, consumer: Arc<Consumer>, name: &str) {
     let credential = credential(consumer.id, name);
-    admit_consumer(exchange, consumer, credential, HeaderValue::try_from(name).ok());
+    admit_consumer(
+        exchange,
+        consumer,
+        credential,
+        troop_stdx::header_value(name).ok(),
+    );
 }
 
 /// Builds a credential whose id is derived from `name`, so that rate limits keyed by credential count each certificate

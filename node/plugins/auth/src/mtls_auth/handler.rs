@@ -96,7 +96,7 @@ impl CertificateCheck {
         let error_page = config
             .error_page
             .as_deref()
-            .map(HeaderValue::try_from)
+            .map(troop_stdx::header_value)
             .transpose();
         Ok(CertificateCheck {
             request: CertificateRequest::new(config.ca_certificates.clone(), config.send_ca_dn),
@@ -274,7 +274,7 @@ impl CertificateCheck {
         certificate: Option<(&[u8], &Subject)>,
     ) {
         let mut set = |name: HeaderName, text: &str| {
-            if let Ok(value) = HeaderValue::try_from(text) {
+            if let Ok(value) = troop_stdx::header_value(text) {
                 exchange.request.set_header(name, value);
             }
         };

@@ -60,7 +60,7 @@ fn headers(given: &Value) -> Option<Headers> {
                 Value::Number(_) | Value::Bool(_) => value.to_string(),
                 _ => return None,
             };
-            headers.push((name.clone(), HeaderValue::try_from(text).ok()?));
+            headers.push((name.clone(), troop_stdx::header_value(text).ok()?));
         }
     }
     Some(headers)

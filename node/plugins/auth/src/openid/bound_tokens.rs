@@ -12,7 +12,6 @@ use super::{
 };
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use http::HeaderValue;
 use troop_plugin_api::Exchange;
 use troop_plugins_shared::base64_engines::BASE64;
 use troop_stdx::clock::now_s;
@@ -117,7 +116,7 @@ impl Engine {
         let next = next.map_err(|NoKey| failed(NO_KEY))?;
         if age_s.is_some_and(|age_s| age_s <= max_s) {
             // The nonce is past half its lifetime but still valid, so the client is given its successor in advance.
-            if let Ok(next) = HeaderValue::try_from(next) {
+            if let Ok(next) = troop_stdx::header_value(next) {
                 exchange.response_headers.set(DPOP_NONCE, next);
             }
             return Ok(());

@@ -365,7 +365,7 @@ impl Engine {
 }
 
 fn redirect(url: &str) -> Result<Reply, Refusal> {
-    let location = HeaderValue::from_str(url).map_err(|_| failed("the URL is not valid in a header"))?;
+    let location = troop_stdx::header_value(url).map_err(|_| failed("the URL is not valid in a header"))?;
     let reply = Reply::empty(302).with_header(LOCATION, location);
     Ok(reply.with_header(CACHE_CONTROL, HeaderValue::from_static("no-store")))
 }

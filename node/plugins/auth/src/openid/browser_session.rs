@@ -359,7 +359,7 @@ impl Engine {
         {
             self.revoke_later(open);
         }
-        let reply = match location.and_then(|url| HeaderValue::try_from(url).ok()) {
+        let reply = match location.and_then(|url| troop_stdx::header_value(url).ok()) {
             Some(location) => Reply::empty(302).with_header(LOCATION, location),
             None => Reply::json(200, &json!({ "message": "logged out" })),
         };

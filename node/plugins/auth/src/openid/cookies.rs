@@ -158,7 +158,7 @@ impl CookieOptions {
         if self.http_only {
             text += "; HttpOnly";
         }
-        let mut value = HeaderValue::try_from(text).ok()?;
+        let mut value = troop_stdx::header_value(text).ok()?;
         value.set_sensitive(true);
         Some(value)
     }

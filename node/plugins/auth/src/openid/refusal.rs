@@ -125,7 +125,7 @@ impl ErrorResponse {
 
     /// Turns the response into a redirect to `url`, if a URL is given.
     pub fn or_redirect(mut self, url: Option<&str>, field: &'static str) -> Result<Self, Misconfigured> {
-        let location = url.map(HeaderValue::from_str).transpose();
+        let location = url.map(troop_stdx::header_value).transpose();
         self.location = location.map_err(|_| troop_plugins_shared::config::wrong(field, "not a URL"))?;
         Ok(self)
     }
@@ -173,11 +173,11 @@ impl RefusalOptions {
         if let Some(code) = code.filter(|_| self.shows_code) {
             challenge += &format!(", error=\"{code}\"");
         }
-        let reply = match HeaderValue::try_from(challenge) {
+        let reply = match troop_stdx::header_value(challenge) {
             Ok(challenge) => reply.with_header(WWW_AUTHENTICATE, challenge),
             Err(_) => reply,
         };
-        match nonce.map(HeaderValue::try_from) {
+        match nonce.map(troop_stdx::header_value) {
             Some(Ok(nonce)) => reply.with_header(DPOP_NONCE, nonce),
             _ => reply,
         }

@@ -69,7 +69,7 @@ impl CookieFormat {
 }
 
 fn sensitive(text: String) -> Option<HeaderValue> {
-    let mut value = HeaderValue::try_from(text).ok()?;
+    let mut value = troop_stdx::header_value(text).ok()?;
     value.set_sensitive(true);
     Some(value)
 }

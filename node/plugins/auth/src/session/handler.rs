@@ -238,7 +238,7 @@ impl SessionHandler {
         }
         let (credential, identifier) = (
             Arc::new(credential),
-            HeaderValue::try_from(login.credential.to_string()),
+            troop_stdx::header_value(login.credential.to_string()),
         );
         if login.consumer.is_nil() {
             admit_without_consumer(exchange, credential, identifier.ok());
@@ -446,8 +446,8 @@ impl SessionHandler {
         let [idling_s, rolling_s, absolute_s] = self.timeouts.left_s(ticket, now_s);
         let seconds = |left: Option<u64>| left.map(HeaderValue::from);
         let value = match property {
-            "id" => HeaderValue::try_from(ticket.id.to_string()).ok(),
-            "audience" => HeaderValue::try_from(&self.audience).ok(),
+            "id" => troop_stdx::header_value(ticket.id.to_string()).ok(),
+            "audience" => troop_stdx::header_value(self.audience.as_bytes()).ok(),
             "timeout" => seconds([idling_s, rolling_s, absolute_s].into_iter().flatten().min()),
             "idling-timeout" => seconds(idling_s),
             "rolling-timeout" => seconds(rolling_s),

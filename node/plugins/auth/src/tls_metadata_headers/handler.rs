@@ -3,7 +3,7 @@
 
 use crate::{mtls_auth::subject::pem, users::holder};
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
-use http::{HeaderName, HeaderValue};
+use http::HeaderName;
 use serde::Deserialize;
 use troop_plugin_api::{AccessResult, Exchange, Handler, Misconfigured, Phases};
 use troop_plugins_shared::config::named_header;
@@ -68,7 +68,10 @@ impl Handler for CertificateHeaders {
         exchange.vouch_for(holder("tls-metadata-headers", "", client_cert));
         let mut set = |name: &HeaderName, text: String| {
             // An empty value, such as an empty distinguished name, sets no header.
-            if let Some(value) = HeaderValue::try_from(text).ok().filter(|value| !value.is_empty()) {
+            if let Some(value) = troop_stdx::header_value(text)
+                .ok()
+                .filter(|value| !value.is_empty())
+            {
                 exchange.request.set_header(name, value);
             }
         };

@@ -4,7 +4,7 @@
 use super::queue::SENDERS_MAX;
 use base64::Engine as _;
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Method, Request, Uri, header::AUTHORIZATION};
+use http::{HeaderMap, Method, Request, Uri, header::AUTHORIZATION};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -97,8 +97,8 @@ impl HttpEndpoint {
     /// Adds the headers from the configuration field `headers` to every request.
     pub fn set_headers(&mut self, headers: &BTreeMap<String, String>) -> Result<(), Misconfigured> {
         for (name, value) in headers {
-            let value =
-                HeaderValue::from_str(value).map_err(|_| wrong("headers", "not a valid header value"))?;
+            let value = troop_stdx::header_value(value.as_bytes())
+                .map_err(|_| wrong("headers", "not a valid header value"))?;
             self.headers.insert(named_header("headers", name)?, value);
         }
         Ok(())
@@ -129,7 +129,7 @@ fn credentials(url: &Uri) -> Option<HeaderMap> {
     let authority = url.authority().map_or("", |authority| authority.as_str());
     if let Some((credentials, _)) = authority.rsplit_once('@') {
         let plain: Vec<u8> = percent_decode_str(credentials).collect();
-        let mut value = HeaderValue::try_from(format!("Basic {}", BASE64.encode(plain))).ok()?;
+        let mut value = troop_stdx::header_value(format!("Basic {}", BASE64.encode(plain))).ok()?;
         value.set_sensitive(true);
         headers.insert(AUTHORIZATION, value);
     }

@@ -6,7 +6,7 @@ use crate::{
     log_queue::{BoundedQueue, CustomFields, DroppedRecords, LogQueue, queue_options, start_queue},
     trace_propagation::{NewTraces, Propagation, RequestTrace, random_id, sends_subrequests},
 };
-use http::{HeaderValue, Version};
+use http::Version;
 use serde_json::json;
 use std::{
     borrow::Cow,
@@ -221,7 +221,7 @@ impl Handler for Tracer {
             shared.put(LATE_TRACE, trace);
             trace
         });
-        if let Ok(value) = HeaderValue::try_from(format!("{:032x}", trace.trace_id)) {
+        if let Ok(value) = troop_stdx::header_value(format!("{:032x}", trace.trace_id)) {
             response.add_header(name.clone(), value);
         }
         Ok(())

@@ -9,7 +9,6 @@ use crate::{
     log_queue::{BoundedQueue, DroppedRecords, queue_options, start_queue},
     trace_propagation::{NewTraces, Propagation, RequestTrace, random_id},
 };
-use http::HeaderValue;
 use serde::Deserialize;
 use serde_json::Map;
 use std::sync::Arc;
@@ -280,7 +279,7 @@ impl Handler for Tracer {
             shared.put(FILTERED, now_us());
         }
         if let Some(name) = &self.propagation.response_header
-            && let Ok(value) = HeaderValue::try_from(trace.trace_text())
+            && let Ok(value) = troop_stdx::header_value(trace.trace_text())
         {
             response.add_header(name.clone(), value);
         }

@@ -146,14 +146,14 @@ fn value(bytes: &[u8]) -> Result<HeaderValue, PluginError> {
 }
 
 fn joined(list: &[String], field: &'static str) -> Result<Option<HeaderValue>, Misconfigured> {
-    let value = (!list.is_empty()).then(|| HeaderValue::try_from(list.join(",")));
+    let value = (!list.is_empty()).then(|| troop_stdx::header_value(list.join(",")));
     value
         .transpose()
         .map_err(|_| wrong(field, "not a valid header value"))
 }
 
 fn age(seconds: f64) -> Result<HeaderValue, Misconfigured> {
-    HeaderValue::try_from(seconds.to_string()).map_err(|_| wrong("max_age", "not a valid header value"))
+    troop_stdx::header_value(seconds.to_string()).map_err(|_| wrong("max_age", "not a valid header value"))
 }
 
 fn is_preflight(request: &dyn Head) -> bool {

@@ -40,7 +40,7 @@ impl Origins {
             // Kong: `*` allows all origins, even if the list has other entries too.
             all if all.iter().any(|entry| entry == "*") => Ok(Origins::Any),
             [only] if is_plain(only) => {
-                let origin = HeaderValue::try_from(as_sent(only));
+                let origin = troop_stdx::header_value(as_sent(only));
                 let origin = origin.map_err(|_| wrong("origins", "not a valid header value"))?;
                 Ok(Origins::Fixed(origin))
             }

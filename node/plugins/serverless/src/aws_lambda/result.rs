@@ -82,7 +82,7 @@ fn header_lines(name: &str, value: &Value) -> Vec<(HeaderName, HeaderValue)> {
             Value::Number(_) | Value::Bool(_) => value.to_string(),
             _ => return None,
         };
-        Some((name.clone(), HeaderValue::try_from(text).ok()?))
+        Some((name.clone(), troop_stdx::header_value(text).ok()?))
     };
     match value {
         Value::Array(values) => values.iter().filter_map(line).collect(),

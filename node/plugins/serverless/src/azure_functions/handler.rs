@@ -67,7 +67,8 @@ impl Function {
         let mut keys = Vec::new();
         for ((field, name), key) in KEY_HEADERS.into_iter().zip([&options.apikey, &options.clientid]) {
             if let Some(key) = key {
-                let mut value = HeaderValue::from_str(key).map_err(|_| wrong(field, "not a header value"))?;
+                let mut value = troop_stdx::header_value(key.as_bytes())
+                    .map_err(|_| wrong(field, "not a header value"))?;
                 value.set_sensitive(true);
                 keys.push((HeaderName::from_static(name), value));
             }

@@ -31,7 +31,7 @@ impl Redirector {
         let destination = if options.keep_incoming_path {
             Destination::Base(base(&options.location).ok_or_else(|| wrong("location", "not a URL"))?)
         } else {
-            let value = HeaderValue::try_from(options.location);
+            let value = troop_stdx::header_value(options.location);
             Destination::Fixed(value.map_err(|_| wrong("location", "not a valid header value"))?)
         };
         Ok(Redirector {
@@ -45,7 +45,7 @@ impl Redirector {
             Destination::Fixed(location) => location.clone(),
             Destination::Base(base) => {
                 let target = exchange.request.arrived().target();
-                HeaderValue::try_from(format!("{base}{target}"))
+                troop_stdx::header_value(format!("{base}{target}"))
                     .map_err(|e| PluginError::caused_by("redirect location is not a valid header value", e))?
             }
         };

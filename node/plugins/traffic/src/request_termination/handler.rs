@@ -131,7 +131,7 @@ impl Trigger {
 }
 
 fn content_type(text: &str) -> Result<HeaderValue, Misconfigured> {
-    HeaderValue::from_str(text).map_err(|_| wrong("content_type", "not a valid header value"))
+    troop_stdx::header_value(text).map_err(|_| wrong("content_type", "not a valid header value"))
 }
 
 /// Kong: six statuses have a default message. The others have none, and the gateway may send its error page

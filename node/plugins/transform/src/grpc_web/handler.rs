@@ -62,7 +62,7 @@ impl Translator {
             schema: GrpcSchema::load(config.proto.as_deref()),
             format: config.json_format.unwrap_or_default(),
             uses_stripped_path: config.pass_stripped_path,
-            origin: HeaderValue::from_str(origin)
+            origin: troop_stdx::header_value(origin)
                 .map_err(|_| wrong("allow_origin_header", "not a header value"))?,
         })
     }

@@ -32,7 +32,7 @@ impl<'a> HeaderChanges<'a> {
     /// The changes as header edits, and the new `Host`.
     pub fn finish(self) -> Result<(Edits, Option<HeaderValue>), PluginError> {
         let value = |bytes: Vec<u8>| {
-            HeaderValue::try_from(bytes)
+            troop_stdx::header_value(bytes)
                 .map_err(|e| PluginError::caused_by("changed header has an invalid value", e))
         };
         let mut edits = Edits::new();

@@ -41,7 +41,7 @@ impl Target for ResponseHeaders<'_, '_> {
     }
 
     fn append(&mut self, name: &str, value: String) {
-        if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::try_from(value)) {
+        if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), troop_stdx::header_value(value)) {
             self.0.add_header(name, value);
         }
     }

@@ -24,7 +24,7 @@ impl TestRequest {
         let id = Uuid::from_u128(7);
         let consumer = Consumer {
             id,
-            id_text: HeaderValue::try_from(id.to_string()).expect("a value"),
+            id_text: troop_stdx::header_value(id.to_string()).expect("a value"),
             username: None,
             custom_id: None,
             tags: Vec::new(),

@@ -33,7 +33,7 @@ impl Cors {
     pub(super) fn compile(record: &CorsRecord) -> Result<Self, InvalidHeaderValue> {
         let joined = |names: Vec<String>| {
             (!names.is_empty())
-                .then(|| HeaderValue::try_from(names.join(", ")))
+                .then(|| troop_stdx::header_value(names.join(", ")))
                 .transpose()
         };
         let allowed = |names: Option<Vec<String>>| match names.unwrap_or_default() {

@@ -24,7 +24,7 @@ pub struct HeaderFilter {
 impl HeaderFilter {
     pub(super) fn compile(record: &HeaderEditsRecord) -> Result<Self, http::Error> {
         let line = |line: &HeaderRecord| -> Result<_, http::Error> {
-            let mut value = HeaderValue::try_from(&line.value)?;
+            let mut value = troop_stdx::header_value(line.value.as_bytes())?;
             // The value may be a credential, so hide it from `Debug` output.
             value.set_sensitive(true);
             Ok((HeaderName::try_from(&line.name)?, value))

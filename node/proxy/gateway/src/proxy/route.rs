@@ -13,7 +13,7 @@ use crate::proxy::{
     log::exchange_log::MatchedEntity,
     route::{routed_request::check_protocol, validate::RequestTarget},
 };
-use http::{HeaderName, HeaderValue};
+use http::HeaderName;
 use std::{net::SocketAddr, sync::Arc};
 use troop_compiled::{CompiledConfig, Route};
 use troop_http::{ClientRequest, ProxyError, Refusal};
@@ -128,7 +128,7 @@ impl RequestState<'_> {
                 (name, entity.name.as_deref().map(str::to_owned)),
             ];
             for (header, text) in texts {
-                if let Some(Ok(value)) = text.map(HeaderValue::try_from) {
+                if let Some(Ok(value)) = text.map(troop_stdx::header_value) {
                     self.response_headers.set(header, value);
                 }
             }

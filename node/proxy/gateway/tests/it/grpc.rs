@@ -164,7 +164,7 @@ async fn echo(request: Request<RecvStream>, mut respond: SendResponse<Bytes>) ->
             head.headers_mut().insert(seen, value.clone());
         }
     }
-    let target = HeaderValue::try_from(parts.uri.to_string()).expect("a value");
+    let target = troop_stdx::header_value(parts.uri.to_string()).expect("a value");
     head.headers_mut().insert("seen-target", target);
     let mut send = respond.send_response(head, false)?;
     while let Some(piece) = body.data().await {

@@ -44,7 +44,7 @@ async fn a_plugin_can_choose_an_upstream_that_exists() {
     let choose = |exchange: &mut Exchange<'_>| {
         let known = ["u", "none"].map(|name| exchange.lookup().has_upstream(name));
         let early = &mut exchange.response_headers;
-        let text = HeaderValue::try_from(format!("{known:?}")).expect("a value");
+        let text = troop_stdx::header_value(format!("{known:?}")).expect("a value");
         early.add(HeaderName::from_static("x-known"), text);
         let edits = exchange.request.edits_mut().upstream_mut();
         edits.destination = Some(Destination::Upstream("u".to_owned()));

@@ -26,7 +26,7 @@ const EARLY: HeaderName = HeaderName::from_static("x-early");
 const SEEN: HeaderName = HeaderName::from_static("x-seen");
 
 fn value(text: &str) -> HeaderValue {
-    HeaderValue::try_from(text).expect("a value")
+    troop_stdx::header_value(text).expect("a value")
 }
 
 fn buffer(exchange: &mut Exchange<'_>) -> Action {

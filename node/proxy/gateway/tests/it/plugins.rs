@@ -6,7 +6,7 @@ use crate::{
     raw_client::{RawClient, fetch, get},
 };
 use bytes::Bytes;
-use http::{HeaderName, HeaderValue};
+use http::HeaderName;
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
 use troop_gateway::GatewayOptions;
@@ -92,7 +92,7 @@ impl Handler for TestHandler {
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
         AccessResult::later(async move {
             if let Some(mark) = self.string("mark") {
-                let value = HeaderValue::try_from(mark).expect("a value");
+                let value = troop_stdx::header_value(mark).expect("a value");
                 exchange
                     .request
                     .set_header(HeaderName::from_static("x-mark"), &value);
@@ -144,7 +144,7 @@ impl Handler for TestHandler {
         let echo = self.string("echo").unwrap_or_default();
         response.set_header(
             HeaderName::from_static("x-echo"),
-            HeaderValue::try_from(echo).expect("a value"),
+            troop_stdx::header_value(echo).expect("a value"),
         );
         Ok(())
     }

@@ -7,7 +7,7 @@ use crate::{
     raw_client::{TIMEOUT, get},
     stream_proxying::{reply_to, service, stream_gateway, tcp_echo, udp_echo},
 };
-use http::{HeaderName, HeaderValue};
+use http::HeaderName;
 use serde_json::json;
 use std::collections::BTreeSet;
 use tokio::{net::UdpSocket, time::timeout};
@@ -69,7 +69,7 @@ async fn plugins_and_filters_see_the_service_that_gets_the_request() {
             .service
             .and_then(|service| service.name)
             .unwrap_or_default();
-        let name = HeaderValue::from_str(name).expect("a value");
+        let name = troop_stdx::header_value(name).expect("a value");
         exchange
             .request
             .set_header(HeaderName::from_static("x-service"), name);

@@ -16,7 +16,7 @@ use crate::{
     stage::{Stage, exchange, on_exchange, on_record, within},
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use http::{HeaderName, HeaderValue};
+use http::HeaderName;
 use mlua::{Error, Lua, LuaString, Result, Value};
 use std::net::IpAddr;
 use troop_router::normalize_path;
@@ -310,7 +310,7 @@ pub(super) fn set(_: &Lua, (name, value): (String, Value)) -> Result<()> {
         value => value.to_string()?,
     };
     if let Some(header) = forwarded_header(&name) {
-        let value = HeaderValue::try_from(text).map_err(Error::external)?;
+        let value = troop_stdx::header_value(text).map_err(Error::external)?;
         return exchange(Phase::EARLY, |exchange| {
             let forwarded = &mut exchange.request.edits_mut().upstream_mut().forwarded;
             forwarded.retain(|(candidate, _)| *candidate != header);
@@ -329,7 +329,7 @@ pub(super) fn set(_: &Lua, (name, value): (String, Value)) -> Result<()> {
         }
         "args" | "query_string" => request::set_query(text),
         "upstream_host" => exchange(Phase::EARLY, |exchange| {
-            let host = HeaderValue::try_from(text).map_err(Error::external)?;
+            let host = troop_stdx::header_value(text).map_err(Error::external)?;
             exchange.request.set_host(host);
             Ok(())
         }),

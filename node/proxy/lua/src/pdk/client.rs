@@ -157,7 +157,7 @@ fn id_of(table: &Table) -> Result<(Uuid, HeaderValue)> {
         return Ok((Uuid::nil(), HeaderValue::from_static("")));
     };
     let id = Uuid::try_parse_ascii(&text).unwrap_or_else(|_| Uuid::new_v5(&Uuid::NAMESPACE_OID, &text));
-    let id_text = HeaderValue::from_bytes(&text).or_else(|_| HeaderValue::try_from(id.to_string()));
+    let id_text = HeaderValue::from_bytes(&text).or_else(|_| troop_stdx::header_value(id.to_string()));
     Ok((id, id_text.map_err(Error::external)?))
 }
 

@@ -217,7 +217,7 @@ fn respond(
         (None, _) => ReplyBody::Empty,
         (Some(message), None) => ReplyBody::Message(message.to_string_lossy().into()),
         (Some(body), Some(kind)) => ReplyBody::Exact {
-            content_type: Some(HeaderValue::try_from(kind).map_err(Error::external)?)
+            content_type: Some(troop_stdx::header_value(kind).map_err(Error::external)?)
                 .filter(|kind| !kind.is_empty()),
             bytes: body.as_bytes().to_vec().into(),
         },

@@ -27,7 +27,7 @@ pub(super) struct Cloudflare {
 
 impl Cloudflare {
     pub fn new(token: &str, zone_id: Option<String>, endpoint: Option<&str>) -> Result<Self, String> {
-        let authorization = HeaderValue::try_from(format!("Bearer {}", token.trim()));
+        let authorization = troop_stdx::header_value(format!("Bearer {}", token.trim()));
         let mut authorization =
             authorization.map_err(|_| "dns_01.api_token has characters that no token has")?;
         authorization.set_sensitive(true);

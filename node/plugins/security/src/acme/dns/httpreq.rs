@@ -23,7 +23,7 @@ impl Webhook {
     pub fn new(endpoint: &str, login: Option<(String, String)>, is_raw: bool) -> Result<Self, String> {
         let basic = |(user, password)| {
             let text = format!("Basic {}", STANDARD.encode(format!("{user}:{password}")));
-            let mut value = HeaderValue::try_from(text).expect("invariant: Base64 is valid in a header");
+            let mut value = troop_stdx::header_value(text).expect("invariant: Base64 is valid in a header");
             value.set_sensitive(true);
             value
         };

@@ -121,11 +121,11 @@ impl Variables<'_> {
                 HeaderValue::from_bytes(sent.unwrap_or(self.request_id.as_bytes()))
             }
             b"request_id" => HeaderValue::from_bytes(self.request_id.as_bytes()),
-            b"request_uri" => HeaderValue::from_str(self.routed.request.target()),
-            b"remote_addr" => HeaderValue::try_from(self.address.to_string()),
+            b"request_uri" => troop_stdx::header_value(self.routed.request.target()),
+            b"remote_addr" => troop_stdx::header_value(self.address.to_string()),
             b"scheme" => {
                 let reported = reported_scheme(headers).filter(|_| self.is_trusted);
-                HeaderValue::from_str(reported.unwrap_or(self.scheme).as_str())
+                troop_stdx::header_value(reported.unwrap_or(self.scheme).as_str())
             }
             _ => return None,
         };

@@ -1,7 +1,7 @@
 //! The trace that a request belongs to, read from the client's headers and passed on to the upstream.
 
 use crate::options::Tracing;
-use http::{HeaderName, HeaderValue};
+use http::HeaderName;
 use troop_compiled::Causes;
 use troop_http::HeaderTable;
 use troop_plugin_api::Edits;
@@ -44,7 +44,7 @@ impl ExchangeTrace {
             self.trace.id
         };
         for (name, value) in self.trace.trace_context(parent).write() {
-            if let Ok(value) = HeaderValue::try_from(value) {
+            if let Ok(value) = troop_stdx::header_value(value) {
                 edits.set(HeaderName::from_static(name), value);
             }
         }
