@@ -33,7 +33,7 @@ fn survives_crashes(operation: &str, machine: usize, stride: usize) {
 
 #[test]
 fn the_guarantees_hold_under_random_faults_and_a_seed_gives_the_same_trace_twice() {
-    let [first, again, one, other] = ["random/3", "random/3", "write/1", "write/2"].map(passes);
+    let [first, again, one, other] = ["random/4", "random/4", "write/1", "write/2"].map(passes);
     assert!(
         first["crashes"].as_u64() >= Some(10) && first["writes"].as_u64() >= Some(50),
         "{first}"
@@ -141,7 +141,7 @@ fn snapshots_and_large_entries_go_on_after_gaps_pauses_and_closed_connections() 
 
 #[test]
 fn a_thousand_edges_cost_the_leader_nothing_and_get_changes_within_250_ms() {
-    assert!(passes("fan-out/1")["figures"].is_string());
+    assert!(passes("fan-out/3")["figures"].is_string());
 }
 
 #[test]
