@@ -370,7 +370,7 @@ impl ConfigBuilder {
                 // Skip routes from Kubernetes. Their missing listeners are reported in the Gateway's status, and are
                 // not a problem of this node.
                 let routes = config.routes.iter();
-                let routes = routes.map(|(id, entry)| (*id, entry.listeners.as_deref().unwrap_or_default()));
+                let routes = routes.map(|(id, entry)| (*id, entry.listeners().unwrap_or_default()));
                 let routes = routes.chain(config.streams.attachments());
                 let unmanaged = routes.filter(|(id, _)| !troop_schema::managed::is_id(*id));
                 let named: BTreeSet<&str> = unmanaged

@@ -172,12 +172,12 @@ impl Index {
             return self.global.get_or_insert_default().extend(named);
         };
         for route in routes {
-            if route.listeners.is_none() {
-                self.unattached.add(&route.snis, named);
+            if route.listeners().is_none() {
+                self.unattached.add(route.snis(), named);
             }
-            for listener in route.listeners.iter().flatten() {
+            for listener in route.listeners().unwrap_or_default() {
                 let server_names = self.attached.entry(Arc::clone(listener)).or_default();
-                server_names.add(&route.snis, named);
+                server_names.add(route.snis(), named);
             }
         }
     }

@@ -43,7 +43,8 @@ pub struct Service {
     pub retries: u32,
     pub retry_budget: Arc<RetryBudget>,
     pub timeouts: Timeouts,
-    pub limit: Option<ConcurrencyLimit>,
+    /// Few services have a limit. With the box, a service fits into an allocation of 256 bytes instead of 320.
+    pub limit: Option<Box<ConcurrencyLimit>>,
     /// The TLS settings for upstream connections, or `None` if the protocol does not use TLS.
     pub upstream_tls: Option<Arc<UpstreamTls>>,
     /// The SNI to send upstream, if it differs from the name in the `Host` header.
@@ -117,9 +118,12 @@ impl Service {
             proxy_protocol: record.proxy_protocol,
             proxied: None,
             hint: None,
-            limit: record
-                .max_concurrent_requests
-                .map(|max| ConcurrencyLimit::new(max, record.max_waiting_requests.unwrap_or(0))),
+            limit: record.max_concurrent_requests.map(|max| {
+                Box::new(ConcurrencyLimit::new(
+                    max,
+                    record.max_waiting_requests.unwrap_or(0),
+                ))
+            }),
             timeouts: Timeouts {
                 connect: Duration::from_millis(record.connect_timeout),
                 write: Duration::from_millis(record.write_timeout),
@@ -228,13 +232,8 @@ impl RouteProtocols {
 pub struct RouteEntry {
     pub spec: Arc<RouteSpec>,
     pub settings: RouteSettings,
-    pub service: Option<Uuid>,
     /// Whether the route's protocols include `ws` or `wss`.
     pub is_for_websockets: bool,
-    /// The server names that the route matches. The list is empty if it matches any name or uses an expression.
-    pub snis: Box<[String]>,
-    /// The names of the route's listeners, or `None` if it is served on the proxy ports from the node's settings.
-    pub listeners: Option<Vec<Arc<str>>>,
     /// The route's backends, filters, timeouts and retry settings, or `None` if it has none of them.
     pub forwarding: Option<Box<Forwarding>>,
 }
@@ -268,6 +267,22 @@ impl Forwarding {
 }
 
 impl RouteEntry {
+    pub fn service(&self) -> Option<Uuid> {
+        self.settings.record.service
+    }
+
+    /// The server names that the route matches. The list is empty if it matches any name or uses an expression.
+    pub fn snis(&self) -> &[String] {
+        let record = &self.settings.record;
+        let snis = record.snis.as_deref().filter(|_| record.expression.is_none());
+        snis.unwrap_or_default()
+    }
+
+    /// The names of the route's listeners, or `None` if it is served on the proxy ports from the node's settings.
+    pub fn listeners(&self) -> Option<&[Arc<str>]> {
+        self.settings.record.listeners.as_deref()
+    }
+
     pub fn backends(&self) -> &[Backend] {
         self.forwarding
             .as_ref()
@@ -293,7 +308,6 @@ impl RouteEntry {
             .as_ref()
             .map_or(flavor, |_| Flavor::TraditionalCompatible);
         let channel = channel(&protocols, flavor);
-        let snis = record.snis.clone().filter(|_| record.expression.is_none());
         let spec = match (&record.expression, flavor) {
             (None, _) => spec_of_fields(record, channel, flavor)?,
             (Some(text), Flavor::Expressions) => {
@@ -308,10 +322,7 @@ impl RouteEntry {
         Ok(Some(RouteEntry {
             spec: Arc::new(spec),
             forwarding: Forwarding::compile(record)?,
-            snis: snis.unwrap_or_default().into(),
-            service: record.service,
             is_for_websockets,
-            listeners: record.listeners.clone(),
             settings: RouteSettings {
                 is_ingress_nginx: record.is_ingress_nginx(),
                 record: Arc::clone(record),
@@ -404,6 +415,13 @@ pub(crate) fn endpoints(list: Option<&[EndpointRecord]>) -> Result<Vec<Endpoint>
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// An `Arc` adds 16 bytes, and jemalloc rounds anything larger up to 320 and 128 bytes.
+    #[test]
+    fn a_service_and_a_route_fit_into_allocations_of_256_and_112_bytes() {
+        assert!(size_of::<Service>() <= 240, "{}", size_of::<Service>());
+        assert!(size_of::<RouteEntry>() <= 96, "{}", size_of::<RouteEntry>());
+    }
 
     #[test]
     fn a_default_port_is_omitted() {

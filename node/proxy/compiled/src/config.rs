@@ -97,7 +97,7 @@ impl CompiledConfig {
 
     /// Returns whether there is exactly one service and every route leads to it.
     pub fn has_one_service(&self) -> bool {
-        self.services.len() == 1 && self.routes.values().all(|route| route.service.is_some())
+        self.services.len() == 1 && self.routes.values().all(|route| route.service().is_some())
     }
 
     /// Returns the configuration that includes a roll-out's pending change, if any requests are served with one.
@@ -131,7 +131,7 @@ impl CompiledConfig {
     /// Adds a route to the routers of its listeners, or to the default router if it names no listener. A router that
     /// already has the route keeps its old match conditions, so a changed route must be withdrawn first.
     pub(crate) fn insert_route(&mut self, entry: &RouteEntry, route: Arc<Route>) {
-        let Some(listeners) = &entry.listeners else {
+        let Some(listeners) = entry.listeners() else {
             return self.router.insert_or_set_payload(Arc::clone(&entry.spec), route);
         };
         for name in listeners {
@@ -152,7 +152,7 @@ impl CompiledConfig {
     /// Removes a route from all of its routers.
     pub(crate) fn withdraw_route(&mut self, entry: &RouteEntry) {
         self.router.remove(entry.settings.id);
-        for name in entry.listeners.iter().flatten() {
+        for name in entry.listeners().unwrap_or_default() {
             self.listeners.remove_route(name, entry.settings.id);
         }
     }

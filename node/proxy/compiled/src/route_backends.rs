@@ -28,7 +28,7 @@ pub(crate) fn route_of(
     };
     let backends = entry.backends();
     if backends.is_empty() {
-        let service = match entry.service {
+        let service = match entry.service() {
             Some(id) => Some(usable(id)?),
             None => None,
         };
