@@ -22,14 +22,23 @@ pub(crate) fn competing_routes(model: &Model, id: Uuid, route: &Route) -> Vec<Uu
     let mut found = Vec::new();
     for (path, host) in &route.prefixes() {
         let mut patterns = vec![String::new(), host.to_string()];
-        patterns.dedup();
         for (at, _) in host.match_indices('.') {
             patterns.extend([format!("*{}", &host[at..]), format!("{}*", &host[..=at])]);
         }
+        patterns.sort_unstable();
+        patterns.dedup();
         for start in starts(model, path) {
+            // The patterns ascend, so the index is searched again only if it has other hosts between two of them.
+            let mut routes = model.routes_from(start, "").peekable();
             for pattern in &patterns {
-                let same = model.routes_from(start, pattern);
-                for (.., other) in same.take_while(|(path, host, _)| *path == start && host == pattern) {
+                let wanted = (start, pattern.as_str());
+                if routes
+                    .peek()
+                    .is_some_and(|(path, host, _)| (*path, *host) < wanted)
+                {
+                    routes = model.routes_from(start, pattern).peekable();
+                }
+                while let Some((.., other)) = routes.next_if(|(path, host, _)| (*path, *host) == wanted) {
                     if found.len() == COMPETING_ROUTES_MAX {
                         return found;
                     }
