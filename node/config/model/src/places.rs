@@ -123,9 +123,15 @@ impl Places {
                 continue;
             }
             for path in &paths {
+                // The beginnings ascend, so the index is searched again only if it has other paths between two of them.
+                let mut shorter = from("").peekable();
                 for start in (1..path.len()).filter_map(|end| path.get(..end)) {
-                    let same = from(start).take_while(|(_, other, _)| **other == *start);
-                    found.extend(same.map(|(.., id)| *id));
+                    if shorter.peek().is_some_and(|(_, other, _)| **other < *start) {
+                        shorter = from(start).peekable();
+                    }
+                    while let Some((.., id)) = shorter.next_if(|(_, other, _)| **other == *start) {
+                        found.insert(*id);
+                    }
                 }
                 let longer = from(path).take_while(|(_, other, _)| other.starts_with(&**path));
                 found.extend(longer.map(|(.., id)| *id));
