@@ -42,6 +42,9 @@ const GROUPS_PER_PAGE: usize = 1_000;
 
 /// The page size for reading the history, which keeps one read short.
 const EVENTS_PER_PAGE: usize = 256;
+/// Expired records are deleted in revisions with a few hundred of each kind. A revision with more events than this comes from
+/// a file, so the search for expired keys skips the rest of it.
+const EXPIRY_EVENTS_MAX: u32 = 16_384;
 
 /// A function that tells whether an upstream with the given name exists.
 pub type HasUpstream = dyn Fn(&str) -> bool + Send + Sync;
@@ -137,7 +140,10 @@ impl ConsumerLookup {
                 });
                 let events = events.unwrap_or_default();
                 events.iter().for_each(|event| cache.remember_expiry(&event.body));
-                Ok(events.last().map(|last| (last.revision, last.ordinal + 1)))
+                Ok(events.last().map(|last| match last.ordinal < EXPIRY_EVENTS_MAX {
+                    true => (last.revision, last.ordinal + 1),
+                    false => (Revision::new(last.revision.get() + 1), 0),
+                }))
             });
             next = reading.await.ok().flatten();
         }
