@@ -13,10 +13,13 @@ nm --print-size --radix=d "$2" >"$counts/symbols"
 
 echo '/* Written by benches/hot-functions.sh. A line that matches nothing does no harm. */'
 echo 'SECTIONS { .text.requests : {'
-# The hash at the end of a name changes with every build, so a line takes all instances of a generic function. Those with
-# many large instances are left out.
+# The hashes of crates in a name change with their versions, and so do the offsets by which a name refers to its earlier parts.
+# Both become wildcards, as does the end of a long name. A line that then takes many large functions is left out.
 awk -v least="$requests" '
-    function stem(name) { sub(/\047.*/, "", name); sub(/17h[0-9a-f]+E.*/, "17h*", name); return name }
+    function stem(name) {
+        sub(/[\047.].*/, "", name); gsub(/Cs[0-9A-Za-z]+_/, "Cs*_", name); gsub(/B[0-9A-Za-z]?[0-9A-Za-z]?_/, "B*_", name)
+        return length(name) > 200 ? substr(name, 1, 200) "*" : name
+    }
     NR == FNR { if ($3 ~ /^[tT]$/) { name = stem($4); instances[name]++; bytes[name] += $2 }; next }
     FNR == 1 { split("", calls) }
     /^cfn=/ { name = stem(substr($0, 5)) }
