@@ -14,8 +14,8 @@ build_releases() { # COMMIT OR ITS FOLDER...
 
 dev_profile() { sed -n '/^\[profile\.dev\]/,/^\[profile\.release\]/p' Cargo.toml | sed '$d'; }
 
-# In the same target directory and with this tree's profile, so that dependencies are not compiled again. By their number
-# of codegen units, cargo keeps the release's own crates apart from those of this tree.
+# A release is built with its own toolchain and crates. It gets this tree's profile and target directory, so that releases
+# share the dependencies that they have in common. By their number of codegen units, cargo keeps their own crates apart.
 build_release() { # COMMIT
     local source status=0
     git cat-file -e "$1^{commit}" 2>/dev/null || missing "the commit $1" "run git fetch --unshallow" || return
@@ -26,7 +26,7 @@ build_release() { # COMMIT
     # These call jemalloc by names with a prefix, which the archive of this tree lacks. So cargo compiles theirs.
     case $1 in 4d2ff84 | 176282f) sed -i '/^JEMALLOC_OVERRIDE /d' "$source/.cargo/config.toml" ;; esac
     git archive "$1" | tar --extract --touch --directory "$source" &&
-        (cd "$source" && CARGO_TARGET_DIR=$target CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_CODEGEN_UNITS=8 \
+        (cd "$source" && install_toolchain && CARGO_TARGET_DIR=$target CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_CODEGEN_UNITS=8 \
             build_troop --quiet --package troop-jepsen) &&
         cp "$target/debug/troop" "$TROOP_RELEASES/new" &&
         mv "$TROOP_RELEASES/new" "$TROOP_RELEASES/troop-$1" || status=1
