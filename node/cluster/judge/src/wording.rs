@@ -121,9 +121,20 @@ fn cors_fault(comparison: &Comparison<'_>) -> Option<CorsFault> {
     grown.max_by(|one, other| growth(one).total_cmp(&growth(other)))
 }
 
-/// Whether the routes that the change affects have had TCP sessions, and no HTTP requests.
+/// Whether the routes that the change affects are all stream routes, or have had TCP sessions and no HTTP requests.
 fn has_only_sessions(change: &Change, counts: &Counts) -> bool {
     let routes = change.routes();
+    // A target's attempts can be counted before their sessions are, so the counts alone do not always show it.
+    let is_stream = |id: &uuid::Uuid| {
+        let route = change.models[1].route(*id);
+        route.is_some_and(|route| route.traffic() == troop_model::Traffic::Stream)
+    };
+    if routes
+        .as_ref()
+        .is_some_and(|ids| !ids.is_empty() && ids.iter().all(is_stream))
+    {
+        return true;
+    }
     let is_affected = |row: &&TrafficRow| {
         routes
             .as_ref()
