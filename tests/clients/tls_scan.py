@@ -26,12 +26,12 @@ COMMANDS = {
     ScanCommand.ROBOT,
     ScanCommand.OPENSSL_CCS_INJECTION,
     ScanCommand.SESSION_RENEGOTIATION,
-    ScanCommand.ELLIPTIC_CURVES,
+    ScanCommand.SUPPORTED_GROUPS,
     ScanCommand.TLS_EXTENDED_MASTER_SECRET,
     ScanCommand.TLS_1_3_EARLY_DATA,
 }
 TLS_13 = {"TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"}
-CURVES = {"X25519", "prime256v1", "secp256r1", "secp384r1"}
+CURVES = {"x25519", "secp256r1", "secp384r1"}
 
 
 def scan(port):
@@ -79,7 +79,7 @@ def main(port, wanted):
     ems = result(scanned, "tls_extended_master_secret").supports_ems_extension
     check("extended master secret", ems, True)
     check("early data", result(scanned, "tls_1_3_early_data").supports_early_data, False)
-    curves = {curve.name for curve in result(scanned, "elliptic_curves").supported_curves}
+    curves = {curve.name for curve in result(scanned, "supported_groups").supported_elliptic_curve_groups}
     check("weak curves", curves - CURVES, set())
 
 

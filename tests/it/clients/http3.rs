@@ -4,7 +4,7 @@
 use super::{file, python, run};
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use rcgen::{PublicKeyData as _, generate_simple_self_signed};
+use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData as _};
 use serde_json::json;
 use std::{
     fs,
@@ -77,15 +77,18 @@ fn site() -> Site {
     let (files, address) = (TempDir::new().expect("a directory"), ports::free());
     let is_released = AtomicBool::new(false);
     let service = Listener::start(move |stream, _| serve(stream, &is_released));
-    let own = generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
-    fs::write(files.path().join("site.pem"), own.cert.pem()).expect("a file");
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("a key");
+    let mut parameters = CertificateParams::new(["localhost".to_owned()]).expect("a name");
+    // aioquic refuses a certificate without this extension.
+    parameters.use_authority_key_identifier_extension = true;
+    let certificate = parameters.self_signed(&key).expect("a certificate");
+    fs::write(files.path().join("site.pem"), certificate.pem()).expect("a file");
     let node = Node::single(&[
         ("proxy_listen", &format!("{address} ssl http2 quic")),
         ("workers", "2"),
     ]);
     let admin = node.admin();
-    let certificate =
-        json!({"cert": own.cert.pem(), "key": own.signing_key.serialize_pem(), "snis": ["localhost"]});
+    let certificate = json!({"cert": certificate.pem(), "key": key.serialize_pem(), "snis": ["localhost"]});
     admin.create("/certificates", &certificate);
     admin.publish("site", service.address(), "/");
     admin.publish("locked", service.address(), "/locked");
@@ -95,7 +98,7 @@ fn site() -> Site {
         service,
         address,
         files,
-        key_hash: STANDARD.encode(digest(&SHA256, &own.signing_key.subject_public_key_info())),
+        key_hash: STANDARD.encode(digest(&SHA256, &key.subject_public_key_info())),
     }
 }
 
