@@ -124,7 +124,7 @@ fn cors_fault(comparison: &Comparison<'_>) -> Option<CorsFault> {
 /// Whether the routes that the change affects are all stream routes, or have had TCP sessions and no HTTP requests.
 fn has_only_sessions(change: &Change, counts: &Counts) -> bool {
     let routes = change.routes();
-    // A target's attempts can be counted before their sessions are, so the counts alone do not always show it.
+    // A failed attempt can be counted at its target before the session is counted at its route, so the model is asked first.
     let is_stream = |id: &uuid::Uuid| {
         let route = change.models[1].route(*id);
         route.is_some_and(|route| route.traffic() == troop_model::Traffic::Stream)

@@ -28,7 +28,7 @@ pub(crate) fn competing_routes(model: &Model, id: Uuid, route: &Route) -> Vec<Uu
         patterns.sort_unstable();
         patterns.dedup();
         for start in starts(model, path) {
-            // The patterns ascend, so the index is searched again only if it has other hosts between two of them.
+            // The patterns are sorted like the index, so one iterator serves them all. A new search skips other hosts.
             let mut routes = model.routes_from(start, "").peekable();
             for pattern in &patterns {
                 let wanted = (start, pattern.as_str());

@@ -123,7 +123,7 @@ impl Places {
                 continue;
             }
             for path in &paths {
-                // The beginnings ascend, so the index is searched again only if it has other paths between two of them.
+                // The prefixes of `path` are sorted like the index, so one iterator serves them all. A new search skips other paths.
                 let mut shorter = from("").peekable();
                 for start in (1..path.len()).filter_map(|end| path.get(..end)) {
                     if shorter.peek().is_some_and(|(_, other, _)| **other < *start) {

@@ -26,7 +26,7 @@ pub(crate) struct PageRequest {
 /// The content of an HTML page, which the layout wraps with the navigation and the banners.
 pub(crate) struct Page {
     pub(crate) title: String,
-    /// Html that is placed at the very top, above both the content and the banners of finished roll-outs.
+    /// Markup that is placed at the very top, above both the content and the banners of finished roll-outs.
     pub(crate) lead: Html,
     pub(crate) content: Html,
     /// The revision that the user has just created, for the "Saved" notice.

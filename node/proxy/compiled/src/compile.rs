@@ -416,7 +416,8 @@ pub(crate) fn endpoints(list: Option<&[EndpointRecord]>) -> Result<Vec<Endpoint>
 mod tests {
     use super::*;
 
-    /// An `Arc` adds 16 bytes, and jemalloc rounds anything larger up to 320 and 128 bytes.
+    /// Both are kept in an `Arc`, which adds 16 bytes. One byte more would take jemalloc's next size class, which is 320 bytes
+    /// for a service and 128 for a route.
     #[test]
     fn a_service_and_a_route_fit_into_allocations_of_256_and_112_bytes() {
         assert!(size_of::<Service>() <= 240, "{}", size_of::<Service>());

@@ -42,8 +42,8 @@ const GROUPS_PER_PAGE: usize = 1_000;
 
 /// The page size for reading the history, which keeps one read short.
 const EVENTS_PER_PAGE: usize = 256;
-/// Expired records are deleted in revisions with a few hundred of each kind. A revision with more events than this comes from
-/// a file, so the search for expired keys skips the rest of it.
+/// The search for expired keys reads about this many events of one revision, and skips the rest. The leader deletes only a few
+/// hundred expired records of each kind in one revision, so a larger revision has another cause, such as a declarative file.
 const EXPIRY_EVENTS_MAX: u32 = 16_384;
 
 /// A function that tells whether an upstream with the given name exists.
