@@ -15,11 +15,7 @@ use crate::{
     transform::Transform,
 };
 use serde_json::Value;
-use std::{
-    any::Any,
-    collections::BTreeMap,
-    sync::{Arc, OnceLock},
-};
+use std::{any::Any, collections::BTreeMap, sync::Arc};
 use uuid::Uuid;
 
 /// Normalizes a record before it is validated.
@@ -93,8 +89,6 @@ pub struct Entity {
     endpoints: bool,
     newest_first: bool,
     shape: Shape,
-    /// The foreign keys among the fields of `shape`. Loading a file asks for them several times for each record.
-    foreigns: OnceLock<Vec<Foreign>>,
     subschemas: Option<Subschemas>,
     prepare: Option<Prepare>,
     transform: Option<Transform>,
@@ -133,7 +127,6 @@ impl Entity {
             top_level: true,
             endpoints: true,
             newest_first: false,
-            foreigns: OnceLock::new(),
             shape,
             subschemas: None,
             prepare: None,
@@ -544,13 +537,6 @@ impl Entity {
     }
 
     pub fn foreigns(&self) -> impl Iterator<Item = Foreign> {
-        self.foreigns
-            .get_or_init(|| self.find_foreigns().collect())
-            .iter()
-            .copied()
-    }
-
-    fn find_foreigns(&self) -> impl Iterator<Item = Foreign> {
         self.shape.fields.iter().filter_map(|(name, field)| {
             let Kind::Foreign(reference) = field.kind else {
                 return None;
@@ -572,7 +558,6 @@ impl Entity {
     }
 
     pub(crate) fn shape_mut(&mut self) -> &mut Shape {
-        self.foreigns.take();
         &mut self.shape
     }
 
