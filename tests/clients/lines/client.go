@@ -78,7 +78,9 @@ func (c *client) run() []string {
 func again[T any](ctx context.Context, dial func() (T, error)) (T, error) {
 	connection, err := dial()
 	for attempt := 0; err != nil && ctx.Err() == nil && attempt < 3; attempt++ {
-		// On a busy machine, a port may stay open for a moment after its listener is gone.
+		// A node publishes the configuration without a listener first, and closes the listener's port afterwards. In between,
+		// the port accepts connections and closes them before the handshake. On a busy machine, that can last long enough
+		// to use up attempts that follow each other without a pause.
 		time.Sleep(ms(100))
 		connection, err = dial()
 	}
