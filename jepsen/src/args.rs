@@ -136,7 +136,7 @@ pub struct EndureArgs {
     #[arg(long, value_name = "MIB", default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..))]
     pub memory_limit: u32,
     /// Let the caches and histories in memory have their usual sizes instead of an eighth. They then fill for an hour,
-    /// so the run must last two hours
+    /// so the run must last two hours. An optimised build needs this option
     #[arg(long)]
     pub full_histories: bool,
     /// Directory of the report [default: `troop-jepsen/endurance` in the directory for temporary files]

@@ -23,11 +23,11 @@ use crate::{
     host::Host,
     run::{self, Interrupts},
 };
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use client::Shared;
 use futures_util::future::join_all;
 use load::Load;
-use samples::{Measure, Sample, memory_of};
+use samples::{Measure, Sample, Scrape, memory_of};
 use servers::Servers;
 use std::{
     fs,
@@ -84,6 +84,11 @@ pub async fn run(args: &EndureArgs, progress: impl Fn(&str)) -> Result<Summary> 
             .node_entries()
             .into_iter()
             .map(|node| node.host),
+    );
+    // Histories of the usual size would still be filling at the end of a short run, which would look like a leak.
+    ensure!(
+        args.full_histories || Scrape::of(&hosts[0]).await?.has_short_histories(),
+        "only a debug build can shorten its histories; run this program with --full-histories --minutes 120"
     );
     let shared = Arc::new(Shared {
         servers,

@@ -176,6 +176,19 @@ impl Scrape {
         own.map(|(_, value)| value).reduce(|sum, value| sum + value)
     }
 
+    /// Whether the node has made its caches and histories smaller than usual. The ledger's cache and its write buffers
+    /// have the same usual size, and only the cache shrinks.
+    pub fn has_short_histories(&self) -> bool {
+        let max_bytes = |part: &str| {
+            let name = format!("troop_memory_part_max_bytes{{part=\"{part}\"}}");
+            self.series()
+                .find_map(|(series, bytes)| (series == name).then_some(bytes))
+        };
+        max_bytes("ledger_cache")
+            .zip(max_bytes("ledger_buffers"))
+            .is_some_and(|(cache, buffers)| cache < buffers)
+    }
+
     /// The name of each series, with its labels, and its value.
     fn series(&self) -> impl Iterator<Item = (&str, f64)> {
         let lines = self.0.lines().filter(|line| !line.starts_with('#'));
@@ -202,6 +215,19 @@ mod tests {
         );
         assert_eq!(sample.memory_parts, [("lookups".to_owned(), 0.5)].into());
         assert_eq!(sample.requests, None);
+    }
+
+    #[test]
+    fn histories_count_as_short_only_if_the_metrics_show_a_smaller_cache() {
+        let scrape = |cache_bytes: u32| {
+            Scrape(format!(
+                "troop_memory_part_max_bytes{{part=\"ledger_cache\"}} {cache_bytes}\n\
+                 troop_memory_part_max_bytes{{part=\"ledger_buffers\"}} 4000\n"
+            ))
+        };
+        assert!(scrape(500).has_short_histories());
+        assert!(!scrape(4_000).has_short_histories());
+        assert!(!Scrape(String::new()).has_short_histories());
     }
 
     #[test]

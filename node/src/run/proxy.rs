@@ -57,7 +57,8 @@ impl Proxy {
         open_files::divide(&mut options.limits, options.workers);
         // The endurance test sets this variable, so that it need not wait an hour for the histories to fill. With no
         // memory to spare, caches and histories keep their smallest size, and freed memory is returned at once.
-        let spare_bytes = match std::env::var_os("SHORT_HISTORIES") {
+        // Only a debug build reads the variable, so that a user's environment cannot shrink the caches by accident.
+        let spare_bytes = match std::env::var_os("SHORT_HISTORIES").filter(|_| cfg!(debug_assertions)) {
             Some(_) => 0,
             None => options.limits.memory_max_bytes,
         };
