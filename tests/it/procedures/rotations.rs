@@ -4,9 +4,11 @@ use super::{
     page::Section,
     stored::{Part, Stored},
 };
+use std::fs;
 use troop_tests::{
     cluster::{Cluster, with_cluster, with_cluster_and},
     deadline::{DEADLINE, eventually},
+    node::Node,
 };
 
 const PAGE: &str = include_str!("../../../docs/src/operate/encryption.md");
@@ -55,6 +57,41 @@ fn the_steps_to_rotate_the_encryption_key_and_the_data_key_work() {
         restart_with(cluster, &[]);
         (1..=3).for_each(|n| stored.assert_kept(cluster.node(n), &[]));
     });
+}
+
+#[test]
+fn the_steps_to_turn_encryption_off_release_the_key_also_after_a_restore() {
+    let mut node = Node::single(&[("encryption_key", OLD_KEY)]);
+    node.run_command(&["consumer", "add", "anna"]).expecting(0);
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let file = directory.path().join("saved").display().to_string();
+    node.run_command(&["snapshot", "save", &file]).expecting(0);
+    node.stop();
+    fs::remove_dir_all(node.data_dir()).expect("the data directory");
+    node.run_with_settings("snapshot restore", &[&file]).expecting(0);
+    node.start();
+    node.wait_healthy();
+    let section = Section::of(PAGE, "Turn encryption off");
+    for command in section.all_commands() {
+        command.at(&node).expecting(0);
+    }
+    eventually(DEADLINE, "the key is no longer needed", || {
+        let said = section
+            .mentioned("encryption status")
+            .at(&node)
+            .expecting(0)
+            .stdout;
+        if said.contains("fingerprint") {
+            Err(said)
+        } else {
+            Ok(())
+        }
+    });
+    node.stop();
+    node.unset("encryption_key");
+    node.start();
+    node.wait_healthy();
+    node.admin().get("/consumers/anna").expecting(200);
 }
 
 /// Restarts the nodes one by one with these settings.

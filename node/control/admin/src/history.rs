@@ -18,7 +18,7 @@ pub(crate) use changed_records::{ChangedRecords, RecordFilter, changed_at};
 pub(crate) use document::RecordVersions;
 pub(crate) use entries::{EntryQuery, entry};
 pub(crate) use later_writes::later_writes;
-pub(crate) use moment::Moment;
+pub(crate) use moment::{Moment, first_kept};
 pub(crate) use planned::planned_changes;
 pub(crate) use purge::remove_before;
 pub(crate) use rollback::{Goal, Rollback, RollbackPlan, RollbackRequest, named};

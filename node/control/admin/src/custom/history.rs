@@ -9,7 +9,8 @@ use crate::{
     entities::read_response,
     error::{ApiError, ApiResult},
     history::{
-        ChangeList, ChangedRecords, EntryQuery, Moment, RecordFilter, RecordVersions, entry, remove_before,
+        ChangeList, ChangedRecords, EntryQuery, Moment, RecordFilter, RecordVersions, entry, first_kept,
+        remove_before,
     },
     parsing::query::escape,
 };
@@ -224,7 +225,8 @@ async fn purge(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let text = text.ok_or_else(|| {
         ApiError::bad("invalid option (before: name the first revision to keep, or a time)")
     })?;
-    let before = Moment::parse("before", text, now_ms())?;
+    let now_ms = now_ms();
+    let before = Moment::parse("before", text, now_ms)?;
     api.store
         .linearize(api.options.read_timeout)
         .await
@@ -233,7 +235,7 @@ async fn purge(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         let (history, now) = (view.history(), view.revision());
         let below = match before {
             Moment::Revision(_) => before.revision(history, now)?,
-            Moment::Time(_) => Revision::new(before.revision_or_start(history, now)?.get() + 1),
+            Moment::Time(time_ms) => first_kept(history, time_ms, now_ms, now)?,
         };
         Ok((below, history.floor()?))
     })

@@ -49,6 +49,24 @@ impl Moment {
     }
 }
 
+/// Returns the first revision that a purge of the history before `time_ms` must keep. Some revisions have no note, and thus
+/// no time, such as those that add a member. If they follow the last older revision, they are known to be older themselves only
+/// if `time_ms` is not in the past.
+pub(crate) fn first_kept(
+    history: History<'_>,
+    time_ms: u64,
+    now_ms: u64,
+    now: Revision,
+) -> Result<Revision, ViewError> {
+    let after_last = last_until(history, time_ms, now)?.unwrap_or_default().get() + 1;
+    if time_ms < now_ms {
+        return Ok(Revision::new(after_last));
+    }
+    let end = now.get() + 1;
+    let newer = first_note(history, after_last.max(history.floor()?.get()), end)?;
+    Ok(newer.map_or(Revision::new(end), |(revision, _)| revision))
+}
+
 /// Finds the last revision made at or before `time_ms` by binary search. Revisions are ordered by time, to the extent
 /// that the nodes' clocks agree.
 fn last_until(history: History<'_>, time_ms: u64, now: Revision) -> Result<Option<Revision>, ViewError> {
