@@ -3,6 +3,7 @@
 //! A procedure starts from a cluster that has everything which troop stores, and ends by comparing all of it. If a
 //! procedure loses something on purpose, the test names the loss and checks that the command has announced it.
 
+mod losses;
 mod page;
 mod recoveries;
 mod rotations;

@@ -56,21 +56,26 @@ struct Memory {
 impl Database {
     /// Opens the ledger of a data directory. It refuses writes while `has_room` returns false.
     pub fn open(data_dir: &Path, has_room: impl Fn() -> bool + Send + Sync + 'static) -> io::Result<Self> {
-        let (path, memory) = (data_dir.join(FOLDER), Memory::new());
-        let db = match path.try_exists()? {
-            true => DB::open(&options(&memory), &path)
-                .map_err(io::Error::other)?
-                .into(),
-            false => OnceLock::new(),
-        };
-        Ok(Database {
-            path,
-            db,
+        let mut database = Database::unopened(data_dir);
+        database.has_room = Box::new(has_room);
+        if database.path.try_exists()? {
+            let opened = DB::open(&options(&database.memory), &database.path);
+            database.db = opened.map_err(io::Error::other)?.into();
+        }
+        Ok(database)
+    }
+
+    /// Gives access to the marker of a data directory without opening its ledger, which may be damaged. It refuses writes
+    /// of rows.
+    pub fn unopened(data_dir: &Path) -> Self {
+        Database {
+            path: data_dir.join(FOLDER),
+            db: OnceLock::new(),
             creating: Mutex::default(),
-            has_room: Box::new(has_room),
+            has_room: Box::new(|| false),
             uses_reserve: AtomicBool::new(false),
-            memory,
-        })
+            memory: Memory::new(),
+        }
     }
 
     pub(crate) fn exists(&self) -> bool {

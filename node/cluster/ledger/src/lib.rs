@@ -31,6 +31,6 @@ pub mod upkeep;
 pub mod usage;
 
 pub use ledger::{Host, Ledger, Options};
-pub use marker::mark_as_restored;
+pub use marker::{mark_as_recovered, mark_as_restored};
 pub use peers::Standing;
 pub use runs::Gap;

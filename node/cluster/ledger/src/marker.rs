@@ -33,10 +33,7 @@ pub(crate) struct Marker {
 impl Marker {
     /// Reads what earlier processes have left.
     pub fn read(storage: &dyn Storage) -> io::Result<Marker> {
-        let stored = storage.marker()?.map(|bytes| decode(&bytes)).transpose();
-        let stored = stored
-            .map_err(|error| io::Error::other(format!("in the file ledger-marker beside it, {error}")))?;
-        let mut earlier: Vec<Unfinished> = stored.unwrap_or_default();
+        let mut earlier = stored_in(storage)?;
         let unconfirmed = earlier.pop_if(|last| last.cause == Cause::ClockAhead && last.ended_s.is_none());
         for process in &mut earlier {
             process.ended_s = process.ended_s.min(Some(now_s()));
@@ -138,24 +135,50 @@ impl Marker {
     }
 }
 
-/// Leaves a marker in a data directory that was restored from a snapshot.
-pub fn mark_as_restored(storage: &dyn Storage, taken_at_s: u64) -> io::Result<()> {
-    storage.set_marker(Some(&encode(&vec![restored(taken_at_s)])))
+/// Adds a gap to the marker of a stopped node for each member that a recovery gives up. A member is its id and its name.
+pub fn mark_as_recovered(storage: &dyn Storage, given_up: Vec<(u64, String)>) -> io::Result<()> {
+    let gap = |(node, name)| Unfinished {
+        run: Run {
+            state: State::Open,
+            process: rand::random(),
+            node,
+            name,
+        },
+        cause: Cause::GivenUp,
+        complete_s: 0,
+        ended_s: Some(now_s()),
+        dated_s: None,
+    };
+    // The node's own processes stay at the end, where its next start looks for them.
+    let all = Vec::from_iter(given_up.into_iter().map(gap).chain(stored_in(storage)?));
+    storage.set_marker((!all.is_empty()).then(|| encode(&all)).as_deref())
 }
 
-/// Returns the gap between a snapshot and the present.
-pub(crate) fn restored(taken_at_s: u64) -> Unfinished {
+fn stored_in(storage: &dyn Storage) -> io::Result<Vec<Unfinished>> {
+    let stored = storage.marker()?.map(|bytes| decode(&bytes)).transpose();
+    let stored =
+        stored.map_err(|error| io::Error::other(format!("in the file ledger-marker beside it, {error}")))?;
+    Ok(stored.unwrap_or_default())
+}
+
+/// Leaves a marker in a data directory that was restored from a snapshot, which has all usage before `complete_s`.
+pub fn mark_as_restored(storage: &dyn Storage, complete_s: u64) -> io::Result<()> {
+    storage.set_marker(Some(&encode(&vec![restored(complete_s)])))
+}
+
+/// Returns the gap between the end of a snapshot's usage and the present.
+pub(crate) fn restored(complete_s: u64) -> Unfinished {
     Unfinished {
         run: Run {
             state: State::Open,
             // The same snapshot always gets the same row.
-            process: taken_at_s,
+            process: complete_s,
             node: 0,
             name: "the former cluster".to_owned(),
         },
         cause: Cause::Restored,
-        complete_s: taken_at_s,
-        ended_s: Some(now_s().max(taken_at_s)),
+        complete_s,
+        ended_s: Some(now_s().max(complete_s)),
         dated_s: None,
     }
 }

@@ -57,6 +57,8 @@ pub(crate) enum Cause {
     Restored,
     /// The counts exist, but under a later date.
     ClockAhead,
+    /// `troop recover` has given the node up, together with the counts that had not reached the recovered member.
+    GivenUp,
 }
 
 /// A process that did not close its row, as its successor or a member knows it.
@@ -64,7 +66,7 @@ pub(crate) enum Cause {
 pub(crate) struct Unfinished {
     pub run: Run,
     pub cause: Cause,
-    /// What the process has counted before this time is safe.
+    /// What the process has counted before this time is safe. It is zero if no count is known to be safe.
     pub complete_s: u64,
     /// The process has served no request after this time.
     pub ended_s: Option<u64>,
@@ -101,15 +103,18 @@ impl Run {
 impl Unfinished {
     pub fn record(&self, book: &Book) -> io::Result<()> {
         let is_hearsay = self.cause == Cause::Unlisted;
-        let noted_s = self
-            .complete_s
-            .saturating_sub(if is_hearsay { CLOCKS_DIFFER_S } else { 0 });
+        let complete_s = match self.cause {
+            // The command that gives a node up cannot read the book, which may be encrypted.
+            Cause::GivenUp => latest_known_s(book, self.run.node)?,
+            _ => self.complete_s,
+        };
+        let noted_s = complete_s.saturating_sub(if is_hearsay { CLOCKS_DIFFER_S } else { 0 });
         let (key, mut known) = self.run.row(noted_s * 1_000);
         // A member stores no cause for a node that has vanished, because that node may return and store the true one.
         if !is_hearsay {
             Fact::Cause.set(&mut known, self.cause as u64);
         }
-        Fact::CompleteUntil.set(&mut known, self.complete_s);
+        Fact::CompleteUntil.set(&mut known, complete_s);
         if let Some(ended_s) = self.ended_s {
             Fact::EndedBy.set(&mut known, ended_s);
         }
@@ -160,6 +165,17 @@ pub(crate) fn has_closed(book: &Book, process: u64) -> io::Result<bool> {
 /// Returns the node of a row, and the time up to which the row knows its counts.
 pub(crate) fn known_of_node(row: &Row) -> Option<(u64, u64)> {
     Some((decode::<Run>(&row.note.bytes).ok()?.node, known_until_s(row)))
+}
+
+/// Returns the latest time up to which the book knows the counts of any process of a node, or zero if it knows none.
+fn latest_known_s(book: &Book, node: u64) -> io::Result<u64> {
+    let mut latest_s = 0;
+    for pair in book.rows(Kind::Run.range(0..1)) {
+        if let Some((_, known_s)) = known_of_node(&pair?.1).filter(|(of, _)| *of == node) {
+            latest_s = latest_s.max(known_s);
+        }
+    }
+    Ok(latest_s)
 }
 
 /// Returns the last time that a row tells about.
@@ -229,7 +245,7 @@ pub(crate) fn gap_of(row: &Row, now_s: u64, may_run: impl Fn(&Run) -> bool) -> i
         id: run.node,
         name: run.name,
         reason,
-        from_s: Some(from_s),
+        from_s: Some(from_s).filter(|_| known_s > 0),
         until_s: Some(until_s),
         is_acknowledged: Fact::Acknowledged.get(row) >= Some(known_s),
     }))

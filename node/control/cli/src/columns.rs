@@ -60,7 +60,8 @@ pub(crate) fn described(gap: &MissingNode) -> String {
     let interval = match (gap.from.map(second), gap.until.map(second)) {
         (Some(from), Some(until)) => format!(" (from {from} to {until} UTC)"),
         (Some(from), None) => format!(" (since {from} UTC)"),
-        (None, _) => String::new(),
+        (None, Some(until)) => format!(" (until {until} UTC)"),
+        (None, None) => String::new(),
     };
     troop_stdx::escaped(&format!("{}, which {}{interval}", gap.name, gap.reason)).into_owned()
 }

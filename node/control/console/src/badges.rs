@@ -76,7 +76,8 @@ pub(crate) fn gap_interval(gap: &MissingNode) -> Html {
     match (gap.from, gap.until) {
         (Some(from), Some(until)) => html! { " (from " (time_at(from)) " to " (time_at(until)) ")" },
         (Some(from), None) => html! { " (since " (time_at(from)) ")" },
-        (None, _) => html! {},
+        (None, Some(until)) => html! { " (until " (time_at(until)) ")" },
+        (None, None) => html! {},
     }
 }
 

@@ -3,13 +3,14 @@
 //! without a peer port to apply the log, which the next start would otherwise do.
 
 use crate::{process::Process, start::open_store};
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use std::time::Duration;
 use troop_cluster::{
     data_dir::DataDir,
     identity::NodeIdentity,
     recover::{begin_epoch, find_quorum},
 };
+use troop_ledger_store::Database;
 use troop_raft_store::recover::{StoppedNode, inspect};
 use troop_store::Store;
 
@@ -48,6 +49,8 @@ pub async fn recover(
     if !is_confirmed(&identity, &stopped)? {
         bail!("nothing was changed");
     }
+    // The gaps are noted first, so that no recovered cluster ever reports its usage as complete.
+    note_lost_usage(&dir, identity.node_id(), &stopped)?;
     let removed = begin_epoch(&options, address)?;
     let (store, _) = open_store(process, &dir, &identity).await?;
     let revision = store.linearize(ELECTION_TIMEOUT).await?;
@@ -57,4 +60,12 @@ pub async fn recover(
          Start it as usual. New nodes join it with a new token and an empty data directory.\n",
         identity.node_id()
     ))
+}
+
+/// Makes usage reports name the other members, whose counts may not have reached this node.
+fn note_lost_usage(dir: &DataDir, me: u64, stopped: &StoppedNode) -> Result<()> {
+    let others = stopped.members.iter().filter(|(id, _)| **id != me);
+    let given_up = others.map(|(id, address)| (*id, format!("the member at {address}")));
+    troop_ledger::mark_as_recovered(&Database::unopened(dir.path()), given_up.collect())
+        .context("noting the usage that is lost; nothing was changed")
 }

@@ -1,0 +1,70 @@
+//! What a recovery or the application of a snapshot loses is announced beforehand, and is not called complete afterwards.
+
+use crate::models::consumer;
+use serde_json::Value;
+use std::time::UNIX_EPOCH;
+use troop_tests::{
+    cluster::with_cluster,
+    deadline::{DEADLINE, eventually},
+    node::Node,
+    program::Finished,
+};
+
+fn run(node: &Node, command: &str) -> Finished {
+    node.run_command(&Vec::from_iter(command.split(' ')))
+}
+
+/// Adds the route `/hello`, which asks for a key, and the consumer `anna`.
+fn publish(node: &Node) {
+    run(node, "route add hello --path /hello").expecting(0);
+    run(node, "plugin enable key-auth --route hello").expecting(0);
+    consumer(node, "anna", &[]);
+}
+
+#[test]
+fn a_report_after_a_recovery_names_each_lost_member_until_the_recovery() {
+    with_cluster(3, |cluster| {
+        publish(cluster.node(1));
+        cluster.node(1).fetch("/hello?apikey=anna").expecting(200);
+        eventually(DEADLINE, "node 3 has the first request", || {
+            let report = cluster.node(3).admin().get("/troop/usage").json();
+            (report["data"][0]["requests"] == 1).then_some(()).ok_or(report)
+        });
+        // Node 3 knows only a process of node 1 that has ended well, and no process of node 2.
+        cluster.node_mut(1).stop();
+        cluster.node_mut(3).stop();
+        cluster.node_mut(1).start();
+        cluster.node_mut(1).wait_healthy();
+        let ids = [1, 2].map(|n| cluster.node(n).id());
+        let sent_s = UNIX_EPOCH.elapsed().expect("a time after 1970").as_secs();
+        for n in [1, 2] {
+            cluster.node(n).fetch("/hello?apikey=anna").expecting(200);
+        }
+        for n in [1, 2] {
+            cluster.node_mut(n).kill();
+            cluster.exclude(n);
+        }
+        cluster.node(3).recover().expecting(0);
+        cluster.node_mut(3).start();
+        cluster.node_mut(3).wait_healthy();
+
+        let node = cluster.node(3);
+        let report = run(node, "usage --fail-on-gaps --output json")
+            .expecting(13)
+            .json();
+        let gaps = report["missing"].as_array().expect("gaps");
+        let gap_of = |id: u64| -> &Value {
+            let covers =
+                |gap: &&Value| gap["from"].as_u64() <= Some(sent_s) && gap["until"].as_u64() >= Some(sent_s);
+            let gap = gaps.iter().filter(|gap| gap["id"] == id).find(covers);
+            gap.unwrap_or_else(|| panic!("no gap of node {id} covers {sent_s}: {report}"))
+        };
+        assert!(gap_of(ids[0])["from"].is_u64(), "{report}");
+        assert!(gap_of(ids[1])["from"].is_null(), "{report}");
+        run(node, "usage --acknowledge").expecting(0);
+        cluster.node_mut(3).stop();
+        cluster.node_mut(3).start();
+        cluster.node_mut(3).wait_healthy();
+        run(cluster.node(3), "usage --fail-on-gaps").expecting(0);
+    });
+}
