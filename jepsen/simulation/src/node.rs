@@ -205,7 +205,11 @@ pub async fn recover(machine: Machine, settings: Settings) -> Result<()> {
 
 /// Returns a snapshot file.
 pub fn back_up(store: &RaftStore) -> Result<Vec<u8>> {
-    let mut stored = StoredRows(store.backup(is_in_snapshot)?, None);
+    let mut stored = StoredRows {
+        state: store.backup(is_in_snapshot)?,
+        ledger: None,
+        is_of_edge: false,
+    };
     let head = rows::head(store.cluster(), &stored, Flavor::default().as_str(), now_ms());
     Ok(rows::write_snapshot(&mut stored, head, Vec::new())?.0)
 }

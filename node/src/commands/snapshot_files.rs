@@ -110,11 +110,11 @@ fn salvage_with(file: &Path, process: &Process<'_>) -> Result<()> {
     let dir = DataDir::open(&settings.data_dir)?;
     // Do not fail if the node's identity cannot be read, because it may be the damaged part.
     let identity = dir.load_identity().ok().flatten();
-    if identity
+    let is_of_edge = identity
         .as_ref()
-        .is_some_and(|identity| identity.peer_identity().is_edge)
-    {
-        print("The snapshot has no usage, because an edge does not keep it.\n")?;
+        .is_some_and(|identity| identity.peer_identity().is_edge);
+    if is_of_edge {
+        print("The snapshot has no usage of other nodes, because an edge keeps only its own.\n")?;
     }
     let cluster = identity.map_or("unknown".to_owned(), |identity| identity.cluster_id().to_string());
     let options = process.store_options(&dir, FIRST_NODE_ID);
@@ -128,7 +128,11 @@ fn salvage_with(file: &Path, process: &Process<'_>) -> Result<()> {
             "Quotas, budgets and usage are left out, because they cannot be read: {error}\n"
         ))?;
     }
-    let mut stored = StoredRows(state, ledger.ok());
+    let mut stored = StoredRows {
+        state,
+        ledger: ledger.ok(),
+        is_of_edge,
+    };
     let head = rows::head(&cluster, &stored, settings.router_flavor.as_str(), now_ms());
     let revision = head.revision;
     write_private(file, |out| -> Result<()> {

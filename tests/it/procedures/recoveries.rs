@@ -249,6 +249,20 @@ fn the_steps_for_a_remaining_edge_work() {
         new.start();
         new.wait_healthy();
         stored.assert_kept(&new, &[Part::JoinTokens, Part::Usage]);
+        let applied = Node::single(&[]);
+        let code = new.admin().get("/troop/plugins/stamp").expecting(200).json();
+        let upload = json!({"files": code["files"]});
+        applied
+            .admin()
+            .put("/troop/plugins/stamp", &upload)
+            .expecting(201);
+        applied.run_command(&["snapshot", "apply", &file]).expecting(0);
+        // The lost usage may be of any time before the snapshot.
+        for node in [&new, &applied] {
+            let report = node.run_command(&["usage", "--fail-on-gaps", "--month", "2020-01"]);
+            let said = report.expecting(13).stderr;
+            assert!(said.contains("requests that its snapshot lacks"), "{said}");
+        }
     });
 }
 

@@ -119,5 +119,6 @@ pub struct UsageOrigin {
     pub cluster: Uuid,
     /// The ids of the clusters from which that one was restored.
     pub ancestors: Vec<Uuid>,
+    /// The Unix time at which the snapshot was taken, or zero if the snapshot lacks usage from before that time.
     pub taken_at: u64,
 }

@@ -37,9 +37,21 @@ pub struct Head {
     pub version: String,
     /// The `router_flavor` in which the snapshot's routes are written.
     pub router_flavor: String,
+    /// Whether the snapshot lacks usage that its cluster had counted, as the snapshot of an edge does.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_usage: bool,
 }
 
 impl Head {
+    /// Returns the Unix time before which the snapshot has all usage of its cluster, or zero if there is no such time.
+    pub fn usage_complete_s(&self) -> u64 {
+        if self.lacks_usage {
+            0
+        } else {
+            self.taken_at_ms / 1_000
+        }
+    }
+
     /// Returns when the snapshot was taken, in UTC, formatted like `2026-12-31 23:59:59`.
     pub fn taken_at(&self) -> String {
         let mut iso = Vec::new();

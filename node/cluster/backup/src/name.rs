@@ -87,6 +87,7 @@ mod tests {
             taken_at_ms: 1_790_000_000_000,
             version: "0.1.0".into(),
             router_flavor: "expressions".into(),
+            lacks_usage: false,
         };
         let name = BackupName::new(&head);
         assert_eq!(name.to_string(), "troop-0f8fad5b-20260921T141320Z-118.snapshot");

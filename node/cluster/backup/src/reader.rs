@@ -52,6 +52,7 @@ impl<R: Read> SnapshotReader<R> {
                 taken_at_ms: 0,
                 version: String::new(),
                 router_flavor: String::new(),
+                lacks_usage: false,
             },
             totals: Totals {
                 blocks: 0,

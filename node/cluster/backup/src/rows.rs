@@ -21,6 +21,11 @@ pub trait Rows: Send {
     fn ledger(&self) -> Box<dyn Iterator<Item = io::Result<Pair>> + '_> {
         Box::new(std::iter::empty())
     }
+
+    /// Whether [`Rows::ledger`] lacks usage that the cluster has counted.
+    fn lacks_usage(&self) -> bool {
+        false
+    }
 }
 
 pub fn head(cluster: &str, rows: &dyn Rows, router_flavor: &str, taken_at_ms: u64) -> Head {
@@ -31,6 +36,7 @@ pub fn head(cluster: &str, rows: &dyn Rows, router_flavor: &str, taken_at_ms: u6
         taken_at_ms,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         router_flavor: router_flavor.to_owned(),
+        lacks_usage: rows.lacks_usage(),
     }
 }
 

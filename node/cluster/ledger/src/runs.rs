@@ -209,8 +209,16 @@ pub(crate) fn gap_of(row: &Row, now_s: u64, may_run: impl Fn(&Run) -> bool) -> i
             ("had usage_retention set to 0".to_owned(), known_s, ended_s)
         }
         (State::Open, Some(ended_s)) if is(Cause::Restored) => {
-            let reason = "may have served requests after its snapshot was taken";
+            let reason = match known_s {
+                0 => "may have served requests that its snapshot lacks",
+                _ => "may have served requests after its snapshot was taken",
+            };
             (reason.to_owned(), known_s, ended_s)
+        }
+        (State::Open, Some(ended_s)) if is(Cause::GivenUp) => {
+            let reason =
+                "was given up in a recovery, and may have served requests that it had not handed over";
+            (reason.to_owned(), from_s, ended_s)
         }
         (State::Open, Some(ended_s)) if is(Cause::ClockAhead) => {
             let dated = Day::of(Fact::Dated.get(row).unwrap_or_default());

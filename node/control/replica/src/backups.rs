@@ -78,7 +78,11 @@ impl Node for BackupNode {
             .ledger
             .as_ref()
             .map(|open| Arc::clone(&open.storage.database));
-        Ok(Box::new(StoredRows(self.store.backup(is_in_snapshot)?, ledger)))
+        Ok(Box::new(StoredRows {
+            state: self.store.backup(is_in_snapshot)?,
+            ledger,
+            is_of_edge: self.cluster.is_edge(),
+        }))
     }
 
     fn write(&self, guards: Vec<Guard>, ops: Vec<Op>) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
@@ -87,19 +91,28 @@ impl Node for BackupNode {
 }
 
 /// The replicated state, and the ledger if the snapshot is to have it.
-pub struct StoredRows(pub Backup, pub Option<Arc<Database>>);
+pub struct StoredRows {
+    pub state: Backup,
+    pub ledger: Option<Arc<Database>>,
+    /// The ledger of an edge has all quotas and budgets, but only the usage that the edge has counted itself.
+    pub is_of_edge: bool,
+}
 
 impl Rows for StoredRows {
     fn summary(&self) -> StateSummary {
-        self.0.summary()
+        self.state.summary()
     }
 
     fn next_pairs(&mut self) -> io::Result<Option<(Table, Vec<Pair>)>> {
-        Ok(self.0.next_pairs()?)
+        Ok(self.state.next_pairs()?)
     }
 
     fn ledger(&self) -> Box<dyn Iterator<Item = io::Result<Pair>> + '_> {
-        let pairs = self.1.iter().flat_map(|database| database.all());
+        let pairs = self.ledger.iter().flat_map(|database| database.all());
         Box::new(pairs.map(|pair| pair.map(|(key, value)| (key.into(), value.into()))))
+    }
+
+    fn lacks_usage(&self) -> bool {
+        self.is_of_edge || self.ledger.is_none()
     }
 }

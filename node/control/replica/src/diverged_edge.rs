@@ -51,7 +51,11 @@ fn save(store: &RaftStore, dir: &Path, router_flavor: &str) -> Result<()> {
         "it has {FILES_MAX} saved states already; move them away"
     );
     create_private_dir(dir)?;
-    let mut stored = StoredRows(store.backup(is_in_snapshot)?, None);
+    let mut stored = StoredRows {
+        state: store.backup(is_in_snapshot)?,
+        ledger: None,
+        is_of_edge: true,
+    };
     let head = rows::head(store.cluster(), &stored, router_flavor, now_ms());
     write_private(&file, |out| {
         rows::write_snapshot(&mut stored, head, out).map(drop)

@@ -39,7 +39,7 @@ pub fn restore(
     }
     ledger.sync()?;
     let contents = snapshot.contents().context("the snapshot has no end")?;
-    troop_ledger::mark_as_restored(&ledger, contents.head.taken_at_ms / 1_000)?;
+    troop_ledger::mark_as_restored(&ledger, contents.head.usage_complete_s())?;
     let continues = building.finish(&contents.summary(), &address)?;
     set_restored_from(dir, &contents.head.cluster)?;
     let created = create_cluster(

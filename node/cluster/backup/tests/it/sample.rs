@@ -17,6 +17,7 @@ pub fn head(revision: u64) -> Head {
         taken_at_ms: 1_790_000_000_000 + revision,
         version: "0.1.0".into(),
         router_flavor: "traditional_compatible".into(),
+        lacks_usage: false,
     }
 }
 

@@ -14,6 +14,7 @@ fn write(path: &Path) {
         taken_at_ms: 0,
         version: "1".to_owned(),
         router_flavor: Flavor::default().as_str().to_owned(),
+        lacks_usage: false,
     };
     let file = File::create(path).unwrap();
     let writer = SnapshotWriter::new(file, head, &StateSummary::default()).unwrap();

@@ -76,7 +76,7 @@ impl Counts<'_> {
         let mut origin = UsageOrigin {
             cluster: reader.head().cluster.parse().unwrap_or_default(),
             ancestors: Vec::new(),
-            taken_at: reader.head().taken_at_ms / 1_000,
+            taken_at: reader.head().usage_complete_s(),
         };
         // `snapshot salvage` writes no id if the node's identity is damaged, and quotas are stored under hashes of that id.
         if origin.cluster.is_nil() {
