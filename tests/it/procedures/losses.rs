@@ -3,6 +3,7 @@
 use crate::models::consumer;
 use serde_json::Value;
 use std::time::UNIX_EPOCH;
+use tempfile::TempDir;
 use troop_tests::{
     cluster::with_cluster,
     deadline::{DEADLINE, eventually},
@@ -19,6 +20,12 @@ fn publish(node: &Node) {
     run(node, "route add hello --path /hello").expecting(0);
     run(node, "plugin enable key-auth --route hello").expecting(0);
     consumer(node, "anna", &[]);
+}
+
+fn save(node: &Node, directory: &TempDir) -> String {
+    let file = directory.path().join("saved").display().to_string();
+    node.run_command(&["snapshot", "save", &file]).expecting(0);
+    file
 }
 
 #[test]
@@ -67,4 +74,30 @@ fn a_report_after_a_recovery_names_each_lost_member_until_the_recovery() {
         cluster.node_mut(3).wait_healthy();
         run(cluster.node(3), "usage --fail-on-gaps").expecting(0);
     });
+}
+
+#[test]
+fn a_deleted_consumer_returns_with_its_block_and_other_missing_blocks_are_named() {
+    let (node, directory) = (Node::single(&[]), TempDir::new().unwrap());
+    publish(&node);
+    consumer(&node, "bob", &[]);
+    for name in ["anna", "bob"] {
+        run(&node, &format!("block add --consumer {name} --for 5h")).expecting(0);
+    }
+    let file = save(&node, &directory);
+    run(&node, "block lift --consumer anna").expecting(0);
+    run(&node, "consumer remove bob --yes").expecting(0);
+
+    let said = node
+        .run_command(&["snapshot", "apply", &file])
+        .expecting(0)
+        .stderr;
+    node.fetch("/hello?apikey=bob").expecting(403);
+    node.fetch("/hello?apikey=anna").expecting(200);
+    for loss in ["lacks 1 of the snapshot's blocks", "Admin tokens"] {
+        assert!(said.contains(loss), "{loss}: {said}");
+    }
+    node.run_command(&["snapshot", "apply", &file, "--with-usage"])
+        .expecting(0);
+    node.fetch("/hello?apikey=anna").expecting(403);
 }

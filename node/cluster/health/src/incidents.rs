@@ -101,7 +101,7 @@ const TEXTS: &[(Code, &str, &str)] = &[
     (
         Code::EdgeStateSaved,
         "this edge had changes that were lost on the members, and has saved its former state",
-        "Repeat the changes that you need, or bring all back with `troop snapshot apply`. Then delete the file",
+        "Repeat the changes that you need, or bring the entities and blocks back with `troop snapshot apply --with-usage`. Revoke Admin tokens again by hand. Then delete the file",
     ),
     (
         Code::HandshakeRefused,

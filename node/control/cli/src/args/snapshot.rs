@@ -126,7 +126,7 @@ pub(crate) enum SnapshotCommand {
 /// Whether `snapshot apply` also brings back quotas, budgets and usage.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct UsageChoice {
-    /// Add the snapshot's quotas, budgets and usage to those of the cluster. This is the default for an empty cluster.
+    /// Add the snapshot's quotas, budgets, usage and blocks to those of the cluster. This is the default for an empty cluster.
     #[arg(long, conflicts_with = "without_usage")]
     pub(crate) with_usage: bool,
     /// Apply only the configuration, even to an empty cluster.

@@ -1,6 +1,7 @@
 //! `troop snapshot diff | apply`: compares the configuration in a snapshot with another snapshot or a running cluster,
 //! and applies it to a running cluster.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::sync::Arc;
@@ -22,6 +23,9 @@ use super::records::SnapshotRecords;
 /// What a user loses who replaces a lost cluster by applying its snapshot to a new one.
 const LEFT_OUT: &str = "the snapshot's history, join tokens, Admin tokens, roles, uploaded plugins, OAuth 2.0 tokens, login sessions, ACME data and blocks of consumers that Kubernetes manages are not applied; `troop snapshot restore` keeps all but the join tokens";
 
+/// What a user must repeat by hand who brings lost changes back to a running cluster.
+const KEPT: &str = "Admin tokens, roles, uploaded plugins, OAuth 2.0 tokens and login sessions stay as they are, even if the snapshot has revoked them";
+
 pub(super) fn apply(
     wanted: &SnapshotRecords,
     counts: &Counts<'_>,
@@ -35,6 +39,7 @@ pub(super) fn apply(
     let replaces_lost_cluster = |current: &Records| current.is_empty() || is_with_usage;
     let mut counts = (!args.dry_run).then_some(counts);
     apply_changes(args, target, output, errors, |errors| {
+        let left_out_blocks = Cell::new(0);
         let changes_of = |Inventory {
                               registry,
                               records,
@@ -51,9 +56,13 @@ pub(super) fn apply(
             if *omits_kubernetes {
                 wanted.drop_managed();
             }
-            if replaces_lost_cluster(records) {
-                add_blocks(&snapshot.blocks(registry)?, records, &mut wanted);
-            }
+            let blocks = snapshot.blocks(registry)?;
+            left_out_blocks.set(add_blocks(
+                &blocks,
+                records,
+                &mut wanted,
+                replaces_lost_cluster(records),
+            ));
             wanted.count_down_like(registry, records, now_ms());
             Ok(differences(registry, records, &wanted))
         };
@@ -61,6 +70,14 @@ pub(super) fn apply(
         let changes = changes_of(&inventory)?;
         if replaces_lost_cluster(&inventory.records) {
             writeln!(errors, "troop: note: {LEFT_OUT}")?;
+        } else {
+            writeln!(errors, "troop: note: {KEPT}")?;
+        }
+        if let count @ 1.. = left_out_blocks.get() {
+            writeln!(
+                errors,
+                "troop: warning: the cluster lacks {count} of the snapshot's blocks, and only --with-usage applies them"
+            )?;
         }
         // The counts go first, so that no request finds its route without its quota.
         if let Some(counts) = counts.take() {
@@ -81,7 +98,11 @@ pub(super) fn apply(
 
 /// Adds the blocks of a snapshot to its configuration, because a blocked key would work again without them. A block that the
 /// cluster already has for the same caller stays as it is.
-fn add_blocks(blocks: &Records, current: &Records, wanted: &mut Records) {
+///
+/// An operator may have lifted a block since the snapshot. So without `takes_all`, only the blocks of the consumers that the
+/// snapshot brings back are added. Returns the number of blocks that this leaves out.
+fn add_blocks(blocks: &Records, current: &Records, wanted: &mut Records, takes_all: bool) -> usize {
+    let mut left_out = 0;
     let caller =
         |block: &Record| ["address", "consumer"].map(|field| block.get(field).map(ToString::to_string));
     let blocked = BTreeSet::from_iter(current.of(CALLER_BLOCKS).map(|(_, block)| caller(&block)));
@@ -90,10 +111,16 @@ fn add_blocks(blocks: &Records, current: &Records, wanted: &mut Records) {
         let consumer = consumer.and_then(|id| id.parse::<Uuid>().ok());
         // The consumers that Kubernetes manages are not applied.
         let has_caller = consumer.is_none_or(|id| wanted.has("consumers", &id));
-        if has_caller && !blocked.contains(&caller(&block)) {
+        if !has_caller || blocked.contains(&caller(&block)) {
+            continue;
+        }
+        if takes_all || consumer.is_some_and(|id| !current.has("consumers", &id)) {
             wanted.put(CALLER_BLOCKS, *id, &block);
+        } else {
+            left_out += 1;
         }
     }
+    left_out
 }
 
 pub(super) fn diff(
