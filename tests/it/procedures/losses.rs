@@ -101,3 +101,27 @@ fn a_deleted_consumer_returns_with_its_block_and_other_missing_blocks_are_named(
         .expecting(0);
     node.fetch("/hello?apikey=anna").expecting(403);
 }
+
+#[test]
+fn a_snapshot_aborts_a_pending_rollout_only_after_asking() {
+    let (node, directory) = (Node::single(&[]), TempDir::new().unwrap());
+    run(&node, "route add hello --path /hello").expecting(0);
+    let apply = format!("snapshot apply {}", save(&node, &directory));
+    run(
+        &node,
+        "route set hello paths=/other --rollout 5s --confirm-within 1h --detach",
+    )
+    .expecting(0);
+    let is_pending = || {
+        run(&node, "guard list --pending")
+            .expecting(0)
+            .stdout
+            .contains("pending")
+    };
+
+    let refused = node.run_in_terminal(&apply, "n").expecting(1);
+    assert!(refused.stdout.contains("would abort roll-out"), "{refused:?}");
+    assert!(is_pending());
+    node.run_in_terminal(&apply, "y").expecting(0);
+    assert!(!is_pending());
+}

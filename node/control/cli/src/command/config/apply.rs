@@ -92,6 +92,7 @@ pub(crate) fn apply(
             let (document, text) = report(changes, revision);
             return print(target.output, &document, |_| text, output);
         }
+        announce_aborts(conflicting_rollouts, errors)?;
         let query = guard::query(args.guard, target)?;
         let envelope = difference.envelope(args.comment.as_deref(), &query);
         let mut review = match review(&difference, envelope, args, target, output, errors) {
@@ -112,6 +113,9 @@ pub(crate) fn apply(
             match check(&difference, args, target, &mut io::sink()) {
                 Err(CommandError::Refused { status: 409, .. }) if attempts < ATTEMPTS_MAX => continue,
                 checked => checked?,
+            }
+            if !args.yes && !review.is_confirmed {
+                confirm("This aborts a pending roll-out. Go on?", errors)?;
             }
             for rollout in conflicting_rollouts {
                 pending::withdraw(target, *rollout, errors)?;
@@ -308,15 +312,19 @@ pub(crate) fn preview(
     if difference.has_rollouts {
         errors.write_all(pending::Pending::fetch(target, false).lines().as_bytes())?;
     }
-    for rollout in &difference.conflicting_rollouts {
-        writeln!(errors, "troop: applying this would abort roll-out {rollout}")?;
-    }
+    announce_aborts(&difference.conflicting_rollouts, errors)?;
     if changes.is_empty() {
         return show(changes, registry, target.output, output);
     }
     let impact = difference.impact(target);
     show_with(&impact, changes, registry, target.output, output)?;
     impact::check(&impact, args)
+}
+
+fn announce_aborts(rollouts: &[u64], errors: &mut dyn Write) -> io::Result<()> {
+    rollouts
+        .iter()
+        .try_for_each(|rollout| writeln!(errors, "troop: applying this would abort roll-out {rollout}"))
 }
 
 fn show_with(
