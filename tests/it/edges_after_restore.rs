@@ -1,6 +1,7 @@
 //! What becomes of the edges when all members are lost and a snapshot is restored.
 
 use serde_json::json;
+use std::fs;
 use troop_tests::{
     cluster::token,
     deadline::{DEADLINE, eventually},
@@ -41,6 +42,9 @@ fn edges_change_over_to_a_cluster_that_was_restored_from_theirs_and_to_no_other(
         edge.wait_healthy();
     }
     lost.run_command(&["snapshot", "save", file]).expecting(0);
+    lost.admin()
+        .post("/consumers?wait=all", &json!({"username": "late"}))
+        .expecting(201);
     lost.kill();
 
     // The members have lost their directories, and made an empty cluster.
@@ -83,4 +87,19 @@ fn edges_change_over_to_a_cluster_that_was_restored_from_theirs_and_to_no_other(
         assert_eq!(statuses(edge), [200; 2], "{}", edge.name());
         assert_eq!(restored.member(edge.id()).expect("it is listed")["role"], "edge");
     }
+
+    // Each edge has saved the change that came after the backup.
+    let [saved, _] = [&with_token, &with_secret].map(|edge| {
+        let mut files = fs::read_dir(edge.data_dir().join("diverged")).expect("saved states");
+        let file = files.next().expect("a saved state").expect("a file").path();
+        let file = file.display().to_string();
+        let difference = restored.run_command(&["snapshot", "diff", &file]).expecting(2);
+        assert!(difference.stdout.contains("late"), "{difference:?}");
+        file
+    });
+    let apply = ["snapshot", "apply", "--with-usage", &saved];
+    restored.run_command(&apply).expecting(0);
+    restored.admin().get("/consumers/late").expecting(200);
+    let earlier_usage = ["usage", "--fail-on-gaps", "--month", "2020-01"];
+    restored.run_command(&earlier_usage).expecting(0);
 }

@@ -100,7 +100,7 @@ const TEXTS: &[(Code, &str, &str)] = &[
     ),
     (
         Code::EdgeStateSaved,
-        "this edge had changes that were lost on the members, and has saved its former state",
+        "this edge has saved its former state, which may have changes that were lost on the members",
         "Repeat the changes that you need, or bring the entities and blocks back with `troop snapshot apply --with-usage`. Revoke Admin tokens again by hand. Then delete the file",
     ),
     (

@@ -95,8 +95,9 @@ pub async fn start<P: Program>(
         is_ephemeral: process.settings.ephemeral,
         role: options::join_role(process.settings),
     };
+    let save_state = |former: &NodeIdentity| diverged_edge::save_stopped(process, &joining.dir, former);
     let found = tokio::select! {
-        found = load_or_create_identity(&joining.dir, &join_options, &joining.peer, &process.raft) => found?,
+        found = load_or_create_identity(&joining.dir, &join_options, &joining.peer, &process.raft, save_state) => found?,
         () = process.shutdown.draining() => return Ok(Started::Ended(ExitReason::Stopped)),
     };
     let (plugins, schemas) = program.load_plugins(&found.identity)?;

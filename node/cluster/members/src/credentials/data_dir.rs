@@ -110,6 +110,11 @@ impl DataDir {
         })
     }
 
+    /// The directory in which an edge keeps the states that it has replaced, as snapshot files.
+    pub fn saved_states_dir(&self) -> PathBuf {
+        self.path.join("diverged")
+    }
+
     pub fn path(&self) -> &Path {
         &self.path
     }

@@ -96,6 +96,10 @@ pub struct Bootstrapped {
 
 #[derive(Debug, Error)]
 pub enum BootstrapError {
+    #[error(
+        "this edge cannot save its state before it changes over to the restored cluster: {0}. To do without that state, give the edge an empty --data-dir"
+    )]
+    UnsavedState(String),
     #[error(transparent)]
     DataDir(#[from] DataDirError),
     #[error(transparent)]
@@ -144,11 +148,14 @@ pub enum BootstrapError {
 ///
 /// With a cluster secret, this waits until the node finds a cluster or may create one. Meanwhile it responds to other
 /// nodes' probes on `peer_port`.
+///
+/// An edge that changes over to a restored cluster calls `save_state` with its former identity before it discards its state.
 pub async fn load_or_create_identity(
     dir: &DataDir,
     options: &JoinOptions,
     peer_port: &dyn Listener,
     runtime: &Handle,
+    save_state: impl FnOnce(&NodeIdentity) -> Result<(), String>,
 ) -> Result<Bootstrapped, BootstrapError> {
     if start_files::load(dir, ABANDONED_FILE)?.is_some() {
         tracing::warn!("discarding the state of the lost cluster");
@@ -158,7 +165,7 @@ pub async fn load_or_create_identity(
             start_files::delete(dir, name)?;
         }
     }
-    if let Some(attached) = attach_to_restored(dir, options, runtime).await? {
+    if let Some(attached) = attach_to_restored(dir, options, runtime, save_state).await? {
         return Ok(attached);
     }
     let known = match &options.token {
@@ -213,6 +220,7 @@ async fn attach_to_restored(
     dir: &DataDir,
     options: &JoinOptions,
     runtime: &Handle,
+    save_state: impl FnOnce(&NodeIdentity) -> Result<(), String>,
 ) -> Result<Option<Bootstrapped>, BootstrapError> {
     let Some(former) = dir.load_identity()?.filter(|found| found.peer_identity().is_edge) else {
         return Ok(None);
@@ -259,6 +267,8 @@ async fn attach_to_restored(
             return Ok(None);
         }
     };
+    // The edge may have the only copy of the changes that were made after the backup.
+    save_state(&former).map_err(BootstrapError::UnsavedState)?;
     tracing::warn!(
         former = %former.cluster_id(),
         cluster = %identity.cluster_id(),

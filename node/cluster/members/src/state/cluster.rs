@@ -276,9 +276,8 @@ impl Cluster {
             .unwrap_or_default()
     }
 
-    /// The directory in which this edge keeps the states that it has replaced, as snapshot files.
     pub fn saved_states_dir(&self) -> PathBuf {
-        self.dir.path().join("diverged")
+        self.dir.saved_states_dir()
     }
 
     /// Sets the function that saves a diverged edge's state. The state is never replaced before it has been saved. The

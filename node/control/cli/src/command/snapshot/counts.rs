@@ -47,6 +47,10 @@ impl Counts<'_> {
             let note = "the cluster keeps its own quotas, budgets and usage; --with-usage adds those of the snapshot";
             return Ok(writeln!(errors, "troop: note: {note}")?);
         }
+        // The state that an edge has saved has no counts. Its import would only make the cluster's own usage look incomplete.
+        if !is_empty && self.has_no_counts()? {
+            return Ok(());
+        }
         match self.send(target, errors) {
             Ok(()) => writeln!(
                 errors,
@@ -67,6 +71,21 @@ impl Counts<'_> {
             Err(error) => return Err(error),
         }
         Ok(())
+    }
+
+    /// Whether the snapshot was written without the ledger.
+    fn has_no_counts(&self) -> Result<bool, CommandError> {
+        let unusable = |reason: &dyn std::fmt::Display| unusable(self.file, reason);
+        let mut reader = SnapshotReader::open(open(self.file)?).map_err(|error| unusable(&error))?;
+        if !reader.head().lacks_usage {
+            return Ok(false);
+        }
+        while reader.next_block().map_err(|error| unusable(&error))?.is_some() {
+            if !reader.take_ledger().is_empty() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     fn send(&self, target: &Target, errors: &mut dyn Write) -> Result<(), CommandError> {
