@@ -72,7 +72,7 @@ pub enum DataDirError {
         wanted: String,
     },
     #[error(
-        "{} belongs to {node}, which was removed from its cluster: to join again as a new node, give it an empty --data-dir",
+        "{} belongs to {node}, which was removed from its cluster: to join again as a new node, give it an empty --data-dir. If the cluster was recovered without this node, first save the changes that it may have lost with `troop snapshot salvage FILE`",
         path.display()
     )]
     Removed { path: PathBuf, node: PeerIdentity },
