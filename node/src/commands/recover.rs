@@ -71,6 +71,7 @@ fn losses(identity: &NodeIdentity, stopped: &StoppedNode) -> String {
     format!(
         "Node {me} ({}) has the configuration up to revision {}.\n\
          Later changes are lost, even if they were acknowledged, and so is the usage that has not reached this node.\n\
+         Pending roll-outs are aborted.\n\
          These members can never come back: {}.\n",
         troop_stdx::escaped(identity.name()),
         stopped.revision,

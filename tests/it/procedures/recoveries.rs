@@ -72,7 +72,7 @@ fn the_steps_for_a_lost_majority_work() {
         cluster.node_mut(2).wait_exit();
         assert_eq!(recover.words(), ["recover", "--yes"]);
         let said = cluster.node(2).recover().expecting(0).stdout;
-        for loss in ["Later changes are lost", "usage"] {
+        for loss in ["Later changes are lost", "usage", "roll-outs are aborted"] {
             assert!(said.contains(loss), "{loss}: {said}");
         }
         start(cluster, 2, &again, 2);
@@ -115,7 +115,7 @@ fn the_steps_for_the_loss_of_all_nodes_work() {
     let listed = list.with_settings_of(lost).expecting(0);
     assert!(listed.stdout.contains(&backup.name), "{listed:?}");
     let restored = restore.with("NAME", &backup.name).with_settings_of(lost);
-    assert_announces_join_tokens(&restored.expecting(0).stdout);
+    assert_announces_losses(&restored.expecting(0).stdout);
     assert_eq!(start.words(), ["start"]);
     lost.start();
     lost.wait_healthy();
@@ -138,7 +138,7 @@ fn the_steps_for_a_manual_snapshot_and_its_restore_work() {
     node.wait_exit();
     fs::remove_dir_all(node.data_dir()).expect("the data directory");
     let restored = restore.with("monday.snapshot", &file).with_settings_of(&node);
-    assert_announces_join_tokens(&restored.expecting(0).stdout);
+    assert_announces_losses(&restored.expecting(0).stdout);
     assert_eq!(start.words(), ["start", "--detach"]);
     node.start();
     node.wait_healthy();
@@ -221,7 +221,7 @@ fn the_steps_for_damaged_data_work() {
         ["snapshot", "restore", &file, "--data-dir", "NEW"]
     );
     let restored = new.run_with_settings("snapshot restore", &[&file]);
-    assert_announces_join_tokens(&restored.expecting(0).stdout);
+    assert_announces_losses(&restored.expecting(0).stdout);
     assert_eq!(start.words(), ["start", "--data-dir", "NEW"]);
     new.start();
     new.wait_healthy();
@@ -245,7 +245,7 @@ fn the_steps_for_a_remaining_edge_work() {
         assert!(said.contains("has no usage"), "{said}");
         let mut new = Node::new("new", &[]);
         let restored = new.run_with_settings("snapshot restore", &[&file]);
-        assert_announces_join_tokens(&restored.expecting(0).stdout);
+        assert_announces_losses(&restored.expecting(0).stdout);
         new.start();
         new.wait_healthy();
         stored.assert_kept(&new, &[Part::JoinTokens, Part::Usage]);
@@ -276,7 +276,9 @@ fn the_steps_to_replace_a_member_work() {
         let replace = replace.with("OLD", cluster.node(1).name());
         let replace = replace.with("NEW", cluster.node(new).name());
         let said = replace.at_whole_cluster(cluster.node(2)).expecting(0).stderr;
-        assert!(said.contains("cannot start again with its data"), "{said}");
+        for loss in ["cannot start again with its data", "usage"] {
+            assert!(said.contains(loss), "{loss}: {said}");
+        }
         cluster.wait_left(1);
         cluster.wait_voters(new, 3);
         stored.assert_kept(cluster.node(new), &[]);
@@ -316,8 +318,14 @@ fn path_in(directory: &TempDir, name: &str) -> String {
 }
 
 #[track_caller]
-fn assert_announces_join_tokens(output: &str) {
-    assert!(output.contains("join tokens"), "{output}");
+fn assert_announces_losses(output: &str) {
+    for loss in [
+        "join tokens",
+        "roll-outs are aborted",
+        "revoked after the snapshot",
+    ] {
+        assert!(output.contains(loss), "{loss}: {output}");
+    }
 }
 
 /// Starts a node with the flags of a `start` command on the page.

@@ -60,7 +60,8 @@ pub fn restore(
     );
     Ok(format!(
         "{} holds a new cluster, {}, with the state of revision {} from {} UTC; it continues after revision {continues}.\n\
-         {advice}The join tokens of the old cluster are not restored.\n\
+         {advice}The join tokens of the old cluster are not restored, and pending roll-outs are aborted.\n\
+         Credentials and Admin tokens that were revoked after the snapshot work again.\n\
          Start the node as usual. Other nodes join it with a new token and an empty data directory; edges of the old cluster need only the token.\n",
         dir.path().display(),
         created.identity.cluster_id(),

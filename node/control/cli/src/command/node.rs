@@ -51,7 +51,7 @@ pub(super) fn run(
         NodeCommand::Replace { old, new, target } => {
             let (old, new) = (old.to_id(&target)?, new.to_id(&target)?);
             let change = json!({"promote": [new], "demote": [old], "remove": true});
-            let note = "once the old node is replaced, it stops, and cannot start again with its data";
+            let note = "once the old node is replaced, it stops, and cannot start again with its data. The usage of its last requests may be lost";
             writeln!(errors, "troop: note: {note}")?;
             change_voters(&change, &target, output)
         }
@@ -60,7 +60,9 @@ pub(super) fn run(
             if !yes && is_attended() {
                 let node = typed.described(id, &target);
                 confirm(
-                    &format!("Remove {node} for good? It stops, and cannot start again with its data."),
+                    &format!(
+                        "Remove {node} for good? It stops, and cannot start again with its data. The usage of its last requests may be lost."
+                    ),
                     errors,
                 )?;
             }
