@@ -42,10 +42,13 @@ fn the_steps_to_upgrade_and_to_downgrade_work() {
 }
 
 #[test]
-fn the_level_of_every_release_is_accepted_for_a_downgrade() {
+fn the_level_of_every_earlier_release_is_accepted_for_a_downgrade() {
     let (_, sentence) = COMPATIBILITY.split_once("The highest [feature level]").unwrap();
     let words = Vec::from_iter(sentence.split("\n\n").next().unwrap().split_whitespace());
-    let levels = words.windows(3).filter(|words| words[1..] == ["in", "release"]);
+    let is_earlier = |release: &str| !release.starts_with(env!("CARGO_PKG_VERSION"));
+    let levels = words
+        .windows(4)
+        .filter(|words| words[1..3] == ["in", "release"] && is_earlier(words[3]));
     let levels = Vec::from_iter(levels.map(|words| words[0]));
     assert!(levels.len() >= 4, "{levels:?}");
     let node = Node::single(&[]);
