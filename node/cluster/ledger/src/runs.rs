@@ -253,7 +253,7 @@ pub(crate) fn gap_of(row: &Row, now_s: u64, may_run: impl Fn(&Run) -> bool) -> i
         id: run.node,
         name: run.name,
         reason,
-        from_s: Some(from_s).filter(|_| known_s > 0),
+        from_s: (known_s > 0).then_some(from_s),
         until_s: Some(until_s),
         is_acknowledged: Fact::Acknowledged.get(row) >= Some(known_s),
     }))
