@@ -125,7 +125,7 @@ impl Shared {
             if let Some(rival) = rival.take_if(|_| Instant::now() >= due) {
                 rollout.confirmation = self.interfere(client, route, path, rival).await;
             }
-            // Stages only grow, so the read that follows has every node that may have served the change.
+            // Stages only grow until the change is withdrawn, so the read that follows has every node that may have served it.
             let mut serving = self.nodes_with_change(rollout).await;
             let guard = self.read(client, path).await?.json();
             let stages = items(&guard["rollout"]["stages"]);
@@ -141,7 +141,9 @@ impl Shared {
             for stage in stages {
                 serving.retain(|id| items(&stage["nodes"]).iter().all(|node| node["id"] != *id));
             }
-            if rollout.committed.is_none() {
+            // A roll-out that withdraws its change forgets its stages, whose nodes may have served it until a moment ago.
+            let is_withdrawn = rollout.stages > 0 && stages.is_empty();
+            if rollout.committed.is_none() && !is_withdrawn {
                 rollout.outside_stages.append(&mut serving);
             }
             self.abort_if_waiting(client, &guard).await;
