@@ -194,10 +194,9 @@ async fn a_client_that_has_vanished_is_noticed_although_the_service_keeps_sendin
     let origin = Origin::start("a");
     harness.route_to("/x", &origin, json!({})).await;
     let mut client = open(&harness).await;
-    // This filter drops every packet, so the echo of the service is never acknowledged.
-    let drop_all = [socket2::SockFilter::new(0x06, 0, 0, 0)];
+    // The gateway's packets have a lower TTL than this, so the kernel drops them and never acknowledges the service's echo.
     socket2::SockRef::from(&client.stream)
-        .attach_filter(&drop_all)
+        .set_min_ttl_v4(255)
         .unwrap();
     client.send(b"ping").await;
     let open = || harness.gateway.status().counters().connections_active;
