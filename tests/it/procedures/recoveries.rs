@@ -257,7 +257,7 @@ fn the_steps_for_a_remaining_edge_work() {
             .put("/troop/plugins/stamp", &upload)
             .expecting(201);
         applied.run_command(&["snapshot", "apply", &file]).expecting(0);
-        // The lost usage may be of any time before the snapshot.
+        // The snapshot lacks the members' usage of all earlier times, so even the report of a past month has a gap.
         for node in [&new, &applied] {
             let report = node.run_command(&["usage", "--fail-on-gaps", "--month", "2020-01"]);
             let said = report.expecting(13).stderr;

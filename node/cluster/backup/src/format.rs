@@ -43,7 +43,7 @@ pub struct Head {
 }
 
 impl Head {
-    /// Returns the Unix time before which the snapshot has all usage of its cluster, or zero if there is no such time.
+    /// Returns the Unix time up to which the usage in the snapshot is complete. It is zero if the snapshot lacks usage.
     pub fn usage_complete_s(&self) -> u64 {
         if self.lacks_usage {
             0

@@ -135,7 +135,7 @@ impl Marker {
     }
 }
 
-/// Adds a gap to the marker of a stopped node for each member that a recovery gives up. A member is its id and its name.
+/// Adds a gap to the marker of a stopped node for each member that a recovery removes. `given_up` has their ids and names.
 pub fn mark_as_recovered(storage: &dyn Storage, given_up: Vec<(u64, String)>) -> io::Result<()> {
     let gap = |(node, name)| Unfinished {
         run: Run {

@@ -57,7 +57,7 @@ pub(crate) enum Cause {
     Restored,
     /// The counts exist, but under a later date.
     ClockAhead,
-    /// `troop recover` has given the node up, together with the counts that had not reached the recovered member.
+    /// `troop recover` has removed the node. Its counts are lost unless they had reached the recovered member.
     GivenUp,
 }
 
@@ -104,7 +104,7 @@ impl Unfinished {
     pub fn record(&self, book: &Book) -> io::Result<()> {
         let is_hearsay = self.cause == Cause::Unlisted;
         let complete_s = match self.cause {
-            // The command that gives a node up cannot read the book, which may be encrypted.
+            // `troop recover` does not open the ledger, which may be encrypted, so the start of the gap is looked up here.
             Cause::GivenUp => latest_known_s(book, self.run.node)?,
             _ => self.complete_s,
         };

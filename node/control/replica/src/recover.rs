@@ -49,7 +49,7 @@ pub async fn recover(
     if !is_confirmed(&identity, &stopped)? {
         bail!("nothing was changed");
     }
-    // The gaps are noted first, so that no recovered cluster ever reports its usage as complete.
+    // The gaps in the usage are stored first, so that a crash cannot leave a recovered cluster without them.
     note_lost_usage(&dir, identity.node_id(), &stopped)?;
     let removed = begin_epoch(&options, address)?;
     let (store, _) = open_store(process, &dir, &identity).await?;

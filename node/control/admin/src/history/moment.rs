@@ -49,9 +49,9 @@ impl Moment {
     }
 }
 
-/// Returns the first revision that a purge of the history before `time_ms` must keep. Some revisions have no note, and thus
-/// no time, such as those that add a member. If they follow the last older revision, they are known to be older themselves only
-/// if `time_ms` is not in the past.
+/// Returns the first revision that a purge of the history before `time_ms` must keep. A revision without a change note has
+/// no time. If such revisions follow the last one that is older than `time_ms`, they are purged only if `time_ms` is the present
+/// or the future, because only then are they certainly older too.
 pub(crate) fn first_kept(
     history: History<'_>,
     time_ms: u64,

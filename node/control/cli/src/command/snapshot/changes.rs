@@ -23,7 +23,7 @@ use super::records::SnapshotRecords;
 /// What a user loses who replaces a lost cluster by applying its snapshot to a new one.
 const LEFT_OUT: &str = "the snapshot's history, join tokens, Admin tokens, roles, uploaded plugins, OAuth 2.0 tokens, login sessions, ACME data and blocks of consumers that Kubernetes manages are not applied; `troop snapshot restore` keeps all but the join tokens";
 
-/// What a user must repeat by hand who brings lost changes back to a running cluster.
+/// The note that lists what applying a snapshot to a running cluster does not change.
 const KEPT: &str = "Admin tokens, roles, uploaded plugins, OAuth 2.0 tokens and login sessions stay as they are, even if the snapshot has revoked them";
 
 pub(super) fn apply(

@@ -47,7 +47,7 @@ impl Counts<'_> {
             let note = "the cluster keeps its own quotas, budgets and usage; --with-usage adds those of the snapshot";
             return Ok(writeln!(errors, "troop: note: {note}")?);
         }
-        // The state that an edge has saved has no counts. Its import would only make the cluster's own usage look incomplete.
+        // A snapshot in an edge's folder `diverged` has no counts. Importing it would add nothing but a gap to every report.
         if !is_empty && self.has_no_counts()? {
             return Ok(());
         }
