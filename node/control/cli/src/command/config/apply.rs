@@ -16,7 +16,7 @@ use crate::columns::print;
 use crate::command::guard;
 use crate::command::impact;
 use crate::command::pending;
-use crate::confirm::confirm;
+use crate::confirm::{confirm, is_interactive};
 use crate::error::CommandError;
 
 /// The maximum number of attempts to compare and apply, when other clients change the configuration concurrently.
@@ -114,7 +114,8 @@ pub(crate) fn apply(
                 Err(CommandError::Refused { status: 409, .. }) if attempts < ATTEMPTS_MAX => continue,
                 checked => checked?,
             }
-            if !args.yes && !review.is_confirmed {
+            // Some CI systems give their jobs a terminal, and their pipelines must not begin to wait for an answer.
+            if !args.yes && !review.is_confirmed && is_interactive() {
                 confirm("This aborts a pending roll-out. Go on?", errors)?;
             }
             for rollout in conflicting_rollouts {
