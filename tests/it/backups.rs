@@ -248,7 +248,7 @@ fn a_damaged_store_names_the_way_out_and_the_way_works() {
     let refused = node.start_refused();
     for part in [
         "is damaged",
-        "Nothing was changed",
+        "neither repaired nor discarded",
         "troop node remove",
         "snapshot restore",
         "snapshot salvage",

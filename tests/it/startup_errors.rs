@@ -114,7 +114,7 @@ fn a_pointer_to_a_missing_state_is_refused() {
         &[
             "is damaged",
             "state-77",
-            "Nothing was changed",
+            "neither repaired nor discarded",
             "troop node remove",
         ],
     );

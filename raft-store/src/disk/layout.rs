@@ -38,10 +38,10 @@ pub enum DiskError {
     )]
     InUse { path: PathBuf },
     #[error(
-        "{path} is damaged: {what}. Nothing was changed. If other nodes run, remove this one there (`troop node remove ID`) \
-         and start it with an empty data directory and a new token. If it is the only one, move the data directory away and \
-         restore a backup (`troop snapshot restore FILE`). Without a backup, `troop snapshot salvage FILE --data-dir DIRECTORY` \
-         saves what can still be read"
+        "{path} is damaged: {what}. troop has neither repaired nor discarded it. If other nodes run, remove this one there \
+         (`troop node remove ID`) and start it with an empty data directory and a new token. If it is the only one, move the data \
+         directory away and restore a backup (`troop snapshot restore FILE`). Without a backup, \
+         `troop snapshot salvage FILE --data-dir DIRECTORY` saves what can still be read"
     )]
     Damaged { path: PathBuf, what: String },
     #[error(
