@@ -97,9 +97,9 @@ pub struct Bootstrapped {
 #[derive(Debug, Error)]
 pub enum BootstrapError {
     #[error(
-        "this edge cannot save its state before it changes over to the restored cluster: {0}. To do without that state, give the edge an empty --data-dir"
+        "this edge cannot save its state before it changes over to the restored cluster: {reason}. That cluster has already admitted it, so run `troop node remove {admitted_as}` there. Then fix the cause and start the edge again, with a new token if it uses one. To do without its state, give it an empty --data-dir"
     )]
-    UnsavedState(String),
+    UnsavedState { reason: String, admitted_as: u64 },
     #[error(transparent)]
     DataDir(#[from] DataDirError),
     #[error(transparent)]
@@ -268,7 +268,10 @@ async fn attach_to_restored(
         }
     };
     // The edge may have the only copy of the changes that were made after the backup.
-    save_state(&former).map_err(BootstrapError::UnsavedState)?;
+    save_state(&former).map_err(|reason| BootstrapError::UnsavedState {
+        reason,
+        admitted_as: identity.node_id(),
+    })?;
     tracing::warn!(
         former = %former.cluster_id(),
         cluster = %identity.cluster_id(),
