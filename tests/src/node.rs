@@ -168,8 +168,19 @@ impl Node {
 
     /// Runs a command in a terminal into which `answer` is typed.
     pub fn run_in_terminal(&self, arguments: &str, answer: &str) -> Finished {
+        self.run_in_terminal_with(&[], arguments, answer)
+    }
+
+    /// Like [`Node::run_in_terminal`], with additional environment variables.
+    pub fn run_in_terminal_with(
+        &self,
+        variables: &[(&str, &str)],
+        arguments: &str,
+        answer: &str,
+    ) -> Finished {
         let (program, admin) = (program::program().display(), self.addresses.admin);
         let mut command = program::command_of(Path::new("sh"));
+        command.envs(variables.iter().copied());
         command.arg("-c").arg(format!(
         "echo {answer} | script --quiet --return --command '{program} {arguments} --admin {admin}' /dev/null"
     ));

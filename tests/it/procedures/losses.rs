@@ -107,11 +107,8 @@ fn a_snapshot_aborts_a_pending_rollout_only_after_asking() {
     let (node, directory) = (Node::single(&[]), TempDir::new().unwrap());
     run(&node, "route add hello --path /hello").expecting(0);
     let apply = format!("snapshot apply {}", save(&node, &directory));
-    run(
-        &node,
-        "route set hello paths=/other --rollout 5s --confirm-within 1h --detach",
-    )
-    .expecting(0);
+    let roll_out = "route set hello paths=/other --rollout 5s --confirm-within 1h --detach";
+    run(&node, roll_out).expecting(0);
     let is_pending = || {
         run(&node, "guard list --pending")
             .expecting(0)
@@ -123,5 +120,14 @@ fn a_snapshot_aborts_a_pending_rollout_only_after_asking() {
     assert!(refused.stdout.contains("would abort roll-out"), "{refused:?}");
     assert!(is_pending());
     node.run_in_terminal(&apply, "y").expecting(0);
+    assert!(!is_pending());
+
+    // Nobody answers in the terminal of a CI job.
+    run(&node, roll_out).expecting(0);
+    assert!(is_pending());
+    let applied = node
+        .run_in_terminal_with(&[("CI", "true")], &apply, "n")
+        .expecting(0);
+    assert!(applied.stdout.contains("would abort roll-out"), "{applied:?}");
     assert!(!is_pending());
 }
