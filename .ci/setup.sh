@@ -145,6 +145,20 @@ build_rocksdb_by_cargo() { # ARCHIVE
     rm -rf "$work"
 }
 
+# With a compiler that is newer than the system's, the program would need that compiler's C++ library, which the image and other
+# machines lack. The linker searches RocksDB's directory first, and so takes a static library from there. The archive from
+# conda-forge contains its own, and a packager who names a RocksDB wants the system's.
+link_cxx_statically() {
+    local directory library
+    directory=$(rocksdb_dir --debug)
+    [[ -z ${ROCKSDB_LIB_DIR:-} && $directory != *-conda && ! -f $directory/libstdc++.a ]] || return 0
+    library=$("${CXX:-c++}" -print-file-name=libstdc++.a)
+    # Some systems have the static library in a package of its own.
+    [ -f "$library" ] || return 0
+    cp "$library" "$directory/libstdc++.$$"
+    mv "$directory/libstdc++.$$" "$directory/libstdc++.a"
+}
+
 # Editors and plain cargo commands read it. It names places outside of the tree, so git does not know it.
 configure_cargo() {
     local jemalloc
@@ -174,6 +188,7 @@ setup() { # [--debug|--package]
     install_packages
     install_toolchain
     build_archives "$@"
+    link_cxx_statically
     configure_cargo
 }
 
