@@ -79,8 +79,18 @@ make_image() {
         --build-arg "NATIVE_BASE=$native" --build-arg "TROOP_COMMIT=$(git rev-parse HEAD 2>/dev/null)" \
         --tag "$image" "${tags[@]}" --file Containerfile "$context" >&2
     rm -f "$output/image.tar"
+    [ "$arch" != "$(uname -m)" ] || check_image "$image" "$context"
     # Unlike `podman save`, this can name the image otherwise than this machine does.
     podman push --quiet "$image" "docker-archive:$output/image.tar:localhost/troop:latest"
+}
+
+# A program that needs newer libraries than the image has would otherwise fail only where it is deployed.
+check_image() { # IMAGE CONTEXT
+    local checked
+    checked=$(printf 'FROM %s\nRUN ["troop", "version"]\n' "$1" |
+        podman build --quiet --isolation chroot --format docker --pull=never --layers=false --file - "$2" | tail -n 1) ||
+        { say "the program does not start in the image" && exit 1; }
+    podman rmi "$checked" >/dev/null
 }
 
 make_chart() {
