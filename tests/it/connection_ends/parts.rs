@@ -177,11 +177,15 @@ impl Site {
     }
 }
 
-/// Makes the page fetch `count` downloads of `bytes` at once, and returns the failures.
+/// Makes the page fetch `count` downloads of `bytes` at once, and returns the failures. Each one names the part of the
+/// response and the time, because a request that Chromium never sent fails at once with the same error as a lost response.
 pub fn fetch_all(browser: &Browser, count: usize, bytes: usize) -> Value {
     let script = "const [count, bytes] = arguments;
         const get = async () => {
-            const body = await (await fetch(`/plain/download?bytes=${bytes}&id=${crypto.randomUUID()}`)).arrayBuffer();
+            const began = Date.now();
+            const failed = part => error => Promise.reject(`${part}, after ${Date.now() - began} ms: ${error}`);
+            const response = await fetch(`/plain/download?bytes=${bytes}&id=${crypto.randomUUID()}`).catch(failed('head'));
+            const body = await response.arrayBuffer().catch(failed('body'));
             return body.byteLength == bytes ? [] : [body.byteLength];
         };
         return Promise.all([...Array(count)].map(() => get().catch(String))).then(all => all.flat())";
