@@ -59,9 +59,14 @@ make_deb() {
     # One of an earlier version would be installed with it: people write troop_*.deb.
     rm -f "$output"/troop_*.deb
     # DEB_OPTIONS: with --fast, tests need not wait for the compression.
+    # dpkg-shlibdeps must find Debian's libraries before those of a separately installed GCC, which belong to no package.
     # shellcheck disable=SC2086
-    CARGO_TARGET_DIR=$work/target "${CARGO_DEB:-cargo-deb}" --quiet --locked --no-build --no-strip ${DEB_OPTIONS:-} \
+    CARGO_TARGET_DIR=$work/target LD_LIBRARY_PATH=/usr/lib/$(uname -m)-linux-gnu \
+        "${CARGO_DEB:-cargo-deb}" --quiet --locked --no-build --no-strip ${DEB_OPTIONS:-} \
         "${options[@]}" --manifest-path ../Cargo.toml --output "$output/" >&2
+    # If dpkg-shlibdeps fails, cargo-deb leaves out all libraries and still succeeds.
+    [[ $(dpkg-deb --field "$output"/troop_*.deb Depends) == *libc6* ]] ||
+        { say "the Debian package names no libraries; run dpkg-shlibdeps on the program to see why" && exit 1; }
 }
 
 make_image() {
