@@ -18,6 +18,21 @@ fn restart(node: &mut Node) {
     node.wait_answering();
 }
 
+/// A file in the place of its directory keeps the edge from saving its state, so it must refuse to change over.
+fn fail_to_save_and_follow_the_advice(edge: &mut Node, restored: &Node) {
+    let obstacle = edge.data_dir().join("diverged");
+    fs::write(&obstacle, "").expect("a file");
+    let refused = edge.start_refused();
+    for part in ["cannot save its state", "with a new token"] {
+        assert!(refused.stderr.contains(part), "{part}: {refused:?}");
+    }
+    let mut quoted = refused.stderr.split('`');
+    let advice = quoted.find_map(|part| part.strip_prefix("troop "));
+    let advice: Vec<&str> = advice.expect("a command").split(' ').collect();
+    restored.run_command(&advice).expecting(0);
+    fs::remove_file(&obstacle).expect("the file");
+}
+
 #[test]
 fn edges_change_over_to_a_cluster_that_was_restored_from_theirs_and_to_no_other() {
     let _permits = ProcessPermits::take(3);
@@ -68,23 +83,8 @@ fn edges_change_over_to_a_cluster_that_was_restored_from_theirs_and_to_no_other(
     restored.start();
     restored.wait_healthy();
     restored.admin().publish("new", origin.address(), "/new");
-
-    // A file in the place of the directory keeps the edge from saving its state, which it must then keep.
-    let obstacle = with_token.data_dir().join("diverged");
-    fs::write(&obstacle, "").expect("a file");
     with_token.set_join(&peer(&restored), &edge_token(&restored));
-    let refused = with_token.start_refused();
-    for part in ["cannot save its state", "with a new token"] {
-        assert!(refused.stderr.contains(part), "{part}: {refused:?}");
-    }
-    let advice = refused
-        .stderr
-        .split('`')
-        .find_map(|part| part.strip_prefix("troop "));
-    let advice: Vec<&str> = advice.expect("a command").split(' ').collect();
-    restored.run_command(&advice).expecting(0);
-    fs::remove_file(&obstacle).expect("the file");
-
+    fail_to_save_and_follow_the_advice(&mut with_token, &restored);
     with_token.set_join(&peer(&restored), &edge_token(&restored));
     with_secret.set_join_addresses(&peer(&restored));
     restart(&mut with_token);
