@@ -153,8 +153,10 @@ link_cxx_statically() {
     directory=$(rocksdb_dir --debug)
     [[ -z ${ROCKSDB_LIB_DIR:-} && $directory != *-conda && ! -f $directory/libstdc++.a ]] || return 0
     library=$("${CXX:-c++}" -print-file-name=libstdc++.a)
-    # Some systems have the static library in a package of its own.
-    [ -f "$library" ] || return 0
+    if [ ! -f "$library" ]; then
+        say "warning: the compiler has no libstdc++.a, so troop will need its shared C++ library wherever it runs"
+        return
+    fi
     cp "$library" "$directory/libstdc++.$$"
     mv "$directory/libstdc++.$$" "$directory/libstdc++.a"
 }
