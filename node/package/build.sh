@@ -65,8 +65,11 @@ make_deb() {
         "${CARGO_DEB:-cargo-deb}" --quiet --locked --no-build --no-strip ${DEB_OPTIONS:-} \
         "${options[@]}" --manifest-path ../Cargo.toml --output "$output/" >&2
     # If dpkg-shlibdeps fails, cargo-deb leaves out all libraries and still succeeds.
-    [[ $(dpkg-deb --field "$output"/troop_*.deb Depends) == *libc6* ]] ||
-        { say "the Debian package names no libraries; run dpkg-shlibdeps on the program to see why" && exit 1; }
+    if [[ $(dpkg-deb --field "$output"/troop_*.deb Depends) != *libc6* ]]; then
+        rm "$output"/troop_*.deb
+        say "the Debian package names no libraries; run dpkg-shlibdeps on the program to see why"
+        exit 1
+    fi
 }
 
 make_image() {
@@ -94,7 +97,7 @@ check_image() { # IMAGE CONTEXT
     local checked
     checked=$(printf 'FROM %s\nRUN ["troop", "version"]\n' "$1" |
         podman build --quiet --isolation chroot --format docker --pull=never --layers=false --file - "$2" | tail -n 1) ||
-        { say "the program does not start in the image" && exit 1; }
+        { podman untag "$1"; say "the program does not start in the image" && exit 1; }
     podman rmi "$checked" >/dev/null
 }
 
