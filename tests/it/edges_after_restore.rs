@@ -18,7 +18,8 @@ fn restart(node: &mut Node) {
     node.wait_answering();
 }
 
-/// A file in the place of its directory keeps the edge from saving its state, so it must refuse to change over.
+/// Checks that an edge which cannot save its state refuses to start, and runs the command that its error suggests.
+/// Saving fails because a file has taken the name of the directory `diverged`.
 fn fail_to_save_and_follow_the_advice(edge: &mut Node, restored: &Node) {
     let obstacle = edge.data_dir().join("diverged");
     fs::write(&obstacle, "").expect("a file");
