@@ -16,7 +16,7 @@ use crate::{
     write_warnings::Warnings,
 };
 use serde_json::{Value, json};
-use std::sync::Arc;
+use std::{collections::HashSet, sync::Arc};
 use troop_stdx::clock::now_ms;
 use troop_store::Revision;
 use troop_writer::{ChangeError, Growth, Reads, no_change};
@@ -132,6 +132,7 @@ fn wanted(request: &ApiRequest) -> Result<RollbackRequest, ApiError> {
     Ok(RollbackRequest {
         goal,
         entities,
+        kept: HashSet::new(),
         if_revision: text("if_revision")
             .map(|text| revision("if_revision", text))
             .transpose()?,

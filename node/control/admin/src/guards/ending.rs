@@ -179,14 +179,16 @@ fn plan(
             "{what} was changed again at revision {later}"
         )))),
         None => {
+            let kept_count = kept.len();
             let wanted = RollbackRequest {
                 goal: Goal::Without(revision),
                 entities: Vec::new(),
+                kept,
                 if_revision: None,
                 now_ms: now_ms(),
             };
             let plan = RollbackPlan::new(catalog, view, Arc::new(wanted), None)?;
-            Ok(Ok((plan.keeping(&kept), kept.len())))
+            Ok(Ok((plan, kept_count)))
         }
     }
 }

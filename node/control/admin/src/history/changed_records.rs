@@ -4,8 +4,8 @@
 use crate::error::ApiError;
 use crate::history_events::each_event_of;
 use std::collections::{BTreeMap, HashMap};
-use troop_catalog::Catalog;
-use troop_schema::{MEMBERSHIPS, Record, Registry, managed};
+use troop_catalog::{Catalog, parent_id};
+use troop_schema::{CALLER_BLOCKS, MEMBERSHIPS, Record, Registry, managed};
 use troop_store::{Event, EventBody, History, ReadView, Revision};
 use uuid::Uuid;
 
@@ -56,6 +56,9 @@ pub(crate) struct ChangedRecords {
     /// The number of omitted changes per entity type. These are changes to runtime data and to types whose schema this
     /// node lacks. The numbers may be too low, because long runs of runtime events are skipped unread.
     pub(crate) left_out: BTreeMap<String, u64>,
+    /// The deletions of caller blocks, whatever the filter selects. Those that came with a deleted consumer are all
+    /// listed, but blocks that were lifted or have expired may be missing.
+    deleted_blocks: Vec<ChangedRecord>,
 }
 
 impl ChangedRecords {
@@ -77,11 +80,21 @@ impl ChangedRecords {
             .collect();
         let mut found: BTreeMap<(usize, Uuid), ChangedRecord> = BTreeMap::new();
         let mut left_out = BTreeMap::new();
+        let mut deleted_blocks = Vec::new();
         each_event_of(history, filter.run_time, (after, upto), &mut |event| {
-            let EventBody::Crud { schema, id, .. } = &event.body else {
+            let EventBody::Crud {
+                schema,
+                id,
+                entity: after,
+                ..
+            } = &event.body
+            else {
                 return;
             };
             let id = Uuid::from_slice(id).unwrap_or_default();
+            if schema == CALLER_BLOCKS && after.is_none() {
+                deleted_blocks.push(ChangedRecord::of(CALLER_BLOCKS, id, event));
+            }
             if !filter.has(schema, id) {
                 return;
             }
@@ -92,18 +105,15 @@ impl ChangedRecords {
                 *left_out.entry(schema.clone()).or_default() += 1;
                 return;
             };
-            let position = Position::of(event);
-            let record = found.entry((*at, id)).or_insert(ChangedRecord {
-                entity: entity.name(),
-                id,
-                first: position,
-                last: position,
-            });
-            record.last = position;
+            let record = found
+                .entry((*at, id))
+                .or_insert(ChangedRecord::of(entity.name(), id, event));
+            record.last = Position::of(event);
         })?;
         Ok(ChangedRecords {
             records: found.into_values().collect(),
             left_out,
+            deleted_blocks,
         })
     }
 
@@ -126,17 +136,59 @@ impl ChangedRecords {
         }
         Ok(())
     }
+
+    /// Adds the block of each consumer that undoing these changes brings back, if the consumer was deleted together with
+    /// that block. Without its block, the consumer's restored keys would be accepted again.
+    pub(crate) fn add_blocks_of_returning_consumers(
+        &mut self,
+        catalog: &Catalog,
+        view: &dyn ReadView,
+        now_ms: u64,
+    ) -> Result<(), ApiError> {
+        let history = view.history();
+        let mut blocks = HashMap::new();
+        for block in std::mem::take(&mut self.deleted_blocks) {
+            let consumer = block
+                .before(history)?
+                .and_then(|block| parent_id(&block, "consumer"));
+            blocks.extend(consumer.map(|consumer| ((consumer, block.last.revision), block)));
+        }
+        let mut returning = Vec::new();
+        for consumer in self.records.iter().filter(|record| record.entity == "consumers") {
+            if let Some(block) = blocks.get(&(consumer.id, consumer.last.revision))
+                && consumer.before(history)?.is_some()
+                && consumer.after(history)?.is_none()
+                && catalog
+                    .stored(view, consumer.entity, consumer.id, now_ms)?
+                    .is_none()
+            {
+                returning.push(*block);
+            }
+        }
+        let omitted = self.left_out.remove(CALLER_BLOCKS).unwrap_or_default();
+        if let omitted @ 1.. = omitted.saturating_sub(returning.len() as u64) {
+            self.left_out.insert(CALLER_BLOCKS.to_owned(), omitted);
+        }
+        self.records.extend(returning);
+        Ok(())
+    }
 }
 
 impl ChangedRecord {
-    /// Returns the same entity with `event` as its only change.
-    pub(crate) fn at(self, event: &Event) -> Self {
+    /// Returns the entity with `event` as its only change.
+    fn of(entity: &'static str, id: Uuid, event: &Event) -> Self {
         let position = Position::of(event);
         ChangedRecord {
+            entity,
+            id,
             first: position,
             last: position,
-            ..self
         }
+    }
+
+    /// Returns the same entity with `event` as its only change.
+    pub(crate) fn at(self, event: &Event) -> Self {
+        ChangedRecord::of(self.entity, self.id, event)
     }
 
     /// Returns the entity as it was stored before its first event in the range, or `None` if it did not exist.

@@ -44,6 +44,8 @@ pub(crate) struct RollbackRequest {
     pub(crate) goal: Goal,
     /// The entities to roll back, as selectors such as `routes/orders`. An empty list means all entities.
     pub(crate) entities: Vec<String>,
+    /// The entities that stay as they are, each with its type.
+    pub(crate) kept: HashSet<(&'static str, Uuid)>,
     /// The last revision that the client has reviewed. Changes after this revision are never undone.
     pub(crate) if_revision: Option<Revision>,
     pub(crate) now_ms: u64,
@@ -90,28 +92,24 @@ impl RollbackPlan {
         if matches!(wanted.goal, Goal::StateOf(_)) && history.omits_changes_after(point)? {
             changed.left_out.insert(OMITTED.to_owned(), 1);
         }
-        let ChangedRecords { records, left_out } = changed;
-        if let (Goal::Without(only), true) = (wanted.goal, records.is_empty()) {
+        if let (Goal::Without(only), true) = (wanted.goal, changed.records.is_empty()) {
             let text = format!("revision {only} changed no records that can be rolled back");
             return Err(ApiError::other(StatusCode::NOT_FOUND, text));
         }
+        changed
+            .records
+            .retain(|record| !wanted.kept.contains(&(record.entity, record.id)));
+        changed.add_blocks_of_returning_consumers(catalog, view, wanted.now_ms)?;
         let plan = RollbackPlan {
             wanted,
             upto,
             since,
             point,
-            records,
-            left_out,
+            records: changed.records,
+            left_out: changed.left_out,
         };
         plan.check_later_changes(catalog, view)?;
         Ok(plan)
-    }
-
-    /// Excludes the entities in `kept` from the rollback.
-    pub(crate) fn keeping(mut self, kept: &HashSet<(&'static str, Uuid)>) -> Self {
-        self.records
-            .retain(|record| !kept.contains(&(record.entity, record.id)));
-        self
     }
 
     /// Refuses to undo what was written after [`RollbackPlan::upto`].

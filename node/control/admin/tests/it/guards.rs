@@ -81,6 +81,22 @@ async fn an_unconfirmed_change_is_undone_at_one_revision_with_the_reason_and_oth
 }
 
 #[tokio::test]
+async fn a_consumer_whose_deletion_is_undone_is_blocked_again() {
+    let admin = TestAdmin::new();
+    let consumer = admin.post("/consumers", json!({"username": "bob"})).await.body;
+    let block = json!({"consumer": {"id": consumer["id"]}});
+    let block = admin.post("/caller-blocks", block).await.body;
+    let made = guard_of(
+        &admin
+            .send("DELETE", "/consumers/bob?confirm_within=1h", None)
+            .await,
+    );
+    assert_eq!(admin.get("/caller-blocks").await.body["data"], json!([]));
+    assert_eq!(act(&admin, made, "undo").await.status, 200);
+    assert_eq!(admin.get("/caller-blocks").await.body["data"], json!([block]));
+}
+
+#[tokio::test]
 async fn a_confirmed_change_stays() {
     let admin = with_service().await;
     let made = guard_of(&patch(&admin, "/services/s?confirm_within=1h", json!({"port": 81})).await);

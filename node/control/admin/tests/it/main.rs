@@ -37,6 +37,7 @@ mod reference_pages;
 mod request_options;
 mod retention;
 mod rollback;
+mod rollback_blocks;
 mod rollouts;
 mod route_backends;
 mod routes;
