@@ -18,20 +18,29 @@ fn restart(node: &mut Node) {
     node.wait_answering();
 }
 
-/// Checks that an edge which cannot save its state refuses to start, and runs the command that its error suggests.
-/// Saving fails because a file has taken the name of the directory `diverged`.
-fn fail_to_save_and_follow_the_advice(edge: &mut Node, restored: &Node) {
-    let obstacle = edge.data_dir().join("diverged");
-    fs::write(&obstacle, "").expect("a file");
-    let refused = edge.start_refused();
-    for part in ["cannot save its state", "with a new token"] {
-        assert!(refused.stderr.contains(part), "{part}: {refused:?}");
+/// Checks that edges which cannot save their state do not join the restored cluster. Saving fails because a file has
+/// taken the name of the directory `diverged`.
+fn fail_to_save(with_token: &mut Node, with_secret: &mut Node, restored: &Node) {
+    let obstacles = [&with_token, &with_secret].map(|edge| edge.data_dir().join("diverged"));
+    for obstacle in &obstacles {
+        // The unrelated cluster has refused the edges, so they have kept no copy of their state.
+        assert_eq!(fs::read_dir(obstacle).into_iter().flatten().count(), 0);
+        let _ = fs::remove_dir(obstacle);
+        fs::write(obstacle, "").expect("a file");
     }
-    let mut quoted = refused.stderr.split('`');
-    let advice = quoted.find_map(|part| part.strip_prefix("troop "));
-    let advice: Vec<&str> = advice.expect("a command").split(' ').collect();
-    restored.run_command(&advice).expecting(0);
-    fs::remove_file(&obstacle).expect("the file");
+    let refused = with_token.start_refused();
+    assert!(refused.stderr.contains("cannot save its state"), "{refused:?}");
+    eventually(DEADLINE, "a restart finds the restored cluster", || {
+        restart(with_secret);
+        with_secret.fetch("/old").expecting(200);
+        let log = with_secret.log();
+        log.contains("cannot save its state").then_some(()).ok_or(log)
+    });
+    let nodes = restored.admin().get("/troop/nodes").expecting(200).json();
+    assert_eq!(nodes["nodes"].as_array().map(Vec::len), Some(1), "{nodes}");
+    for obstacle in &obstacles {
+        fs::remove_file(obstacle).expect("the file");
+    }
 }
 
 #[test]
@@ -85,9 +94,8 @@ fn edges_change_over_to_a_cluster_that_was_restored_from_theirs_and_to_no_other(
     restored.wait_healthy();
     restored.admin().publish("new", origin.address(), "/new");
     with_token.set_join(&peer(&restored), &edge_token(&restored));
-    fail_to_save_and_follow_the_advice(&mut with_token, &restored);
-    with_token.set_join(&peer(&restored), &edge_token(&restored));
     with_secret.set_join_addresses(&peer(&restored));
+    fail_to_save(&mut with_token, &mut with_secret, &restored);
     restart(&mut with_token);
     // An edge with a secret looks for one second at each start, and then goes on with what it has.
     eventually(DEADLINE, "a restart finds the restored cluster", || {

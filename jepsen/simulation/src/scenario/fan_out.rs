@@ -143,7 +143,7 @@ async fn join(home: Machine, edges: usize) -> Result<Vec<NodeIdentity>> {
             is_ephemeral: false,
         };
         Ok(
-            load_or_create_identity(&dir, &options, unused_port, &Handle::current(), |_| Ok(()))
+            load_or_create_identity(&dir, &options, unused_port, &Handle::current(), |_| Ok(None))
                 .await?
                 .identity,
         )

@@ -141,14 +141,11 @@ async fn admit(
             };
             let unused = TcpListener::bind("127.0.0.1:0")?;
             let runtime = tokio::runtime::Handle::current();
-            let joined = load_or_create_identity(
-                &DataDir::open(directory)?,
-                &options,
-                &unused,
-                &runtime,
-                |_| Ok(()),
-            )
-            .await?;
+            let joined =
+                load_or_create_identity(&DataDir::open(directory)?, &options, &unused, &runtime, |_| {
+                    Ok(None)
+                })
+                .await?;
             Ok::<_, Box<dyn Error + Send + Sync>>(joined.identity)
         });
     }

@@ -34,14 +34,21 @@ pub fn start(process: &Process<'_>, cluster: &Cluster, store: &Arc<RaftStore>) {
     let (store, dir) = (Arc::clone(store), cluster.saved_states_dir());
     process.spawn("saved states", report_saved_states(dir.clone()));
     let flavor = process.settings.router_flavor.as_str().to_owned();
-    cluster.save_state_with(move || save(store.backup(is_in_snapshot), store.cluster(), &dir, &flavor));
+    cluster.save_state_with(move || {
+        save(store.backup(is_in_snapshot), store.cluster(), &dir, &flavor).map(drop)
+    });
 }
 
 /// Saves the state of an edge whose store is not open yet. `former` is its identity in the cluster that the state is from.
-pub fn save_stopped(process: &Process<'_>, dir: &DataDir, former: &NodeIdentity) -> Result<(), String> {
+/// Returns the new file, or `None` if there is no state or if a file has it already.
+pub fn save_stopped(
+    process: &Process<'_>,
+    dir: &DataDir,
+    former: &NodeIdentity,
+) -> Result<Option<PathBuf>, String> {
     // An earlier start may have discarded the state, and ended before it replaced the identity.
     if !Layout::is_used(dir.path()) {
-        return Ok(());
+        return Ok(None);
     }
     let state = Backup::of_stopped(&process.store_options(dir, former.node_id()), is_in_snapshot);
     let flavor = process.settings.router_flavor.as_str();
@@ -53,7 +60,12 @@ pub fn save_stopped(process: &Process<'_>, dir: &DataDir, former: &NodeIdentity)
     )
 }
 
-fn save<E>(state: Result<Backup, E>, cluster: &str, dir: &Path, router_flavor: &str) -> Result<(), String>
+fn save<E>(
+    state: Result<Backup, E>,
+    cluster: &str,
+    dir: &Path,
+    router_flavor: &str,
+) -> Result<Option<PathBuf>, String>
 where
     anyhow::Error: From<E>,
 {
@@ -63,13 +75,13 @@ where
     written.map_err(|error| format!("{}: {error:#}", dir.display()))
 }
 
-fn write(state: Backup, cluster: &str, dir: &Path, router_flavor: &str) -> Result<()> {
+fn write(state: Backup, cluster: &str, dir: &Path, router_flavor: &str) -> Result<Option<PathBuf>> {
     let summary = state.summary();
     // Name the file after its content, so that a retry does not add another file.
     let hash = (summary.digest ^ summary.chain) as u64;
     let file = dir.join(format!("revision-{}-{hash:016x}.snapshot", summary.revision));
     if file.exists() {
-        return Ok(());
+        return Ok(None);
     }
     ensure!(
         files(dir).len() < FILES_MAX,
@@ -90,7 +102,7 @@ fn write(state: Backup, cluster: &str, dir: &Path, router_flavor: &str) -> Resul
         return Err(error.into());
     }
     tracing::warn!(file = %file.display(), "saved the state of this edge");
-    Ok(())
+    Ok(Some(file))
 }
 
 async fn report_saved_states(dir: PathBuf) {

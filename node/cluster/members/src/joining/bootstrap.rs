@@ -26,6 +26,7 @@ use crate::{
     transport::{connect, sockets::Listener},
 };
 use std::{
+    fs,
     path::PathBuf,
     time::{Duration, Instant},
 };
@@ -97,9 +98,9 @@ pub struct Bootstrapped {
 #[derive(Debug, Error)]
 pub enum BootstrapError {
     #[error(
-        "this edge cannot save its state before it changes over to the restored cluster: {reason}. That cluster has already admitted it, so run `troop node remove {admitted_as}` there. Then fix the cause and start the edge again, with a new token if it uses one. To do without its state, give it an empty --data-dir"
+        "this edge cannot save its state before it changes over to another cluster: {0}. Fix the cause, and start the edge again. To do without its state, give it an empty --data-dir"
     )]
-    UnsavedState { reason: String, admitted_as: u64 },
+    UnsavedState(String),
     #[error(transparent)]
     DataDir(#[from] DataDirError),
     #[error(transparent)]
@@ -149,13 +150,14 @@ pub enum BootstrapError {
 /// With a cluster secret, this waits until the node finds a cluster or may create one. Meanwhile it responds to other
 /// nodes' probes on `peer_port`.
 ///
-/// An edge that changes over to a restored cluster calls `save_state` with its former identity before it discards its state.
+/// An edge calls `save_state` with its former identity before it asks to change over to a restored cluster. That
+/// function returns the file that it has created, if any.
 pub async fn load_or_create_identity(
     dir: &DataDir,
     options: &JoinOptions,
     peer_port: &dyn Listener,
     runtime: &Handle,
-    save_state: impl FnOnce(&NodeIdentity) -> Result<(), String>,
+    save_state: impl FnOnce(&NodeIdentity) -> Result<Option<PathBuf>, String>,
 ) -> Result<Bootstrapped, BootstrapError> {
     if start_files::load(dir, ABANDONED_FILE)?.is_some() {
         tracing::warn!("discarding the state of the lost cluster");
@@ -220,7 +222,7 @@ async fn attach_to_restored(
     dir: &DataDir,
     options: &JoinOptions,
     runtime: &Handle,
-    save_state: impl FnOnce(&NodeIdentity) -> Result<(), String>,
+    save_state: impl FnOnce(&NodeIdentity) -> Result<Option<PathBuf>, String>,
 ) -> Result<Option<Bootstrapped>, BootstrapError> {
     let Some(former) = dir.load_identity()?.filter(|found| found.peer_identity().is_edge) else {
         return Ok(None);
@@ -250,28 +252,31 @@ async fn attach_to_restored(
         return Ok(None);
     }
     let key = NodeKey::generate()?;
-    let admitted = request_admission(
-        options,
-        &addresses,
-        &token,
-        &key.csr_der()?,
-        Some(&former),
-        runtime,
-    )
-    .await;
+    let csr = key.csr_der()?;
+    // The edge may have the only copy of the changes that were made after the backup. It saves them before the admission,
+    // because a failure after it would use up the token and leave the cluster with a node that never responds.
+    let saved = match save_state(&former).map_err(BootstrapError::UnsavedState) {
+        Ok(saved) => saved,
+        Err(error) if options.token.is_some() => return Err(error),
+        // With a cluster secret, the edge can keep serving its former state.
+        Err(error) => {
+            tracing::error!(%error, "this edge does not change over to the cluster at the addresses in join");
+            return Ok(None);
+        }
+    };
+    let admitted = request_admission(options, &addresses, &token, &csr, Some(&former), runtime).await;
     let (identity, seeds) = match admitted.and_then(|admission| identity_from(options, admission, key)) {
         Ok(admitted) => admitted,
         // If a token is configured, the caller then refuses to start, as for any data directory of another cluster.
         Err(error) => {
             tracing::warn!(%error, "this edge does not change over to the cluster at the addresses in join");
+            // The edge keeps its state, and the copy would be reported as changes that the cluster has lost.
+            if let Some(Err(error)) = saved.map(fs::remove_file) {
+                tracing::warn!(%error, "cannot delete the copy of this edge's state");
+            }
             return Ok(None);
         }
     };
-    // The edge may have the only copy of the changes that were made after the backup.
-    save_state(&former).map_err(|reason| BootstrapError::UnsavedState {
-        reason,
-        admitted_as: identity.node_id(),
-    })?;
     tracing::warn!(
         former = %former.cluster_id(),
         cluster = %identity.cluster_id(),
