@@ -286,10 +286,19 @@ fn without_its_key_an_encrypted_configuration_is_of_no_use() {
     fs::write(&conf, format!("encryption_key = {KEY}\n")).expect("a file");
     program::run(&["snapshot", "diff", file, file, "--conf", text(&conf)]).expecting(0);
 
+    let restore = |node: &Node| {
+        node.run_with_settings("snapshot restore", &[file])
+            .expecting(0)
+            .stdout
+    };
+    for (key, previous, is_readable) in [(KEY, "", true), (OTHER_KEY, KEY, true), (OTHER_KEY, "", false)] {
+        let settings = [("encryption_key", key), ("encryption_key_previous", previous)];
+        let said = restore(&Node::new("restored", &settings));
+        assert_eq!(said.contains("is encrypted with"), !is_readable, "{said}");
+    }
     let mut restored = Node::new("restored", &[]);
-    restored
-        .run_with_settings("snapshot restore", &[file])
-        .expecting(0);
+    let said = restore(&restored);
+    assert!(said.contains("the settings here have no key"), "{said}");
     let refused = restored.start_refused();
     assert!(
         refused.stderr.contains("encryption_key is not set"),
