@@ -129,5 +129,6 @@ fn a_snapshot_aborts_a_pending_rollout_only_after_asking() {
         .run_in_terminal_with(&[("CI", "true")], &apply, "n")
         .expecting(0);
     assert!(applied.stdout.contains("would abort roll-out"), "{applied:?}");
+    assert_eq!(applied.stdout.matches("Admin tokens").count(), 1, "{applied:?}");
     assert!(!is_pending());
 }

@@ -38,6 +38,8 @@ pub(super) fn apply(
     let is_with_usage = counts.choice.with_usage;
     let replaces_lost_cluster = |current: &Records| current.is_empty() || is_with_usage;
     let mut counts = (!args.dry_run).then_some(counts);
+    // The comparison is repeated after a conflict or an aborted roll-out, but each note is printed once.
+    let mut printed = BTreeSet::new();
     apply_changes(args, target, output, errors, |errors| {
         let left_out_blocks = Cell::new(0);
         let changes_of = |Inventory {
@@ -68,16 +70,17 @@ pub(super) fn apply(
         };
         let inventory = Inventory::take(target, tables, false)?;
         let changes = changes_of(&inventory)?;
-        if replaces_lost_cluster(&inventory.records) {
-            writeln!(errors, "troop: note: {LEFT_OUT}")?;
+        let losses = if replaces_lost_cluster(&inventory.records) {
+            LEFT_OUT
         } else {
-            writeln!(errors, "troop: note: {KEPT}")?;
-        }
+            KEPT
+        };
+        let mut notes = vec![format!("note: {losses}")];
         if let count @ 1.. = left_out_blocks.get() {
-            writeln!(
-                errors,
-                "troop: warning: the cluster lacks {count} of the snapshot's blocks, and only --with-usage applies them"
-            )?;
+            notes.push(format!("warning: the cluster lacks {count} of the snapshot's blocks, and only --with-usage applies them"));
+        }
+        for note in notes.into_iter().filter(|note| printed.insert(note.clone())) {
+            writeln!(errors, "troop: {note}")?;
         }
         // The counts go first, so that no request finds its route without its quota.
         if let Some(counts) = counts.take() {
