@@ -85,7 +85,10 @@ fn a_deleted_consumer_returns_with_its_block_and_other_missing_blocks_are_named(
         run(&node, &format!("block add --consumer {name} --for 5h")).expecting(0);
     }
     let file = save(&node, &directory);
+    let compare = || node.run_command(&["snapshot", "diff", &file]).expecting(0).stderr;
+    assert_eq!(compare(), "");
     run(&node, "block lift --consumer anna").expecting(0);
+    assert!(compare().contains("0 added, 1 removed"), "{}", compare());
     run(&node, "consumer remove bob --yes").expecting(0);
 
     let said = node

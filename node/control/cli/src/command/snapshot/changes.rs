@@ -106,9 +106,7 @@ pub(super) fn apply(
 /// snapshot brings back are added. Returns the number of blocks that this leaves out.
 fn add_blocks(blocks: &Records, current: &Records, wanted: &mut Records, takes_all: bool) -> usize {
     let mut left_out = 0;
-    let caller =
-        |block: &Record| ["address", "consumer"].map(|field| block.get(field).map(ToString::to_string));
-    let blocked = BTreeSet::from_iter(current.of(CALLER_BLOCKS).map(|(_, block)| caller(&block)));
+    let blocked = blocked_callers(current);
     for (id, block) in blocks.of(CALLER_BLOCKS) {
         let consumer = block.get("consumer").and_then(|consumer| consumer["id"].as_str());
         let consumer = consumer.and_then(|id| id.parse::<Uuid>().ok());
@@ -126,6 +124,20 @@ fn add_blocks(blocks: &Records, current: &Records, wanted: &mut Records, takes_a
     left_out
 }
 
+/// The `address` and the `consumer` of a block. Exactly one of them has a value.
+type Caller = [Option<String>; 2];
+
+fn caller(block: &Record) -> Caller {
+    ["address", "consumer"].map(|field| block.get(field).map(ToString::to_string))
+}
+
+fn blocked_callers(records: &Records) -> BTreeSet<Caller> {
+    records
+        .of(CALLER_BLOCKS)
+        .map(|(_, block)| caller(&block))
+        .collect()
+}
+
 pub(super) fn diff(
     older: &SnapshotRecords,
     to: Option<SnapshotRecords>,
@@ -134,7 +146,7 @@ pub(super) fn diff(
     output: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> Result<u8, CommandError> {
-    let (registry, newer, omits_kubernetes) = match to {
+    let (registry, newer, blocked, omits_kubernetes) = match to {
         Some(newer) => {
             let registry = Arc::new(newer.registry(tables)?);
             for entity in newer.unknown_entities(&registry) {
@@ -144,14 +156,30 @@ pub(super) fn diff(
                 )?;
             }
             let records = newer.configuration(&registry)?;
-            (registry, records, false)
+            let blocked = blocked_callers(&newer.blocks(&registry)?);
+            (registry, records, blocked, false)
         }
         None => {
             let mut inventory = Inventory::take(target, tables, false)?;
+            let blocked = blocked_callers(&inventory.records);
             inventory.records.drop_made_at_run_time(&inventory.registry);
-            (inventory.registry, inventory.records, inventory.omits_kubernetes)
+            (
+                inventory.registry,
+                inventory.records,
+                blocked,
+                inventory.omits_kubernetes,
+            )
         }
     };
+    let was_blocked = blocked_callers(&older.blocks(&registry)?);
+    if was_blocked != blocked {
+        let lifted = was_blocked.difference(&blocked).count();
+        let added = blocked.difference(&was_blocked).count();
+        writeln!(
+            errors,
+            "troop: note: the blocks differ too, which is not shown: {added} added, {lifted} removed"
+        )?;
+    }
     let mut older = older.configuration(&registry)?;
     if omits_kubernetes {
         older.drop_managed();
