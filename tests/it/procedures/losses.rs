@@ -135,3 +135,27 @@ fn a_snapshot_aborts_a_pending_rollout_only_after_asking() {
     assert_eq!(applied.stdout.matches("Admin tokens").count(), 1, "{applied:?}");
     assert!(!is_pending());
 }
+
+#[test]
+fn a_stop_names_the_rollout_that_the_restart_aborts() {
+    let mut node = Node::single(&[]);
+    run(&node, "route add hello --path /hello").expecting(0);
+    run(&node, "route set hello paths=/other --rollout 30m --detach").expecting(0);
+    eventually(DEADLINE, "the node serves the change", || {
+        let status = node.fetch("/other").status;
+        (status == 200).then_some(()).ok_or(status)
+    });
+    let said = run(&node, "stop").expecting(0).stderr;
+    assert!(said.contains("which a restart of the node aborts"), "{said}");
+    node.wait_exit();
+
+    node.start();
+    node.wait_healthy();
+    eventually(DEADLINE, "the roll-out is aborted", || {
+        let guards = node.admin().get("/troop/guards").json();
+        (guards["data"][0]["state"] == "undone")
+            .then_some(())
+            .ok_or(guards)
+    });
+    assert_eq!(run(&node, "stop").expecting(0).stderr, "");
+}

@@ -135,20 +135,25 @@ impl Warnings {
             .chain(found)
             .take(WARNINGS_MAX)
         {
-            let ascii = |letter: char| match letter.is_ascii_graphic() || letter == ' ' {
-                true => letter,
-                false => '?',
-            };
-            let text: String = warning.chars().take(WARNING_MAX_CHARS).map(ascii).collect();
-            if let Ok(value) = troop_stdx::header_value(text) {
-                response.headers_mut().append(WARNING, value);
-            }
+            add_warning(response, warning);
         }
         if let Some(limitation) = limitation {
             response
                 .headers_mut()
                 .append(WARNING, HeaderValue::from_static(limitation));
         }
+    }
+}
+
+/// Adds one warning header to `response`.
+pub(crate) fn add_warning<B>(response: &mut http::Response<B>, warning: &str) {
+    let ascii = |letter: char| match letter.is_ascii_graphic() || letter == ' ' {
+        true => letter,
+        false => '?',
+    };
+    let text: String = warning.chars().take(WARNING_MAX_CHARS).map(ascii).collect();
+    if let Ok(value) = troop_stdx::header_value(text) {
+        response.headers_mut().append(WARNING, value);
     }
 }
 

@@ -72,7 +72,7 @@ pub(crate) fn run(
         Command::Config(command) => return config::run(command, tables, output, errors),
         Command::Snapshot(command) => return snapshot::run(command, tables, output, errors),
         Command::Guard(command) => guard::run(command, output, errors),
-        Command::Stop(target) => stop::run(&target, output),
+        Command::Stop(target) => stop::run(&target, output, errors),
         Command::Status { local, target } => status::run(local, &target, output),
         Command::Top {
             once,

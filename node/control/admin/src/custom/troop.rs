@@ -10,12 +10,15 @@ use crate::{
     node::traits::{ClusterStatus, MemberRole, MemberStatus, NodeId, TokenInfo, TokenRequest},
     parsing::payload::check_names,
     response,
+    write_warnings::add_warning,
 };
 use http::StatusCode;
 use serde_json::{Value, json};
 use std::time::Duration;
 use troop_api_types::cluster::{ListedNode, NodeHealth, NodeList};
 use troop_api_types::members::{JoinToken, JoinTokenList, NewJoinToken, NewLeader};
+use troop_store::read;
+use troop_writer::guards::StoredGuard;
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     EndpointDef::get("/troop/status", Needs::AllEntities, handler!(status))
@@ -208,6 +211,17 @@ async fn health(api: &ApiContext, _: &ApiRequest) -> ApiResult {
 }
 
 async fn stop(api: &ApiContext, _: &ApiRequest) -> ApiResult {
+    // An error only costs the warning, because a node with a damaged store must still stop.
+    let rollout = read(&*api.whole_store, StoredGuard::rollout).ok().flatten();
     api.cluster.stop();
-    Ok(response::message(StatusCode::ACCEPTED, "draining, then stopping"))
+    let mut response = response::message(StatusCode::ACCEPTED, "draining, then stopping");
+    if let Some(rollout) = rollout
+        && let Ok(status) = api.cluster.status(true).await
+        && rollout.percent_on(status.id) > 0
+    {
+        let revision = rollout.revision;
+        let warning = format!("this node serves roll-out {revision}, which a restart of the node aborts");
+        add_warning(&mut response, &warning);
+    }
+    Ok(response)
 }

@@ -10,14 +10,29 @@ use crate::args::Target;
 use crate::columns::print;
 use crate::connect::is_closed_by_a_listener;
 use crate::error::CommandError;
+use crate::http::Request;
 
 /// The pause between two connection attempts. It avoids a busy loop if the node closes each connection immediately.
 const PAUSE: Duration = Duration::from_millis(10);
 
-pub(super) fn run(target: &Target, output: &mut dyn Write) -> Result<(), CommandError> {
+pub(super) fn run(
+    target: &Target,
+    output: &mut dyn Write,
+    errors: &mut dyn Write,
+) -> Result<(), CommandError> {
     target.require_one("stop")?;
     let deadline = Instant::now() + target.timeout;
-    target.post("/troop/stop", &json!({}))?;
+    let request = Request {
+        method: "POST",
+        path: "/troop/stop",
+        body: Some("{}"),
+        comment: None,
+    };
+    let response = target.successful(request)?;
+    target.read(&response.body)?;
+    for warning in &response.warnings {
+        writeln!(errors, "troop: warning: {}", troop_stdx::escaped(warning))?;
+    }
     let still_running = |_| CommandError::StillRunning {
         address: target.admin().clone(),
         waited: target.timeout,
