@@ -179,8 +179,8 @@ configure_cargo() {
         [ -n "${ROCKSDB_LIB_DIR:-}" ] && [ -z "${ROCKSDB_STATIC:-}" ] || echo 'ROCKSDB_STATIC = "1"'
         printf '%s\n' "${crate_options[@]}" | sed 's/=\(.*\)/ = "\1"/'
         [ ! -f "$jemalloc" ] || printf 'JEMALLOC_OVERRIDE = "%s"\n' "$jemalloc"
-    } >.cargo/config.new
-    mv .cargo/config.new .cargo/config.toml
+    } >".cargo/config.$$"
+    mv ".cargo/config.$$" .cargo/config.toml
 }
 
 # With --debug it prepares only debug builds, which is quicker.
