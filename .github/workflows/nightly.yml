@@ -13,6 +13,9 @@ jobs:
   rest:
     uses: ./.github/workflows/ci.yml
     with: { command: test --rest, cache: test, artifact: test-logs }
+  upgrades:
+    uses: ./.github/workflows/ci.yml
+    with: { command: 'test --rest -p troop-tests -- upgrades:: latest_release', cache: test, artifact: upgrade-logs }
   conformance:
     uses: ./.github/workflows/ci.yml
     with: { command: conformance, cache: test, artifact: conformance, results: target/conformance }

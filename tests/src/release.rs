@@ -63,7 +63,7 @@ pub fn binary(commit: &str) -> PathBuf {
     let path = directory.join(format!("troop-{commit}"));
     fs::canonicalize(&path).unwrap_or_else(|error| {
         panic!(
-            "{}: {error}; `./ci test --all` or `--before-release` builds it",
+            "{}: {error}; `./ci test --before-release` builds it",
             path.display()
         )
     })
