@@ -13,7 +13,7 @@ lint() {
     local failures=() unchecked=() all language files
     setup --debug
     cargo fmt --all --check || failures+=(rustfmt)
-    cargo clippy --locked --workspace --all-targets -- -D warnings || failures+=(clippy)
+    clippy || failures+=(clippy)
     all=$(source_files | grep -vxFf .ci/unchecked-files | with_languages)
     for language in shell lua python javascript go; do
         mapfile -t files < <(sed -n "s/^$language //p" <<<"$all")
@@ -28,6 +28,8 @@ lint() {
     [ "${CI:-}" != true ] || failures+=("${unchecked[@]}")
     [ ${#failures[@]} -eq 0 ] || die "FAILED: lint: ${failures[*]}"
 }
+
+clippy() { cargo clippy --locked --workspace --all-targets -- -D warnings; }
 
 source_files() {
     if [ -e .git ] && command -v git >/dev/null; then
