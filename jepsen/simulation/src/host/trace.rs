@@ -92,6 +92,9 @@ impl Subscriber for Collector {
             // Writing to a string cannot fail.
             let _ = match field.name() {
                 "message" => write!(text, " {value:?}"),
+                // The estimated size of a snapshot counts overwritten rows until RocksDB has compacted them. A
+                // background thread does that at a real time, which no seed determines.
+                "estimated_bytes" => Ok(()),
                 name => write!(text, " {name}={value:?}"),
             };
         });
