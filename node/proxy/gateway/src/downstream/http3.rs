@@ -6,6 +6,7 @@ mod control;
 pub(crate) mod endpoint;
 pub(crate) mod errors;
 pub(crate) mod frames;
+mod incomplete_frames;
 pub(crate) mod qpack;
 mod request_body;
 pub(crate) mod request_head;

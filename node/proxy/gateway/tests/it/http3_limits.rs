@@ -5,6 +5,7 @@ use crate::{
     http3::{client, endpoint, gateway, status},
     raw_client::{TIMEOUT, until},
 };
+use quinn::ReadToEndError;
 use std::{
     net::SocketAddr,
     sync::{
@@ -15,6 +16,7 @@ use std::{
 };
 use tokio::{net::UdpSocket, time::timeout};
 use troop_gateway::Limits;
+use troop_stdx::budget::{Charge, Need};
 use troop_test_kit::{
     http3::{DATA, HEADERS, Http3Client, closed, frame, frame_head, headers_frame, receive},
     wire::Request,
@@ -44,6 +46,43 @@ fn with_memory(memory_max_bytes: u64) -> Limits {
 
 fn charged_bytes(harness: &TestGateway) -> usize {
     harness.gateway.status().body_budget.used_bytes()
+}
+
+/// Takes the whole budget, as the requests of other clients could. Connect all clients before this.
+async fn use_up_budget(harness: &TestGateway) -> Charge {
+    until("the memory of the handshakes is given back", async || {
+        charged_bytes(harness) == 0
+    })
+    .await;
+    let budget = &harness.gateway.status().body_budget;
+    budget.set_enforced(true);
+    let mut charge = budget.charge(1);
+    assert!(charge.grow(budget.max_bytes(), Need::Unshared));
+    charge
+}
+
+/// Sends a request stream in two parts, and returns the bytes of the response. A whole request is served between the
+/// parts, so that they arrive in different packets.
+async fn send_split(client: &Http3Client, (first, second): (&[u8], &[u8])) -> Result<String, ReadToEndError> {
+    let (mut send, mut receive) = client.quic.open_bi().await.expect("a stream");
+    // Writing fails if the gateway has refused the stream, and reading then returns the reason.
+    _ = send.write_all(first).await;
+    assert_eq!(status(client, &Request::get("/")).await, 200);
+    _ = (send.write_all(second).await, send.finish());
+    let response = timeout(TIMEOUT, receive.read_to_end(1 << 20)).await;
+    Ok(String::from_utf8_lossy(&response.expect("the stream ends in time")?).into_owned())
+}
+
+/// The stream of an upload of `hello`, whose head has an additional field of this length.
+fn upload(padding_bytes: usize) -> Vec<u8> {
+    let head = headers_frame(&[
+        (":method", "POST"),
+        (":scheme", "https"),
+        (":authority", "a"),
+        (":path", "/"),
+        ("x-a", &"a".repeat(padding_bytes)),
+    ]);
+    [head, frame(DATA, b"hello"), headers_frame(&[("x-sum", "1")])].concat()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -138,6 +177,24 @@ async fn incomplete_heads_draw_on_the_budget_and_end_at_their_timeout() {
     }
     until("the memory is given back", async || charged_bytes(&harness) == 0).await;
     assert_eq!(status(&client, &Request::get("/")).await, 200);
+    harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_is_served_without_room_in_the_budget_wherever_its_packets_end() {
+    let (harness, _origin) = gateway(1, with_memory(16 << 20)).await;
+    let client = client(harness.address()).await;
+    let _others = use_up_budget(&harness).await;
+    for (stream, step) in [(upload(1), 1), (upload(30_000), 3_000)] {
+        for at in (1..stream.len()).step_by(step) {
+            let response = send_split(&client, stream.split_at(at)).await;
+            assert!(
+                response.as_ref().is_ok_and(|text| text.contains("body hello")),
+                "split at {at} of {}: {response:?}",
+                stream.len()
+            );
+        }
+    }
     harness.close().await;
 }
 

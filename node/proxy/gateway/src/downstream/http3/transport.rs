@@ -7,6 +7,7 @@ use crate::{
     downstream::http3::{
         errors::{NO_ERROR, REQUEST_CANCELLED, Violation},
         frames::{DATA, Frame, FrameReader, HEADERS, READ_MAX_BYTES, put_frame, put_integer},
+        incomplete_frames::IncompleteFrames,
         qpack,
         windows::{OpenResponse, Windows},
     },
@@ -49,17 +50,19 @@ pub(super) struct Transport {
     pub section_max_bytes: usize,
     /// The protocol violation for which the connection was closed, if any.
     pub violation: Cell<Option<Violation>>,
-    worker: Rc<Worker>,
+    incomplete_frames: RefCell<IncompleteFrames>,
 }
 
 impl Transport {
-    pub fn new(connection: Connection, worker: &Rc<Worker>, section_max_bytes: usize) -> Rc<Self> {
+    pub fn new(connection: Connection, worker: &Worker, section_max_bytes: usize) -> Rc<Self> {
+        let memory = || Http3Memory::new(&worker.body_budget);
+        let head_max_bytes = worker.options.limits.head_max_bytes;
         Rc::new(Transport {
-            windows: Windows::new(connection.clone(), Http3Memory::new(&worker.body_budget)),
+            windows: Windows::new(connection.clone(), memory()),
             connection,
             section_max_bytes,
             violation: Cell::new(None),
-            worker: Rc::clone(worker),
+            incomplete_frames: RefCell::new(IncompleteFrames::new(memory(), head_max_bytes)),
         })
     }
 
@@ -78,8 +81,8 @@ pub(super) struct Receiver {
     pub transport: Rc<Transport>,
     stream: RecvStream,
     frames: FrameReader,
-    /// The share of the memory budget that an incomplete frame holds until the rest of the frame arrives.
-    held: Option<Http3Memory>,
+    /// The number of bytes that the connection's [`IncompleteFrames`] has recorded for this stream.
+    held_bytes: usize,
     has_ended: bool,
 }
 
@@ -89,7 +92,7 @@ impl Receiver {
             transport: Rc::clone(transport),
             stream,
             frames,
-            held: None,
+            held_bytes: 0,
             has_ended: false,
         }
     }
@@ -98,7 +101,7 @@ impl Receiver {
     pub fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Frame>, Broken>> {
         loop {
             if let Some(frame) = self.frames.pop().map_err(|error| self.transport.refuse(error))? {
-                self.held = None;
+                self.hold(0);
                 return Poll::Ready(Ok(Some(frame)));
             }
             if self.has_ended {
@@ -106,7 +109,7 @@ impl Receiver {
                 return Poll::Ready(checked.map_err(|error| self.transport.refuse(error)));
             }
             if self.poll_read(cx)?.is_pending() {
-                return match self.charge_held_frame() {
+                return match self.hold(self.frames.held_bytes()) {
                     true => Poll::Pending,
                     false => Poll::Ready(Err(Broken)),
                 };
@@ -135,14 +138,14 @@ impl Receiver {
         })
     }
 
-    /// Charges the buffered incomplete frame to the memory budget. Returns false if the budget has no room for it.
-    fn charge_held_frame(&mut self) -> bool {
-        let (bytes, budget) = (self.frames.held_bytes(), &self.transport.worker.body_budget);
-        bytes == 0 || {
-            let memory = self.held.get_or_insert_with(|| Http3Memory::new(budget));
-            // A growing buffer can have a capacity of up to twice its content.
-            memory.resize_required(2 * bytes)
+    /// Records that this stream holds `bytes` of an incomplete frame. Returns false if there is no room for them.
+    fn hold(&mut self, bytes: usize) -> bool {
+        let frames = &self.transport.incomplete_frames;
+        let fits = bytes == self.held_bytes || frames.borrow_mut().resize(self.held_bytes, bytes);
+        if fits {
+            self.held_bytes = bytes;
         }
+        fits
     }
 }
 
@@ -150,6 +153,7 @@ impl Drop for Receiver {
     /// Stops an unfinished stream with `NO_ERROR`, which tells the client to end its upload but keep the response (RFC
     /// 9114 §4.1).
     fn drop(&mut self) {
+        self.hold(0);
         if !self.has_ended {
             self.stop(NO_ERROR);
         }
