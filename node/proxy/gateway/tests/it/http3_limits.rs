@@ -5,7 +5,7 @@ use crate::{
     http3::{client, endpoint, gateway, status},
     raw_client::{TIMEOUT, until},
 };
-use quinn::ReadToEndError;
+use quinn::{ReadError, ReadToEndError};
 use std::{
     net::SocketAddr,
     sync::{
@@ -24,6 +24,7 @@ use troop_test_kit::{
 
 const FRAME_ERROR: u64 = 0x106;
 const EXCESSIVE_LOAD: u64 = 0x107;
+const REQUEST_REJECTED: u32 = 0x10b;
 const GIGABYTE: u64 = 1 << 30;
 
 fn head(method: &str, path: &str) -> Vec<u8> {
@@ -195,6 +196,29 @@ async fn a_request_is_served_without_room_in_the_budget_wherever_its_packets_end
             );
         }
     }
+    harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_head_that_finds_no_room_is_rejected_so_that_the_client_may_repeat_it() {
+    let (harness, origin) = gateway(1, with_memory(16 << 20)).await;
+    let client = client(harness.address()).await;
+    let _others = use_up_budget(&harness).await;
+    let stream = upload(30_000);
+    let (first, second) = stream.split_at(25_000);
+    let mut one = client.quic.open_bi().await.unwrap();
+    let mut other = client.quic.open_bi().await.unwrap();
+    _ = (one.0.write_all(first).await, other.0.write_all(first).await);
+    // Without the budget, a connection has room for only one of these heads. The order of the packets decides which.
+    let (ended, (mut send, mut receive)) = tokio::select! {
+        ended = one.1.read_to_end(1_000) => (ended, other),
+        ended = other.1.read_to_end(1_000) => (ended, one),
+    };
+    assert_eq!(ended, Err(ReadError::Reset(REQUEST_REJECTED.into()).into()));
+    send.write_all(second).await.unwrap();
+    send.finish().unwrap();
+    receive.read_to_end(1 << 20).await.unwrap();
+    assert_eq!(origin.hits(), 1);
     harness.close().await;
 }
 

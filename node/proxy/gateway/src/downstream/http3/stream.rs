@@ -4,7 +4,7 @@
 use crate::{
     downstream::{
         http3::{
-            errors::{INTERNAL_ERROR, MESSAGE_ERROR, REQUEST_INCOMPLETE, Violation},
+            errors::{INTERNAL_ERROR, MESSAGE_ERROR, REQUEST_INCOMPLETE, REQUEST_REJECTED, Violation},
             frames::{Frame, FrameReader},
             qpack::SectionError,
             request_body::Http3Body,
@@ -94,7 +94,13 @@ async fn read_request(
 ) -> Result<(ClientRequest, Option<u64>, HeldBody), Broken> {
     let transport = Rc::clone(&receiver.transport);
     let decoded = loop {
-        match receiver.next_frame().await? {
+        let Ok(frame) = receiver.next_frame().await else {
+            // Nothing of the request has been processed, so the client may repeat it (RFC 9114 §4.1.1).
+            receiver.stop(REQUEST_REJECTED);
+            sender.reset(REQUEST_REJECTED);
+            return Err(Broken);
+        };
+        match frame {
             Some(Frame::Headers(section)) => {
                 break request_head::read_head(&section, transport.section_max_bytes);
             }
