@@ -1,8 +1,8 @@
 //! Accepts the QUIC connections of one socket and performs their handshakes.
 //!
-//! The source address of an Initial packet can be spoofed. So when many handshakes are in progress, a client must first
-//! validate its address with a Retry, which costs the server no memory. Beyond the handshake limit, clients are
-//! refused, and browsers fall back to TCP.
+//! The source address of an Initial packet can be spoofed. So when many handshakes are in progress or memory is short,
+//! a client must first validate its address with a Retry, which costs the server no memory. Beyond the handshake limit,
+//! clients are refused, and browsers fall back to TCP.
 
 use crate::{
     downstream::{
@@ -128,6 +128,13 @@ impl QuicPort {
             .resize_required(count * HANDSHAKE_BYTES)
     }
 
+    /// Charges one more handshake for a client whose address may be spoofed, and returns false if the client has to
+    /// validate its address first. Skipping the Retry only saves time, so the memory for it is optional.
+    fn charge_unvalidated_handshake(&self, in_progress: usize) -> bool {
+        let bytes = (in_progress + 1) * HANDSHAKE_BYTES;
+        in_progress < UNVALIDATED_HANDSHAKES_MAX && self.handshakes.borrow_mut().resize_optional(bytes)
+    }
+
     async fn accept<F: Future<Output = ()> + 'static>(
         self: &Rc<Self>,
         incoming: Incoming,
@@ -140,7 +147,9 @@ impl QuicPort {
             return incoming.refuse();
         }
         let is_full = worker.is_full();
-        if (is_full || in_progress >= UNVALIDATED_HANDSHAKES_MAX) && !incoming.remote_address_validated() {
+        if !incoming.remote_address_validated()
+            && (is_full || !self.charge_unvalidated_handshake(in_progress))
+        {
             // `retry` fails only for a client whose address has already been validated.
             _ = incoming.retry();
             return;

@@ -304,10 +304,11 @@ async fn lossy_relay(server: SocketAddr, proves: bool) -> (SocketAddr, Arc<Atomi
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flood_of_handshakes_takes_a_limited_share_of_the_memory() {
     const HANDSHAKE_BYTES: usize = 64 << 10;
-    for proves in [false, true] {
+    // With 40 MiB, the memory for handshakes runs out before their number makes the gateway ask for a proof.
+    for (memory_mib, proves) in [(40, false), (160, false), (80, true)] {
         let limits = Limits {
             head_timeout: Duration::from_secs(600),
-            ..with_memory(80 << 20)
+            ..with_memory(memory_mib << 20)
         };
         let (harness, _origin) = gateway(1, limits).await;
         let share = harness.gateway.status().body_budget.max_bytes() / 4;

@@ -34,7 +34,7 @@ impl Http3Memory {
         self.resize(bytes, HTTP3_DIVISOR, Need::Required)
     }
 
-    /// Resizes a reservation for memory that only speeds up a transfer, and returns false if there is no room. Such
+    /// Resizes a reservation for memory that only saves time, and returns false if there is no room. Such
     /// memory may take only half of HTTP/3's share, which leaves the rest for required memory.
     pub fn resize_optional(&mut self, bytes: usize) -> bool {
         self.resize(bytes, 2 * HTTP3_DIVISOR, Need::Optional)
