@@ -125,7 +125,7 @@ impl QuicPort {
     fn charge_handshakes(&self, count: usize) -> bool {
         self.handshakes
             .borrow_mut()
-            .resize_required(count * HANDSHAKE_BYTES)
+            .resize_for_handshakes(count * HANDSHAKE_BYTES)
     }
 
     /// Charges one more handshake for a client whose address may be spoofed, and returns false if the client has to

@@ -311,7 +311,7 @@ async fn a_flood_of_handshakes_takes_a_limited_share_of_the_memory() {
             ..with_memory(memory_mib << 20)
         };
         let (harness, _origin) = gateway(1, limits).await;
-        let share = harness.gateway.status().body_budget.max_bytes() / 4;
+        let share = harness.gateway.status().body_budget.max_bytes() / 4 * 3 / 4;
         let established = client(harness.address()).await;
         let ((relay, retries), flooding) = (lossy_relay(harness.address(), proves).await, endpoint());
         let mut pending = Vec::new();
@@ -321,7 +321,6 @@ async fn a_flood_of_handshakes_takes_a_limited_share_of_the_memory() {
             retries.load(SeqCst) >= 150 && (!proves || charged_bytes(&harness) + HANDSHAKE_BYTES > share)
         })
         .await;
-        assert_eq!(status(&established, &Request::get("/")).await, 200);
         if !proves {
             // Handshakes from forged addresses hold only a little memory, and a real client can still connect.
             assert!(charged_bytes(&harness) <= 65 * HANDSHAKE_BYTES);
@@ -329,6 +328,21 @@ async fn a_flood_of_handshakes_takes_a_limited_share_of_the_memory() {
                 .await
                 .unwrap();
             assert_eq!(status(&real, &Request::get("/")).await, 200);
+        }
+        // These heads together need more memory than a connection gets without the budget.
+        let (stream, mut open) = (upload(30_000), Vec::new());
+        let (first, second) = stream.split_at(25_000);
+        for _ in 0..4 {
+            let (mut send, receive) = established.quic.open_bi().await.unwrap();
+            send.write_all(first).await.unwrap();
+            open.push((send, receive));
+        }
+        assert_eq!(status(&established, &Request::get("/")).await, 200);
+        for (mut send, mut receive) in open {
+            send.write_all(second).await.unwrap();
+            send.finish().unwrap();
+            let response = receive.read_to_end(1 << 20).await.unwrap();
+            assert!(String::from_utf8_lossy(&response).contains("body hello"));
         }
         harness.close().await;
     }

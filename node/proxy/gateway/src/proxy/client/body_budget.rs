@@ -31,23 +31,33 @@ impl Http3Memory {
 
     /// Resizes the reservation to `bytes`. Returns false, and leaves it unchanged, if the budget has no room.
     pub fn resize_required(&mut self, bytes: usize) -> bool {
-        self.resize(bytes, HTTP3_DIVISOR, Need::Required)
+        self.resize(bytes, self.share_bytes(), Need::Required)
+    }
+
+    /// Resizes a reservation for handshakes, and returns false if there is no room. Handshakes leave the last quarter
+    /// of HTTP/3's share to established connections, because a client that is refused loses no request.
+    pub fn resize_for_handshakes(&mut self, bytes: usize) -> bool {
+        self.resize(bytes, self.share_bytes() * 3 / 4, Need::Required)
     }
 
     /// Resizes a reservation for memory that only saves time, and returns false if there is no room. Such
     /// memory may take only half of HTTP/3's share, which leaves the rest for required memory.
     pub fn resize_optional(&mut self, bytes: usize) -> bool {
-        self.resize(bytes, 2 * HTTP3_DIVISOR, Need::Optional)
+        self.resize(bytes, self.share_bytes() / 2, Need::Optional)
     }
 
-    fn resize(&mut self, bytes: usize, divisor: usize, need: Need) -> bool {
+    fn share_bytes(&self) -> usize {
+        self.0.budget().max_bytes() / HTTP3_DIVISOR
+    }
+
+    /// Grows the reservation only if all reservations of HTTP/3 together stay within `total_max_bytes`.
+    fn resize(&mut self, bytes: usize, total_max_bytes: usize, need: Need) -> bool {
         let charge = &mut self.0;
         if bytes <= charge.bytes() {
             charge.shrink(bytes);
             return true;
         }
-        charge.other_bytes().saturating_add(bytes) <= charge.budget().max_bytes() / divisor
-            && charge.grow(bytes, need)
+        charge.other_bytes().saturating_add(bytes) <= total_max_bytes && charge.grow(bytes, need)
     }
 }
 
