@@ -258,6 +258,8 @@ async fn a_client_that_keeps_resetting_new_streams_loses_its_connection() {
     let limits = Limits {
         http2_resets_per_s_max: Some(5),
         http2_streams_max: 16,
+        // The gateway keeps the connection open for this long after its `GOAWAY`, while the client keeps a core busy.
+        send_timeout: Duration::from_secs(1),
         ..Limits::default()
     };
     let (harness, _origin) = gateway(1, limits).await;
