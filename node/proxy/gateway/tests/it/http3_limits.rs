@@ -170,12 +170,14 @@ async fn incomplete_heads_draw_on_the_budget_and_end_at_their_timeout() {
         most = most.max(charged_bytes(&harness));
     }
     assert!(most > share / 2 && most <= share, "{most} of {share}");
+    let mut timed_out = 0;
     for (_, receive) in &mut streams {
-        timeout(TIMEOUT, receive.read_to_end(1_000))
-            .await
-            .unwrap()
-            .unwrap_err();
+        match timeout(TIMEOUT, receive.read_to_end(1_000)).await.unwrap() {
+            Ok(response) if response.ends_with(b"408") => timed_out += 1,
+            other => assert_eq!(other, Err(ReadError::Reset(REQUEST_REJECTED.into()).into())),
+        }
     }
+    assert!(timed_out > 0);
     until("the memory is given back", async || charged_bytes(&harness) == 0).await;
     assert_eq!(status(&client, &Request::get("/")).await, 200);
     harness.close().await;

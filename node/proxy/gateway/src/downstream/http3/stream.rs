@@ -14,8 +14,12 @@ use crate::{
         stream_request::request_body,
         stream_response::{StreamResponse, await_response},
     },
-    proxy::{client::Client, log::refused_head::log_unreadable_request},
+    proxy::{
+        client::Client,
+        log::refused_head::{log_unfinished_request, log_unreadable_request},
+    },
 };
+use futures_util::FutureExt;
 use http::{Method, StatusCode, Version};
 use http_body::Body as _;
 use quinn::{RecvStream, SendStream};
@@ -71,7 +75,14 @@ pub(super) fn serve(
 async fn exchange(client: &Rc<Client>, sender: &mut Sender, receiver: Receiver) -> Result<HeldBody, Broken> {
     client.request_head_started();
     let reading = read_request(client, sender, receiver);
-    let (head, declared, input) = client.timer.until_deadline(reading).await.ok_or(Broken)??;
+    let Some(read) = client.timer.until_deadline(reading).await else {
+        log_unfinished_request(client, Version::HTTP_3);
+        sender.queue_fields(Some(StatusCode::REQUEST_TIMEOUT), &HeaderTable::default());
+        // The time is up, so the stream is reset instead if the client's window has no room for the response.
+        _ = sender.finish().now_or_never();
+        return Err(Broken);
+    };
+    let (head, declared, input) = read?;
     // A body with a declared length of 0 is never read. Treat that length as unknown, so that a stream which sends data
     // anyway does not pass as an empty body.
     let body = request_body(client, &head, declared.filter(|bytes| *bytes > 0), input.clone());

@@ -28,6 +28,18 @@ pub(crate) fn log_unreadable_request(client: &Rc<Client>, version: Version) {
     log_request(client, unknown_request(version), id, StatusCode::BAD_REQUEST, 0);
 }
 
+/// Logs an HTTP/3 request whose head did not arrive in time. The method and target of such a request are unknown.
+pub(crate) fn log_unfinished_request(client: &Rc<Client>, version: Version) {
+    let id = client.worker.request_ids.next();
+    log_request(
+        client,
+        unknown_request(version),
+        id,
+        StatusCode::REQUEST_TIMEOUT,
+        0,
+    );
+}
+
 fn log_request(
     client: &Rc<Client>,
     mut request: ClientRequest,
