@@ -373,7 +373,8 @@ reason_codes! {
     /// or clients that hold the most connections](limits.md#shares).
     ConnectionsShort = "connections_short": Error,
     /// The node has nearly reached `memory_limit`, so it refuses new requests to the services whose open requests take
-    /// up the most memory.
+    /// up the most memory. The code also appears when [bodies or HTTP/3](limits.md#memory-for-bodies) have used up
+    /// their share of the memory.
     MemoryShort = "memory_short": Error,
     /// A [plugin server](../guides/plugin-servers.md#failures) does not accept connections. `/status/ready` fails if
     /// the node has not reached the plugin server even once since starting.

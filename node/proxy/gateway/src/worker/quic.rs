@@ -154,7 +154,7 @@ impl QuicPort {
             _ = incoming.retry();
             return;
         }
-        if in_progress >= HANDSHAKES_MAX || !self.charge_handshakes(in_progress + 1) {
+        if in_progress >= HANDSHAKES_MAX {
             incident::report(IncidentKind::ConnectionsShort, "handshakes of HTTP/3", || {
                 format!(
                     "a worker has {in_progress} handshakes of HTTP/3 in progress, and refuses further ones"
@@ -162,7 +162,7 @@ impl QuicPort {
             });
             return incoming.refuse();
         }
-        if is_full && !worker.admission.make_room() {
+        if !self.charge_handshakes(in_progress + 1) || (is_full && !worker.admission.make_room()) {
             return incoming.refuse();
         }
         let (remote, number) = (incoming.remote_address(), worker.next_connection());

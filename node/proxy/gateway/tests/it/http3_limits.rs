@@ -17,6 +17,7 @@ use std::{
 use tokio::{net::UdpSocket, time::timeout};
 use troop_gateway::Limits;
 use troop_stdx::budget::{Charge, Need};
+use troop_telemetry::incident::{self, IncidentKind};
 use troop_test_kit::{
     http3::{DATA, HEADERS, Http3Client, closed, frame, frame_head, headers_frame, receive},
     wire::Request,
@@ -221,6 +222,28 @@ async fn a_head_that_finds_no_room_is_rejected_so_that_the_client_may_repeat_it(
     send.finish().unwrap();
     receive.read_to_end(1 << 20).await.unwrap();
     assert_eq!(origin.hits(), 1);
+    let refused = harness.gateway.status().counters().requests_refused_total;
+    assert!(refused.contains(&("memory_short", 1)), "{refused:?}");
+    harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_handshake_that_finds_no_room_is_reported_as_a_shortage_of_memory() {
+    let (harness, _origin) = gateway(1, with_memory(16 << 20)).await;
+    let _others = use_up_budget(&harness).await;
+    // A report is skipped while another thread reads the incidents, so the client may have to be refused again.
+    until("the shortage is reported", async || {
+        let refused = Http3Client::connect(endpoint(), harness.address(), "a.test").await;
+        assert!(refused.is_err());
+        let kinds: Vec<_> = incident::current()
+            .into_iter()
+            .filter(|found| found.detail.contains("HTTP/3"))
+            .map(|found| found.kind)
+            .collect();
+        assert!(!kinds.contains(&IncidentKind::ConnectionsShort));
+        kinds.contains(&IncidentKind::MemoryShort)
+    })
+    .await;
     harness.close().await;
 }
 

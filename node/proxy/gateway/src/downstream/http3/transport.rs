@@ -25,7 +25,7 @@ use std::{
     rc::Rc,
     task::{Context, Poll, ready},
 };
-use troop_http::HeaderTable;
+use troop_http::{HeaderTable, Refusal};
 
 /// Up to this size, copying data into the queue after its frame header is cheaper than a separate write.
 const COPY_MAX_BYTES: usize = 4 * 1024;
@@ -51,10 +51,11 @@ pub(super) struct Transport {
     /// The protocol violation for which the connection was closed, if any.
     pub violation: Cell<Option<Violation>>,
     incomplete_frames: RefCell<IncompleteFrames>,
+    worker: Rc<Worker>,
 }
 
 impl Transport {
-    pub fn new(connection: Connection, worker: &Worker, section_max_bytes: usize) -> Rc<Self> {
+    pub fn new(connection: Connection, worker: &Rc<Worker>, section_max_bytes: usize) -> Rc<Self> {
         let memory = || Http3Memory::new(&worker.body_budget);
         let head_max_bytes = worker.options.limits.head_max_bytes;
         Rc::new(Transport {
@@ -63,6 +64,7 @@ impl Transport {
             section_max_bytes,
             violation: Cell::new(None),
             incomplete_frames: RefCell::new(IncompleteFrames::new(memory(), head_max_bytes)),
+            worker: Rc::clone(worker),
         })
     }
 
@@ -144,6 +146,8 @@ impl Receiver {
         let fits = bytes == self.held_bytes || frames.borrow_mut().resize(self.held_bytes, bytes);
         if fits {
             self.held_bytes = bytes;
+        } else {
+            self.transport.worker.metrics.refused[Refusal::MemoryShort as usize].increment();
         }
         fits
     }

@@ -50,14 +50,19 @@ impl Http3Memory {
         self.0.budget().max_bytes() / HTTP3_DIVISOR
     }
 
-    /// Grows the reservation only if all reservations of HTTP/3 together stay within `total_max_bytes`.
+    /// Grows the reservation only if all reservations of HTTP/3 together stay within `total_max_bytes`. A lack of
+    /// required memory is reported as an incident.
     fn resize(&mut self, bytes: usize, total_max_bytes: usize, need: Need) -> bool {
         let charge = &mut self.0;
         if bytes <= charge.bytes() {
             charge.shrink(bytes);
             return true;
         }
-        charge.other_bytes().saturating_add(bytes) <= total_max_bytes && charge.grow(bytes, need)
+        let fits = charge.other_bytes().saturating_add(bytes) <= total_max_bytes && charge.grow(bytes, need);
+        if !fits && matches!(need, Need::Required) {
+            charge.report_shortage();
+        }
+        fits
     }
 }
 
@@ -87,9 +92,15 @@ fn detail(config: &CompiledConfig, budget: &Budget, owner: u128) -> String {
         }
     };
     let (largest, bytes) = budget.largest_owner().unwrap_or((owner, 0));
+    let lacking = match owner {
+        HTTP3_OWNER => format!(
+            "handshakes or headers of HTTP/3, which may take {} MiB,",
+            (budget.max_bytes() / HTTP3_DIVISOR) >> 20
+        ),
+        _ => format!("bodies of {}", name(owner)),
+    };
     format!(
-        "bodies of {} find no room; {} of {} MiB are held by {}",
-        name(owner),
+        "{lacking} find no room; {} of {} MiB are held by {}",
         bytes >> 20,
         budget.max_bytes() >> 20,
         name(largest)
