@@ -15,7 +15,8 @@ use troop_tests::{
     wire::Request,
 };
 
-/// Adds the route `/NAME`, which responds with 200 to clients whom `openid-connect` lets in.
+/// Adds the route `/NAME`, which responds with 200 to clients whom `openid-connect` lets in. When it returns, every
+/// node serves the route with its plugins.
 #[track_caller]
 fn protect(node: &Node, name: &str, provider: &IdentityProvider, changes: Value) {
     let admin = node.admin();
@@ -27,9 +28,10 @@ fn protect(node: &Node, name: &str, provider: &IdentityProvider, changes: Value)
         json!({"name": "request-termination", "config": {"status_code": 200}}),
         json!({"name": "openid-connect", "config": merged(config, changes)}),
     ] {
-        admin
-            .post(&format!("/routes/{name}/plugins"), &plugin)
+        let response = admin
+            .post(&format!("/routes/{name}/plugins?wait=all"), &plugin)
             .expecting(201);
+        assert_eq!(response.header("X-Troop-Wait"), Some("complete"), "{response:?}");
     }
 }
 
@@ -246,7 +248,6 @@ fn two_nodes_renew_a_session_once_just_after_the_leader_has_vanished() {
         let (provider, leader) = (IdentityProvider::start(2), cluster.leader());
         protect(cluster.node(leader), "page", &provider, json!({}));
         let others = cluster.others(leader);
-        cluster.wait_same_state();
         let mut user = User::of(cluster.node(others[0]));
         user.log_in("/page");
         let tokens = json!({"access_token": "new", "refresh_token": "next", "expires_in": 600});

@@ -312,7 +312,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until all members have the same revision and digests.
+    /// Waits until all members have the same revision and digests. A member may not serve that revision yet, so a test
+    /// that sends traffic next has to write with `wait=all`.
     #[track_caller]
     pub fn wait_same_state(&self) -> Value {
         eventually(DEADLINE, "all nodes hold the same state", || {
