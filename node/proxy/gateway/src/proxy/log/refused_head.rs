@@ -29,15 +29,10 @@ pub(crate) fn log_unreadable_request(client: &Rc<Client>, version: Version) {
 }
 
 /// Logs an HTTP/3 request whose head did not arrive in time. The method and target of such a request are unknown.
-pub(crate) fn log_unfinished_request(client: &Rc<Client>, version: Version) {
+pub(crate) fn log_unfinished_http3_request(client: &Rc<Client>) {
     let id = client.worker.request_ids.next();
-    log_request(
-        client,
-        unknown_request(version),
-        id,
-        StatusCode::REQUEST_TIMEOUT,
-        0,
-    );
+    let request = unknown_request(Version::HTTP_3);
+    log_request(client, request, id, StatusCode::REQUEST_TIMEOUT, 0);
 }
 
 fn log_request(
