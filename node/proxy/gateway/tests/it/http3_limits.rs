@@ -50,7 +50,7 @@ fn charged_bytes(harness: &TestGateway) -> usize {
     harness.gateway.status().body_budget.used_bytes()
 }
 
-/// Takes the whole budget, as the requests of other clients could. Connect all clients before this.
+/// Reserves the whole memory budget until the result is dropped. No client can connect in that time.
 async fn use_up_budget(harness: &TestGateway) -> Charge {
     until("the memory of the handshakes is given back", async || {
         charged_bytes(harness) == 0
@@ -75,7 +75,7 @@ async fn send_split(client: &Http3Client, (first, second): (&[u8], &[u8])) -> Re
     Ok(String::from_utf8_lossy(&response.expect("the stream ends in time")?).into_owned())
 }
 
-/// The stream of an upload of `hello`, whose head has an additional field of this length.
+/// Returns the frames of a POST with the body `hello` and a trailer. A header of `padding_bytes` enlarges its head.
 fn upload(padding_bytes: usize) -> Vec<u8> {
     let head = headers_frame(&[
         (":method", "POST"),
@@ -212,7 +212,7 @@ async fn a_head_that_finds_no_room_is_rejected_so_that_the_client_may_repeat_it(
     let mut one = client.quic.open_bi().await.unwrap();
     let mut other = client.quic.open_bi().await.unwrap();
     _ = (one.0.write_all(first).await, other.0.write_all(first).await);
-    // Without the budget, a connection has room for only one of these heads. The order of the packets decides which.
+    // Only one of these heads fits into what a connection may buffer without a charge. Either may be rejected.
     let (ended, (mut send, mut receive)) = tokio::select! {
         ended = one.1.read_to_end(1_000) => (ended, other),
         ended = other.1.read_to_end(1_000) => (ended, one),
@@ -231,7 +231,7 @@ async fn a_head_that_finds_no_room_is_rejected_so_that_the_client_may_repeat_it(
 async fn a_handshake_that_finds_no_room_is_reported_as_a_shortage_of_memory() {
     let (harness, _origin) = gateway(1, with_memory(16 << 20)).await;
     let _others = use_up_budget(&harness).await;
-    // A report is skipped while another thread reads the incidents, so the client may have to be refused again.
+    // The gateway drops a report if another thread holds the list of incidents, so connect until a report arrives.
     until("the shortage is reported", async || {
         let refused = Http3Client::connect(endpoint(), harness.address(), "a.test").await;
         assert!(refused.is_err());
@@ -283,7 +283,7 @@ async fn a_client_that_keeps_resetting_new_streams_loses_its_connection() {
     let limits = Limits {
         http2_resets_per_s_max: Some(5),
         http2_streams_max: 16,
-        // The gateway keeps the connection open for this long after its `GOAWAY`, while the client keeps a core busy.
+        // The gateway waits this long after `GOAWAY` before it closes. The default would make the test spin for a minute.
         send_timeout: Duration::from_secs(1),
         ..Limits::default()
     };
@@ -331,7 +331,7 @@ async fn lossy_relay(server: SocketAddr, proves: bool) -> (SocketAddr, Arc<Atomi
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flood_of_handshakes_takes_a_limited_share_of_the_memory() {
     const HANDSHAKE_BYTES: usize = 64 << 10;
-    // With 40 MiB, the memory for handshakes runs out before their number makes the gateway ask for a proof.
+    // With 40 MiB, the memory for handshakes runs out before their number makes the gateway send a Retry.
     for (memory_mib, proves) in [(40, false), (160, false), (80, true)] {
         let limits = Limits {
             head_timeout: Duration::from_secs(600),
@@ -356,7 +356,7 @@ async fn a_flood_of_handshakes_takes_a_limited_share_of_the_memory() {
                 .unwrap();
             assert_eq!(status(&real, &Request::get("/")).await, 200);
         }
-        // These heads together need more memory than a connection gets without the budget.
+        // These heads together exceed what a connection may buffer without a charge, so they need room in the budget.
         let (stream, mut open) = (upload(30_000), Vec::new());
         let (first, second) = stream.split_at(25_000);
         for _ in 0..4 {

@@ -1,7 +1,7 @@
-//! The memory for frames of which only a part has arrived, counted over all streams of a connection.
+//! Counts the bytes of partly received frames on all streams of a connection, and charges them to the memory budget.
 //!
-//! Like an HTTP/1.1 connection, a connection may hold one request head without drawing on the memory budget. So other
-//! clients cannot make a request fail just because one of its frames spans several packets.
+//! Each connection may buffer the size of one request head without a charge, as an HTTP/1.1 connection does. Otherwise
+//! a request whose frame spans two packets would fail whenever other clients have used up the budget.
 
 use crate::proxy::client::body_budget::Http3Memory;
 

@@ -78,7 +78,7 @@ async fn exchange(client: &Rc<Client>, sender: &mut Sender, receiver: Receiver) 
     let Some(read) = client.timer.until_deadline(reading).await else {
         log_unfinished_http3_request(client);
         sender.queue_fields(Some(StatusCode::REQUEST_TIMEOUT), &HeaderTable::default());
-        // The time is up, so the stream is reset instead if the client's window has no room for the response.
+        // Do not wait for a client that has already timed out. If flow control blocks the 408, the stream is reset.
         _ = sender.finish().now_or_never();
         return Err(Broken);
     };
