@@ -203,6 +203,27 @@ async fn a_request_is_served_without_room_in_the_budget_wherever_its_packets_end
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn settings_that_arrive_byte_by_byte_need_no_room_in_the_budget() {
+    let (harness, _origin) = gateway(1, with_memory(16 << 20)).await;
+    let quic = endpoint()
+        .connect(harness.address(), "a.test")
+        .unwrap()
+        .await
+        .unwrap();
+    let _others = use_up_budget(&harness).await;
+    let mut control = quic.open_uni().await.unwrap();
+    for byte in [vec![0], frame(4, &[6, 1])].concat() {
+        control.write_all(&[byte]).await.unwrap();
+        let (mut send, mut receive) = quic.open_bi().await.unwrap();
+        send.write_all(&upload(1)).await.unwrap();
+        send.finish().unwrap();
+        let response = receive.read_to_end(1 << 20).await.unwrap();
+        assert!(String::from_utf8_lossy(&response).contains("body hello"));
+    }
+    harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_head_that_finds_no_room_is_rejected_so_that_the_client_may_repeat_it() {
     let (harness, origin) = gateway(1, with_memory(16 << 20)).await;
     let client = client(harness.address()).await;
