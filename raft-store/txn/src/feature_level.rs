@@ -15,7 +15,7 @@ use std::sync::LazyLock;
 use thiserror::Error;
 
 /// The highest feature level that this version supports.
-pub const KNOWN_LEVEL: u32 = 9;
+pub const KNOWN_LEVEL: u32 = 10;
 /// The features that each level allows, starting with level 1, in Markdown for the manual. The entities and fields that
 /// need a level are listed in `troop_schema::feature_level`.
 pub const FEATURES: [&[&str]; KNOWN_LEVEL as usize] = [
@@ -33,6 +33,7 @@ pub const FEATURES: [&[&str]; KNOWN_LEVEL as usize] = [
     ],
     &["roll-outs"],
     &["starting a roll-out while another roll-out waits for confirmation"],
+    &[],
     &[],
     &[],
     &[],

@@ -20,7 +20,7 @@ pub const LEVELS: RangeInclusive<u32> = CLAIMS_LEVEL..=KNOWN_LEVEL;
 const ID_BYTES: usize = 16;
 
 static PREFIXES: LazyLock<Vec<Key>> = LazyLock::new(|| {
-    let names: [&str; (KNOWN_LEVEL - AUTOMATIC_LEVEL) as usize] = ["4", "5", "6", "7", "8", "9"];
+    let names: [&str; (KNOWN_LEVEL - AUTOMATIC_LEVEL) as usize] = ["4", "5", "6", "7", "8", "9", "10"];
     names.map(|name| Key::index("feature_level", name, &[])).into()
 });
 
