@@ -4,7 +4,7 @@
 
 use std::{env, fs};
 use troop_tests::release::{
-    self, data, interface, ledger, level_4, level_5, level_6, level_7, level_8, voter_change,
+    self, data, interface, ledger, level_4, level_5, level_6, level_7, level_8, level_9, voter_change,
 };
 
 fn main() {
@@ -27,6 +27,7 @@ fn main() {
     data::record(&binary, &[], &folder, level_6::NAME);
     data::record(&binary, &[], &folder, level_7::NAME);
     data::record(&binary, &[], &folder, level_8::NAME);
+    data::record(&binary, &[], &folder, level_9::NAME);
     ledger::record(&binary, &[], &folder, ledger::NAME);
     ledger::record(&binary, &[data::ENCRYPTION_KEY], &folder, ledger::ENCRYPTED_NAME);
     voter_change::record(&binary, &folder);

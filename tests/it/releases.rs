@@ -8,7 +8,7 @@ use troop_tests::{
     node::Node,
     permits::ProcessPermits,
     program,
-    release::{self, data, interface, ledger, plugin_api, voter_change},
+    release::{self, data, interface, ledger, plugin_api, trusted_time, voter_change},
     shifted_clock::ShiftedClock,
 };
 
@@ -147,6 +147,21 @@ fn the_ledger_of_a_release_loses_only_what_has_expired_in_the_next_month() {
         data::unpack(&archive, &node);
         ledger::check_next_month(&mut node, &clock, &reports);
     }
+}
+
+#[test]
+fn the_trusted_time_of_a_release_outlasts_a_clock_that_is_a_month_ahead() {
+    let (_permits, clock) = (ProcessPermits::take(1), ShiftedClock::compile());
+    let mut checked = 0;
+    for (archive, _) in recorded_ledgers(".tar.gz") {
+        let mut node = node_for(&archive);
+        data::unpack(&archive, &node);
+        if trusted_time::is_stored(&node) {
+            ledger::check_trusted_time(&mut node, &clock);
+            checked += 1;
+        }
+    }
+    assert!(checked > 0, "no trusted time is recorded");
 }
 
 /// The configurations of all releases in files with this ending, each with the file that lists its contents.

@@ -189,17 +189,23 @@ fn a_rolling_upgrade_and_the_way_back_keep_every_change() {
 #[test]
 #[ignore = "needs the latest release"]
 fn a_rollout_of_the_latest_release_ends_under_a_new_leader_which_counts_all_nodes() {
-    end_rollout_under_a_new_leader(release::latest_binary(), "attempts and media types");
+    end_rollout_under_a_new_leader(release::latest_binary(), None);
+}
+
+#[test]
+#[ignore = "needs the older releases"]
+fn a_rollout_of_0_5_0_ends_under_a_new_leader_which_names_the_older_nodes() {
+    end_rollout_under_a_new_leader(release::binary("fdc9fcf"), Some("attempts and media types"));
 }
 
 #[test]
 #[ignore = "needs the older releases"]
 fn a_rollout_of_0_3_0_ends_under_a_new_leader_which_names_the_older_nodes() {
-    end_rollout_under_a_new_leader(release::binary("941f111"), "causes");
+    end_rollout_under_a_new_leader(release::binary("941f111"), Some("causes"));
 }
 
 /// `uncounted` is what the nodes of the release do not count, which the verdict must mention.
-fn end_rollout_under_a_new_leader(release: PathBuf, uncounted: &str) {
+fn end_rollout_under_a_new_leader(release: PathBuf, uncounted: Option<&str>) {
     let origins = ["first", "second"].map(Origin::start);
     with_cluster_of(release, 3, |cluster| {
         cluster
@@ -250,8 +256,11 @@ fn end_rollout_under_a_new_leader(release: PathBuf, uncounted: &str) {
             (guard["state"] != "undone").then(|| guard.clone()).ok_or(guard)
         });
         let reason = guard["reason"].to_string();
-        let remark = format!("{uncounted} (some nodes run an earlier release)");
-        assert!(reason.contains(&remark), "{guard}");
+        let remark = "(some nodes run an earlier release)";
+        match uncounted {
+            Some(uncounted) => assert!(reason.contains(&format!("{uncounted} {remark}")), "{guard}"),
+            None => assert!(!reason.contains(remark), "{guard}"),
+        }
         assert_eq!(admin.get("/services/echo").json()["port"], port);
         assert!(load.finish().into_iter().all(|(_, stats)| stats.failed == 0));
     });

@@ -12,7 +12,9 @@ pub mod level_5;
 pub mod level_6;
 pub mod level_7;
 pub mod level_8;
+pub mod level_9;
 pub mod plugin_api;
+pub mod trusted_time;
 pub mod voter_change;
 
 use std::{

@@ -109,10 +109,11 @@ fn a_consumer_keeps_its_count_when_its_plan_changes() {
 }
 
 #[test]
-#[ignore = "needs the latest release"]
-fn the_counts_of_plans_are_shared_with_the_latest_release_and_carry_over() {
+#[ignore = "needs the older releases"]
+fn the_counts_of_plans_are_shared_with_0_5_0_and_carry_over() {
     let origin = Origin::start("origin");
-    with_cluster_of(release::latest_binary(), 3, |cluster| {
+    // Release 0.5.0 was the last one that counted each plan of a consumer separately.
+    with_cluster_of(release::binary("fdc9fcf"), 3, |cluster| {
         shop(cluster.node(1), origin.address(), 1);
         for (name, group, calls) in [("clara", "silver", 6), ("dora", "gold", 9)] {
             consumer(cluster.node(1), name, &[group]);

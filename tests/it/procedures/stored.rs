@@ -122,19 +122,6 @@ impl Stored {
         record(Part::Usage, "/troop/usage?consumer=anna", counted("succeeded"));
     }
 
-    /// Accepts the new `updated_at` of a route that a test has changed and then changed back.
-    pub fn expect_edit_of(&mut self, node: &Node, route: &str) {
-        let edited = node
-            .admin()
-            .get(&format!("/routes/{route}"))
-            .expecting(200)
-            .json();
-        let (_, routes) = self.responses.get_mut("/routes").expect("recorded routes");
-        let mut routes = routes["data"].as_array_mut().expect("a list").iter_mut();
-        routes.find(|stored| stored["name"] == route).expect("the route")["updated_at"] =
-            edited["updated_at"].clone();
-    }
-
     /// Checks that the node lacks the parts in `lost` and has all others. Also checks that its keys, blocks, uploaded plugin
     /// and Admin token still take effect.
     #[track_caller]

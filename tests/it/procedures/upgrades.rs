@@ -1,7 +1,6 @@
 //! The procedures of the page on upgrading and downgrading.
 
 use super::{page::Section, stored::Stored};
-use serde_json::json;
 use std::path::PathBuf;
 use troop_tests::{
     cluster::{Cluster, with_cluster_of},
@@ -16,21 +15,21 @@ const COMPATIBILITY: &str = include_str!("../../../docs/src/reference/compatibil
 #[ignore = "needs the latest release"]
 fn the_steps_to_upgrade_and_to_downgrade_work() {
     with_cluster_of(release::latest_binary(), 1, |cluster| {
-        let mut stored = Stored::in_cluster(cluster, 3);
+        let stored = Stored::in_cluster(cluster, 3);
         replace_binaries(cluster, None);
         (1..=3).for_each(|n| stored.assert_kept(cluster.node(n), &[]));
 
         let node = cluster.node(1);
-        node.run_when_members_respond(&["route", "set", "metered", "access_log=off"])
+        let newer = "plugin enable zipkin --route metered ssl_verify=false --yes";
+        node.run_when_members_respond(&Vec::from_iter(newer.split(' ')))
             .expecting(0);
         let downgrade = Section::of(PAGE, "Downgrade").mentioned("downgrade --level");
         let refused = downgrade.at_whole_cluster(node).expecting(1).stderr;
-        assert!(refused.contains("access_log"), "{refused}");
-        let removal = json!({"access_log": null});
-        node.admin().patch("/routes/metered", &removal).expecting(200);
+        assert!(refused.contains("ssl_verify"), "{refused}");
+        let removal = "plugin remove zipkin --route metered --yes";
+        node.run_command(&Vec::from_iter(removal.split(' '))).expecting(0);
         let in_newer_release = node.admin().get("/troop/history?size=1").expecting(200).json();
         downgrade.at_whole_cluster(node).expecting(0);
-        stored.expect_edit_of(node, "metered");
         replace_binaries(cluster, Some(release::latest_binary()));
         (1..=3).for_each(|n| stored.assert_kept(cluster.node(n), &[]));
         let in_older_release = cluster.node(1).admin().get("/troop/history?size=1");

@@ -1,7 +1,7 @@
 //! A small configuration with every kind of entity: how a release stores it, and how a later version is checked to
 //! have all of it.
 
-use super::{level_4, level_5, level_6, level_7, level_8, read};
+use super::{level_4, level_5, level_6, level_7, level_8, level_9, read};
 use crate::{
     deadline::{DEADLINE, eventually},
     node::Node,
@@ -71,6 +71,7 @@ pub fn record(binary: &Path, settings: &[(&str, &str)], folder: &Path, name: &st
     let route = (name == level_6::NAME).then(|| level_6::fill(&node));
     let blocked_key = (name == level_7::NAME).then(|| level_7::fill(&node));
     let self_service_route = (name == level_8::NAME).then(|| level_8::fill(&node));
+    let exempt_route = (name == level_9::NAME).then(|| level_9::fill(&node));
 
     let admin = node.admin();
     let responses = LISTS.map(|path| (path, admin.get(path)));
@@ -80,7 +81,7 @@ pub fn record(binary: &Path, settings: &[(&str, &str)], folder: &Path, name: &st
         .collect();
     let contents = json!({
         "lists": lists, "admin_token": token, "guard": guard, "rollout": rollout, "route_with_defaults": route,
-        "blocked_key": blocked_key, "self_service_route": self_service_route,
+        "blocked_key": blocked_key, "self_service_route": self_service_route, "exempt_route": exempt_route,
     });
     let text = serde_json::to_string_pretty(&contents).expect("JSON") + "\n";
     fs::write(folder.join(format!("{name}.json")), text).expect("a file");
@@ -281,6 +282,9 @@ pub fn check(node: &Node, contents: &Path, is_restored: bool) {
     }
     if let Some(route) = contents["self_service_route"].as_str() {
         level_8::check(node, route);
+    }
+    if let Some(route) = contents["exempt_route"].as_str() {
+        level_9::check(node, route);
     }
 
     // The indexes of unique names and of references are whole, too.

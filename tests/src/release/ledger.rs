@@ -4,7 +4,7 @@
 //! All of them expire, so nodes write and read this ledger with a clock that is set to fixed dates. The checks therefore
 //! do not depend on the day on which they run.
 
-use super::{data, read};
+use super::{data, read, trusted_time};
 use crate::{
     deadline::{DEADLINE, eventually},
     node::Node,
@@ -56,6 +56,7 @@ pub fn record(binary: &Path, settings: &[(&str, &str)], folder: &Path, name: &st
     node.set_program(Some(binary.to_owned()));
     let start = |node: &mut Node, days_before: u64| {
         clock.set(node, LAST_DAY_S - days_before * DAY_S);
+        trusted_time::forget(node);
         node.start();
         node.wait_healthy();
     };
@@ -113,7 +114,7 @@ pub fn check_reports(node: &Node, file: &Path, is_restored: bool) {
         // Release 0.5.0 names a crash only in the usage, although the long view of traffic lacks the same requests.
         if let Some(Value::Array(missing)) = found
             .get_mut("missing")
-            .filter(|_| path.starts_with("/troop/traffic"))
+            .filter(|_| path.starts_with("/troop/traffic") && recorded["missing"][0].is_null())
         {
             missing.retain(|gap| !data::contains(gap, &reports[USAGE]["missing"][0]));
         }
@@ -125,11 +126,22 @@ pub fn check_reports(node: &Node, file: &Path, is_restored: bool) {
     }
 }
 
+/// Starts a node that has the recorded trusted time a month later. Panics unless the node takes its clock for wrong.
+#[track_caller]
+pub fn check_trusted_time(node: &mut Node, clock: &ShiftedClock) {
+    // The extra hours keep the rounded number of days the same, however long the recording took.
+    clock.set(node, LAST_DAY_S + 30 * DAY_S + 7_200);
+    node.start();
+    node.wait_healthy();
+    trusted_time::check_jump(node, 30);
+}
+
 /// Starts the node in the month after the last recorded day, with a retention that November has exceeded. Panics unless the
 /// upkeep deletes November and keeps December, and the monthly quota begins anew.
 #[track_caller]
 pub fn check_next_month(node: &mut Node, clock: &ShiftedClock, file: &Path) {
     clock.set(node, LAST_DAY_S + 30 * DAY_S);
+    trusted_time::forget(node);
     node.set("usage_retention", "42d");
     node.start();
     node.wait_healthy();
