@@ -1,7 +1,7 @@
 //! The host patterns of routes (`a.test`, `*.a.test`, `a.*`, each with an optional port), and the host of a request.
 //!
-//! Hosts are compared in lower case (RFC 9110 §4.2.3), and `a.test.` is a different host from `a.test`. Kong: unlike
-//! troop, it also treats `A.TEST` as a different host. The caller checks that the `Host` header is well formed.
+//! `A.TEST`, `a.test.` and `a.test:` are all the host `a.test`, because servers take them for it. Kong: each is a host of
+//! its own, which gets past the plugins of a route for `a.test`. The caller checks that the `Host` header is well formed.
 
 use crate::request::{RequestHead, Tls};
 use std::borrow::Cow;
@@ -131,17 +131,22 @@ pub(crate) fn lower_case(name: &str) -> Cow<'_, str> {
     }
 }
 
-/// Splits a `Host` header, or a route's host, into the host and its port.
-///
-/// Kong: the split is at the first colon, and only if a number follows it, so that `[::1]` and `::1` stay whole.
+/// Splits a `Host` header, or a route's host, into the name without a trailing dot, and the port. A text whose colon is
+/// followed by something other than a port, such as `::1`, stays whole.
 pub fn split_host(text: &str) -> (&str, Option<u16>) {
-    let Some(colon) = text.bytes().position(|byte| byte == b':') else {
-        return (text, None);
+    let name_length = if text.starts_with('[') {
+        text.find(']').map(|bracket| bracket + 1)
+    } else {
+        text.bytes().position(|byte| byte == b':')
     };
-    match port_number(&text.as_bytes()[colon + 1..]) {
-        Some(port) => (&text[..colon], Some(port)),
-        None => (text, None),
+    let (name, rest) = text.split_at(name_length.unwrap_or(text.len()));
+    let port = rest.strip_prefix(':').and_then(|digits| port_number(digits.as_bytes()));
+    if port.is_none() && !matches!(rest, "" | ":") {
+        return (text, None);
     }
+    // Without its dot, the pattern `*.` would match every host.
+    let shorter = name.strip_suffix('.').filter(|shorter| !matches!(*shorter, "" | "*"));
+    (shorter.unwrap_or(name), port)
 }
 
 /// Parses a port number. Returns `None` unless the input is one or more digits that fit in a `u16`.
@@ -202,15 +207,18 @@ mod tests {
         check("*.a.test:443", HostPattern::Suffix(".a.test".into()), Some(443));
         check("a.*", HostPattern::Prefix("a.".into()), None);
         check("a.*:80", HostPattern::Prefix("a.".into()), Some(80));
+        check("a.test.", HostPattern::Exact("a.test".into()), None);
         check("*.", HostPattern::Suffix(".".into()), None);
         check("*.A.Test", HostPattern::Suffix(".a.test".into()), None);
     }
 
     #[test]
-    fn only_a_number_after_the_first_colon_is_a_port() {
+    fn only_a_number_after_the_name_is_a_port() {
         assert_eq!(split_host("a.test:80"), ("a.test", Some(80)));
         assert_eq!(split_host("a.test"), ("a.test", None));
-        assert_eq!(split_host("a.test:"), ("a.test:", None));
+        assert_eq!(split_host("a.test:"), ("a.test", None));
+        assert_eq!(split_host("a.test.:80"), ("a.test", Some(80)));
+        assert_eq!(split_host("[::1]:80"), ("[::1]", Some(80)));
         assert_eq!(split_host("a.test:+80"), ("a.test:+80", None));
         assert_eq!(split_host("a.test:70000"), ("a.test:70000", None));
         assert_eq!(split_host("::1"), ("::1", None));

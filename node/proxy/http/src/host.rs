@@ -13,11 +13,9 @@ pub struct CheckedHost {
     text: Box<str>,
     /// A lower-case copy of `text`, present only if the client used upper-case letters.
     lower_case: Option<Box<str>>,
+    /// The length of the name as the router reads it, without the port and a trailing dot.
     name_length: usize,
-    /// The length of the name that routes are matched on. Kong: the router splits off the port by different rules than
-    /// those for `name_length`.
-    route_name_length: usize,
-    route_port: Option<u16>,
+    port: Option<u16>,
 }
 
 /// The longest host that is cached, which fits a DNS name of 253 bytes and a port. Longer hosts are not cached, so that
@@ -51,13 +49,15 @@ impl CheckedHost {
     fn parse(host: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(host).ok().filter(|text| is_host(text))?;
         let has_capitals = host.iter().any(u8::is_ascii_uppercase);
-        let (route_name, route_port) = troop_router::split_host(text);
+        let (name, port) = troop_router::split_host(text);
+        if !has_one_spelling(name) {
+            return None;
+        }
         Some(CheckedHost {
             text: text.into(),
             lower_case: has_capitals.then(|| text.to_ascii_lowercase().into()),
-            name_length: without_final_dot(host_name(text)).len(),
-            route_name_length: route_name.len(),
-            route_port,
+            name_length: name.len(),
+            port,
         })
     }
 
@@ -78,7 +78,7 @@ impl CheckedHost {
     /// Returns the name and port that routes are matched on.
     #[inline]
     pub fn route_host(&self) -> (&str, Option<u16>) {
-        (&self.lower_case()[..self.route_name_length], self.route_port)
+        (&self.lower_case()[..self.name_length], self.port)
     }
 
     #[inline]
@@ -87,10 +87,20 @@ impl CheckedHost {
     }
 }
 
-fn without_final_dot(name: &str) -> &str {
-    match name.strip_suffix('.') {
-        Some("") | None => name,
-        Some(shorter) => shorter,
+/// Whether no server takes `name` for a name that is spelled differently. Some servers drop any number of trailing dots.
+/// Those that parse the host as part of a URL also decode `%2e`, and read `127.1` and `[0::1]` as addresses.
+fn has_one_spelling(name: &str) -> bool {
+    if name.ends_with('.') || name.contains('%') {
+        return false;
+    }
+    if !name.starts_with(|first: char| first.is_ascii_digit() || first == '[') {
+        return true;
+    }
+    match url::Host::parse(name) {
+        // URLs write the last 32 bits of a mapped IPv4 address in hexadecimal, and most other programs in decimal.
+        Ok(url::Host::Ipv6(address)) if address.to_ipv4_mapped().is_some() => true,
+        Ok(url::Host::Domain(_)) | Err(_) => true,
+        Ok(address) => address.to_string().eq_ignore_ascii_case(name),
     }
 }
 
@@ -162,9 +172,11 @@ mod tests {
         for (sent, name, route_host) in [
             ("a.test", "a.test", ("a.test", None)),
             ("A.Test:80", "a.test", ("a.test", Some(80))),
-            ("a.test:", "a.test", ("a.test:", None)),
-            ("a.test.:80", "a.test", ("a.test.", Some(80))),
-            ("[::1]:80", "[::1]", ("[::1]:80", None)),
+            ("a.test:", "a.test", ("a.test", None)),
+            ("a.test.:80", "a.test", ("a.test", Some(80))),
+            ("[::1]:80", "[::1]", ("[::1]", Some(80))),
+            ("10.0.0.1.", "10.0.0.1", ("10.0.0.1", None)),
+            ("123456789012", "123456789012", ("123456789012", None)),
         ] {
             for _ in 0..2 {
                 let host = hosts.check(sent.as_bytes()).expect("a valid host");
@@ -175,6 +187,13 @@ mod tests {
             }
         }
         assert_eq!(CheckedHost::default().name(), DEFAULT_HOST);
+    }
+
+    #[test]
+    fn a_host_that_servers_take_for_another_spelling_is_invalid() {
+        for host in ["a.test..", "a.test..:80", ".", "a%2etest", "127.1", "0x7f.0.0.1", "2130706433", "[0::1]"] {
+            assert!(HostCache::default().check(host.as_bytes()).is_none(), "{host}");
+        }
     }
 
     #[test]
