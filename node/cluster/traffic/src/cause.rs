@@ -55,6 +55,9 @@ causes! {
     NoRoute = "no_route": Client, false, "no route matches",
     /// The request is malformed, or its method or version is not supported.
     BadRequest = "bad_request": Client, false, "the request is malformed",
+    /// A service might take the request's [path](router.md#ambiguous-paths) for another one, or a trusted proxy's headers name two
+    /// [client addresses](../operate/load-balancer.md#client-addresses). `message` says what to set.
+    Ambiguous = "ambiguous": Client, false, "the request is ambiguous",
     /// The request's URL, headers or body exceed a size limit.
     TooLarge = "too_large": Client, false, "the request is too large",
     /// The client sent its request too slowly.

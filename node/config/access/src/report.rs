@@ -51,6 +51,7 @@ pub(crate) enum What {
     NewRoute(Audience),
     MatchesMore,
     ExpressionChanges,
+    AllowsAmbiguousPaths,
     /// The route is no longer restricted by these fields.
     Unrestricted(Vec<String>),
     TakesFromHiddenRoute,
@@ -193,6 +194,7 @@ impl What {
             What::Unreadable
             | What::TooManyRoutes
             | What::ExpressionChanges
+            | What::AllowsAmbiguousPaths
             | What::ReachesAnyServer
             | What::Reordered
             | What::Script(_)

@@ -55,6 +55,10 @@ impl<'a> Routes<'a> {
                 Some(_) => self.between(id, id),
                 None => vec![What::NewRoute(self.audience(id, route)).into()],
             };
+            let allows_ambiguous_paths = |route: &Route| route.allow_ambiguous_paths == Some(true);
+            if allows_ambiguous_paths(route) && !old.is_some_and(allows_ambiguous_paths) {
+                found.push(What::AllowsAmbiguousPaths.into());
+            }
             if !matches_alike || !self.destinations.leads_alike(id) || self.destinations.begins_to_admit(id) {
                 let reached = self.destinations.compare(id, None);
                 let of_service = self.siblings.compare(id, route, reached.has_new_pages);

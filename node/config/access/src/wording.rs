@@ -88,6 +88,7 @@ impl Widening {
             What::NewRoute(Audience::Unknown) => would("be new, and admit whom its scripts admit"),
             What::NewRoute(audience) => would(&format!("be new, and admit {}", audience.text())),
             What::MatchesMore => would("match more requests"),
+            What::AllowsAmbiguousPaths => may("lead to protected pages, because it forwards ambiguous paths"),
             What::ExpressionChanges => may("match any request, because its expression changes"),
             What::Unrestricted(fields) => would(&format!("no longer be restricted by {}", named(fields))),
             What::TakesFromHiddenRoute => {

@@ -27,6 +27,7 @@
 //! | `reach.rs`, `reach/` | the hosts and paths that a route can match, without a request |
 //! | `cover.rs` | whether one route takes all requests of another |
 //! | `normalize.rs`, `upstream_path.rs`, `preserved_path.rs` | the path before matching, and after it |
+//! | `readings.rs` | the other paths for which servers take a path |
 
 mod bucket;
 mod candidate;
@@ -50,6 +51,7 @@ mod preserved_path;
 mod rank;
 mod ranked_list;
 mod reach;
+mod readings;
 mod request;
 mod router;
 mod rule;
@@ -69,6 +71,7 @@ pub use crate::normalize::{PathError, normalize_path};
 pub use crate::partial::{PartialHeaders, PartialRequest, PossibleRoute};
 pub use crate::preserved_path::{has_parent_segment, preserved_path};
 pub use crate::reach::{Area, NamePattern, PathPattern, Reach};
+pub use crate::readings::{can_be_folded, hides_parent_segment, other_readings, path_after_authority};
 pub use crate::request::{Headers, NoHeaders, RequestHead, Tls, UNSPECIFIED_ADDRESS};
 pub use crate::router::Router;
 pub use crate::spec::RouteSpec;

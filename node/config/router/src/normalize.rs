@@ -19,13 +19,16 @@ pub enum PathError {
     /// The path contains `%00` or a literal zero byte.
     #[error("the path has a zero byte")]
     ZeroByte,
+    /// The path contains `#`, where most servers end it.
+    #[error("the path has a fragment")]
+    Fragment,
     /// The path has more `..` segments than there are segments before them.
     #[error("the path climbs above the root")]
     AboveRoot,
 }
 
-/// Normalizes the path of a request target, without its query. A path that is already normalized is returned without
-/// copying.
+/// Normalizes the path of a request target, without its query. A path is returned without copying only if it is already
+/// normalized, and no server finds other segments in it.
 ///
 /// Kong: its router runs behind nginx, which decodes all escapes, including `%2F`, and rejects a path that climbs above
 /// the root or has a broken escape. troop rejects the same paths, and also those that would climb above the root after
@@ -40,6 +43,9 @@ pub fn normalize_path(raw: &str) -> Result<Cow<'_, str>, PathError> {
     if is_plain(raw.as_bytes()) {
         return Ok(Cow::Borrowed(raw));
     }
+    if raw.contains('#') {
+        return Err(PathError::Fragment);
+    }
     check_decoded(raw)?;
     let normal = walk(&decode(raw));
     // Check again, because in `/a%2Fb/../..%2Fc` the first `..` removes both of the decoded segments that the second
@@ -50,8 +56,8 @@ pub fn normalize_path(raw: &str) -> Result<Cow<'_, str>, PathError> {
     Ok(Cow::Owned(normal))
 }
 
-/// Returns whether the path is certainly normalized already: it has no escapes, no double slashes, no segment that
-/// starts with a dot, and no zero byte.
+/// Returns whether the path is certainly normalized already: it has no double slashes, no segment that starts with a
+/// dot, and no [special byte](ByteKind::Special).
 fn is_plain(raw: &[u8]) -> bool {
     let mut before = ByteKind::Usual;
     raw.iter().all(|byte| {
@@ -71,7 +77,7 @@ enum ByteKind {
     Usual,
     Slash,
     Dot,
-    /// A percent sign or a zero byte.
+    /// A percent sign, a byte that is rejected, or a byte that some servers read as a separator.
     Special,
 }
 
@@ -82,6 +88,9 @@ static KINDS: [ByteKind; 256] = {
     kinds[b'.' as usize] = ByteKind::Dot;
     kinds[b'%' as usize] = ByteKind::Special;
     kinds[0] = ByteKind::Special;
+    kinds[b'#' as usize] = ByteKind::Special;
+    kinds[b';' as usize] = ByteKind::Special;
+    kinds[b'\\' as usize] = ByteKind::Special;
     kinds
 };
 
@@ -117,7 +126,7 @@ fn decode_all(mut raw: &[u8]) -> Result<Vec<u8>, PathError> {
 }
 
 /// Parses the two hexadecimal digits at the start of `digits` as a byte.
-fn escaped_byte(digits: &[u8]) -> Option<u8> {
+pub(crate) fn escaped_byte(digits: &[u8]) -> Option<u8> {
     let digit = |at: usize| char::from(*digits.get(at)?).to_digit(16);
     u8::try_from(digit(0)? << 4 | digit(1)?).ok()
 }
@@ -168,7 +177,7 @@ fn into_text(bytes: Vec<u8>) -> String {
 }
 
 /// Removes `.`, `..` and empty segments.
-fn walk(path: &str) -> String {
+pub(crate) fn walk(path: &str) -> String {
     let mut walked: Vec<&str> = Vec::new();
     for segment in path.split('/') {
         match segment {
@@ -244,6 +253,7 @@ mod tests {
         check("/%zz", Err(PathError::BadEscape));
         check("/a%4", Err(PathError::BadEscape));
         check("/%00", Err(PathError::ZeroByte));
+        check("/a#b", Err(PathError::Fragment));
         check("*", Err(PathError::NotAbsolute));
         check("", Err(PathError::NotAbsolute));
     }

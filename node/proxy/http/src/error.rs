@@ -15,6 +15,8 @@ use uuid::Uuid;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProxyError {
     BadRequest,
+    /// The request can be read in two ways, of which one would get past a protection.
+    Ambiguous(Ambiguity),
     /// The client did not complete its request in time.
     RequestTimeout,
     /// The method is `CONNECT` or `TRACE`, which the gateway does not proxy.
@@ -74,6 +76,26 @@ pub enum ProxyError {
     NoClientCertificate,
 }
 
+/// What makes a request ambiguous. The text is for operators, and names what to set if such requests are legitimate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Ambiguity {
+    #[error(
+        "a server may find the segment `..` in its path; set the route's `allow_ambiguous_paths` if \
+         the service reads paths literally"
+    )]
+    ParentSegment,
+    #[error(
+        "a server may take its path for that of a route with more protection; set the route's \
+         `allow_ambiguous_paths` if the service reads paths literally"
+    )]
+    ProtectedPath,
+    #[error(
+        "X-Real-IP and X-Forwarded-For name different clients; set `real_ip_header` to the header \
+         that your load balancer writes"
+    )]
+    ClientAddress,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     Overloaded,
@@ -130,6 +152,12 @@ pub struct ErrorResponse {
     pub body: Bytes,
 }
 
+impl From<Ambiguity> for ProxyError {
+    fn from(ambiguity: Ambiguity) -> Self {
+        ProxyError::Ambiguous(ambiguity)
+    }
+}
+
 impl ProxyError {
     pub fn response(
         &self,
@@ -173,7 +201,7 @@ impl ProxyError {
     fn describe(&self) -> (StatusCode, ErrorStyle, Cow<'static, str>) {
         use ErrorStyle::{Kong, Nginx};
         let (status, style, message) = match self {
-            ProxyError::BadRequest => (400, Nginx, "Bad request"),
+            ProxyError::BadRequest | ProxyError::Ambiguous(_) => (400, Nginx, "Bad request"),
             ProxyError::MethodNotAllowed => (405, Nginx, "Method not allowed"),
             ProxyError::RequestTimeout => (408, Nginx, "Request timeout"),
             ProxyError::BodyTooLarge => (413, Nginx, "Payload too large"),

@@ -162,6 +162,7 @@ fn fields() -> Vec<(&'static str, Field)> {
         ),
         ("preserve_port", preserve_port()),
         ("preserve_path", preserve_path()),
+        ("allow_ambiguous_paths", allow_ambiguous_paths()),
         (
             "request_buffering",
             Field::boolean()
@@ -249,6 +250,13 @@ fn preserve_path() -> Field {
     Field::boolean().default(false).unlisted().since(6).describe(
         "Whether the path is forwarded exactly as the client sent it, including double slashes and \
          percent-encoding. A path with a `..` segment is then rejected with 400. Null means false.",
+    )
+}
+
+fn allow_ambiguous_paths() -> Field {
+    Field::boolean().default(false).unlisted().since(10).describe(
+        "Whether the route forwards [ambiguous paths](router.md#ambiguous-paths), such as `/a/..%2Fb`. \
+         Set it only if the service reads paths literally. Null means false.",
     )
 }
 

@@ -47,6 +47,7 @@ fn entities() -> Vec<Sample> {
                 "timeouts": {"request": 5}, "retry": {"attempts": 2}, "listeners": ["inner"],
                 "https_redirect_port": 8443, "preserve_port": true, "preserve_path": true,
                 "full_request_buffering": true, "exempt_from": ["acl"], "access_log": "off",
+                "allow_ambiguous_paths": true,
             }),
         ),
         sample(

@@ -1,5 +1,6 @@
 //! The `route` phase, which finds the route for a request after the changes of the `rewrite` phase.
 
+mod ambiguous_path;
 pub(crate) mod explain;
 mod ingress_nginx;
 pub(crate) mod rewritten;
@@ -11,7 +12,7 @@ use crate::proxy::{
     RequestState,
     client::port_connection::{NoListener, PortConnection},
     log::exchange_log::MatchedEntity,
-    route::{routed_request::check_protocol, validate::RequestTarget},
+    route::{ambiguous_path::MatchedPath, routed_request::check_protocol, validate::RequestTarget},
 };
 use http::HeaderName;
 use std::{net::SocketAddr, sync::Arc};
@@ -42,7 +43,7 @@ impl RequestState<'_> {
         target: &RequestTarget<'_>,
         host: &str,
     ) -> Result<Match<'p, Route>, ProxyError> {
-        let Some(mut found) = self.find_route(config, request, target, self.client.route_tls()) else {
+        let Some(mut found) = self.find_route(config, request, target, &target.path, self.client.route_tls()) else {
             return Err(self.why_no_route(config, request, target));
         };
         self.routing.route = found.payload.settings.id;
@@ -63,6 +64,15 @@ impl RequestState<'_> {
         if found.payload.settings.has_rare_settings {
             self.use_rare_settings(found.payload, config, target.raw_path)?;
         }
+        let path = MatchedPath {
+            config,
+            found: &found,
+            raw: target.raw_path,
+            normalized: &target.path,
+        };
+        if path.may_be_ambiguous() {
+            self.refuse_ambiguous(&path, request, target)?;
+        }
         if self.exchange_trace.is_some() || self.client.worker.names_routes.get() {
             self.name_route(found.payload, request);
         }
@@ -74,6 +84,18 @@ impl RequestState<'_> {
             return Err(self.refuse_unseen(found.payload, config, error));
         }
         Ok(found)
+    }
+
+    #[inline(never)]
+    fn refuse_ambiguous(
+        &mut self,
+        path: &MatchedPath<'_>,
+        request: &ClientRequest,
+        target: &RequestTarget<'_>,
+    ) -> Result<(), ProxyError> {
+        let tls = self.client.route_tls();
+        let checked = path.check(&|other| Some(self.find_route(path.config, request, target, other, tls)?.route));
+        checked.map_err(|ambiguity| self.refuse_unseen(path.found.payload, path.config, ambiguity.into()))
     }
 
     /// Keeps the credentials that the route's plugins expect out of the logs, for a request that is refused before those
@@ -135,11 +157,13 @@ impl RequestState<'_> {
         }
     }
 
+    /// Finds the route that the request gets if it has the normalized `path`.
     pub(super) fn find_route<'p>(
         &self,
         config: &'p CompiledConfig,
         request: &ClientRequest,
         target: &RequestTarget<'_>,
+        path: &str,
         tls: Tls<'_>,
     ) -> Option<Match<'p, Route>> {
         let router = match &self.client.cache.port {
@@ -150,7 +174,7 @@ impl RequestState<'_> {
             method: request.method.as_str(),
             host: target.host.as_str(),
             port: self.client.port,
-            path: &target.path,
+            path,
             query: target.query.strip_prefix('?').unwrap_or_default(),
             headers: &request.headers,
             tls,
@@ -218,7 +242,7 @@ impl RequestState<'_> {
         let may_be_shared = self.client.is_stream && self.client.tls.is_some();
         may_be_shared
             && self
-                .find_route(config, request, target, Tls::Https { sni })
+                .find_route(config, request, target, &target.path, Tls::Https { sni })
                 .is_some()
     }
 

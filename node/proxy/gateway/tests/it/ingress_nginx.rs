@@ -50,11 +50,12 @@ async fn every_spelling_that_nginx_takes_for_a_path_gets_its_route() {
         ("/admin%3Fx", "/admin%3Fx"),
         ("/admin/..%2Fx?q", "/x?q"),
         ("/x%2Fy/../admin", "/x/admin"),
-        ("/kong/..%2Fx", "/kong/..%2Fx"),
+        ("/kong/a%2Fx", "/kong/a%2Fx"),
     ] {
         let response = get(harness.address(), path, "").await;
         assert_eq!(response.echoed("target ").as_deref(), Some(forwarded), "{path}");
     }
+    assert_eq!(get(harness.address(), "/kong/..%2Fx", "").await.status, 400);
     harness.close().await;
 }
 

@@ -48,6 +48,7 @@ pub(super) fn checks() -> [Check; 3] {
         "retry",
         "preserve_port",
         "preserve_path",
+        "allow_ambiguous_paths",
         "full_request_buffering",
     ];
     [
@@ -200,6 +201,7 @@ fn streams_have_nothing_of_http(route: &Record) -> Result<(), String> {
         "retry",
         "preserve_port",
         "preserve_path",
+        "allow_ambiguous_paths",
         "full_request_buffering",
     ];
     let of_route = fields.into_iter().find(|path| !is_empty(value_at(route, path)));

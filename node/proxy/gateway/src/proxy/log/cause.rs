@@ -100,6 +100,9 @@ impl RequestState<'_> {
             ProxyError::BadRequest | ProxyError::MethodNotAllowed | ProxyError::UnknownVersion => {
                 Cause::BadRequest
             }
+            ProxyError::Ambiguous(ambiguity) => {
+                return ErrorKind::new(status, Cause::Ambiguous).because(&ambiguity.to_string());
+            }
             ProxyError::RequestTimeout => Cause::ClientTimeout,
             ProxyError::BodyTooLarge
             | ProxyError::SizeLimit { .. }

@@ -39,7 +39,8 @@ impl RequestState<'_> {
         let host = target.as_ref().map_or(&no_host, |target| &target.host).name();
         let found = self.config.as_deref().zip(target.as_ref());
         let found = found.and_then(|(config, target)| {
-            let mut found = self.find_route(config, request, target, self.client.route_tls())?;
+            let mut found =
+                self.find_route(config, request, target, &target.path, self.client.route_tls())?;
             found.payload = self.backend_of(found.payload);
             Some((config, target, found))
         });

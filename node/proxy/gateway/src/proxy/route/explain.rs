@@ -1,11 +1,12 @@
 //! Explains which route a request would match, and why other routes do not. The request is not sent, and is only
 //! evaluated against the current configuration.
 
-use crate::proxy::client::port_connection::server_name;
+use crate::proxy::{client::port_connection::server_name, route::ambiguous_path::MatchedPath};
 use http::Uri;
 use std::sync::Arc;
 use thiserror::Error;
 use troop_compiled::{CompiledConfig, PortNumber, Route};
+use troop_http::Ambiguity;
 use troop_router::{
     Attribute, EvaluatedRoute, ExplainRequest, ExplainResult, RequestHead, Tls, UNSPECIFIED_ADDRESS,
     normalize_path,
@@ -21,6 +22,8 @@ pub enum ExplainError {
     Url,
     #[error("url: a request with this path is refused before it is routed")]
     Path,
+    #[error("url: a request with this path is refused, because {0}")]
+    Ambiguous(#[from] Ambiguity),
 }
 
 /// Returns routes ordered by how well they match the request. The first route without any mismatch is the one that the
@@ -66,6 +69,17 @@ pub(crate) fn explain(
         source: UNSPECIFIED_ADDRESS,
         destination: UNSPECIFIED_ADDRESS,
     };
+    if let Some(router) = router
+        && let Some(found) = router.find(&head)
+    {
+        let matched = MatchedPath {
+            config,
+            found: &found,
+            raw: url.path(),
+            normalized: &path,
+        };
+        matched.check(&|path| Some(router.find(&RequestHead { path, ..head })?.route))?;
+    }
     let routes = router.map(|router| router.explain(&head, ROUTES_MAX));
     Ok(routes.into_iter().flatten().map(explain_result).collect())
 }

@@ -2,7 +2,7 @@
 //! Such routes have the tag [`troop_schema::managed::INGRESS_NGINX_TAG`].
 
 use crate::proxy::{RequestState, route::validate::RequestTarget};
-use std::{borrow::Cow, mem};
+use std::borrow::Cow;
 use troop_compiled::{CompiledConfig, Route};
 use troop_http::ClientRequest;
 use troop_router::{Match, normalize_path};
@@ -37,9 +37,9 @@ impl RequestState<'_> {
         let Some(decoded) = decoded(target.raw_path) else {
             return;
         };
-        let as_sent = self.find_route(config, request, target, self.client.route_tls());
-        let sent = mem::replace(&mut target.path, Cow::Owned(decoded));
-        let as_decoded = self.find_route(config, request, target, self.client.route_tls());
+        let sent: &str = &target.path;
+        let as_sent = self.find_route(config, request, target, sent, self.client.route_tls());
+        let as_decoded = self.find_route(config, request, target, &decoded, self.client.route_tls());
         let is_nginx = |found: &Match<'_, Route>| found.payload.settings.is_ingress_nginx;
         let is_replaced = match (&as_sent, &as_decoded) {
             (Some(old), Some(new)) if old.route == new.route => {
@@ -53,8 +53,8 @@ impl RequestState<'_> {
             (Some(only), None) | (None, Some(only)) => is_nginx(only),
             (None, None) => false,
         };
-        if !is_replaced {
-            target.path = sent;
+        if is_replaced {
+            target.path = Cow::Owned(decoded);
         }
     }
 }

@@ -36,7 +36,7 @@ impl RequestState<'_> {
             source: UNSPECIFIED_ADDRESS,
             destination: client.listener.unwrap_or(UNSPECIFIED_ADDRESS),
         };
-        let found = self.find_route(config, request, target, head.tls);
+        let found = self.find_route(config, request, target, head.path, head.tls);
         client.worker.sampler.add(SampledRequest {
             is_secure: client_scheme(client, headers) == Scheme::Https,
             is_grpc: request.version >= Version::HTTP_2 && is_grpc(headers),
