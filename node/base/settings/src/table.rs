@@ -471,8 +471,9 @@ settings! {
         trusted_ips: TrustedIps = "", kong "trusted_ips", reloaded true;
         /// Header from which the client address is read if the request comes from a trusted address. If the header
         /// has a list of addresses, the last address is used. `proxy_protocol` reads the address from the
-        /// connection's PROXY header instead.
-        real_ip_header: RealIpHeader = "X-Real-IP", kong "real_ip_header", reloaded true;
+        /// connection's PROXY header instead. `auto` takes it from the PROXY header, `X-Real-IP` or `X-Forwarded-For`,
+        /// and refuses a request in which those two headers name different clients.
+        real_ip_header: RealIpHeader = "auto", kong "real_ip_header", reloaded true;
         /// Selects the client address when the header named by `real_ip_header` lists several addresses. With `on`,
         /// the node uses the last address that is not in `trusted_ips`. With `off`, it uses the last address.
         real_ip_recursive: bool = "off", kong "real_ip_recursive", reloaded true;

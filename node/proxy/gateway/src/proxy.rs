@@ -52,7 +52,7 @@ use std::{pin::pin, rc::Rc, time::Instant};
 use tokio::time::timeout_at;
 use troop_compiled::{AccessLogMode, CompiledConfig, Route, Service};
 use troop_http::{
-    ClientRequest, ConnectionState, HeaderOverlay, HeaderScan, HeaderTable, OptionalBody, ProxyError,
+    Ambiguity, ClientRequest, ConnectionState, HeaderOverlay, HeaderScan, HeaderTable, OptionalBody, ProxyError,
     Refusal, RequestId,
 };
 use troop_plugin_api::{
@@ -282,7 +282,7 @@ impl<'c> RequestState<'c> {
     ) -> Result<RequestTarget<'p>, ProxyError> {
         // Determine the client address first, because rejected requests are logged too.
         if self.client.trusted.get() {
-            self.address = self.reported_address(&request.headers);
+            self.address = self.reported_address(&request.headers)?;
         }
         let head_max_bytes = self.client.worker.options.limits.head_max_bytes;
         // For HTTP/1.1, the parser has already checked the size of the head.
@@ -450,13 +450,13 @@ impl<'c> RequestState<'c> {
 
     /// Returns the client address that a trusted proxy reports, or the proxy's address if it reports none.
     #[inline(never)]
-    fn reported_address(&self, headers: &HeaderTable) -> ClientAddr {
+    fn reported_address(&self, headers: &HeaderTable) -> Result<ClientAddr, Ambiguity> {
         let (client, options) = (self.client, &self.client.worker.options);
         let forwarded =
             options
                 .real_ip
-                .client_address(headers, client.forwarded_address, &options.trusted_ips);
-        forwarded.map_or(client.remote, ClientAddr::Ip)
+                .client_address(headers, client.forwarded_address, &options.trusted_ips)?;
+        Ok(forwarded.map_or(client.remote, ClientAddr::Ip))
     }
 
     /// Builds the request information that plugins can read. `id` is borrowed separately, so that `self` can be mutated

@@ -108,9 +108,11 @@ fn counted_address(worker: &Worker, source: &ClientSource, is_raw: bool) -> Opti
     if !options.is_trusted(socket_address) {
         return socket_address.ip();
     }
-    if is_raw || options.real_ip.source == RealIpHeader::ProxyProtocol {
-        source.forwarded_address.map(|address| address.ip())
-    } else {
-        None
+    let forwarded = source.forwarded_address.map(|address| address.ip());
+    match options.real_ip.source {
+        _ if is_raw => forwarded,
+        RealIpHeader::ProxyProtocol => forwarded,
+        RealIpHeader::Auto => forwarded.filter(|address| !options.is_trusted(ClientAddr::Ip(*address))),
+        RealIpHeader::Field(_) => None,
     }
 }

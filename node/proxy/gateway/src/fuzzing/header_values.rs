@@ -31,11 +31,15 @@ fn client_address(request: &ClientRequest) {
     };
     let trusted = ["10.0.0.0/8".parse().expect("a network")];
     let mut headers = request.headers.clone();
-    real_ip.client_address(&headers, None, &trusted);
+    _ = real_ip.client_address(&headers, None, &trusted);
     headers.push(b"X-Real-IP", b"192.0.2.1, 10.0.0.1");
+    if let Ok(address) = real_ip.client_address(&headers, None, &trusted) {
+        assert_eq!(address, Some(IpAddr::from([192, 0, 2, 1])));
+    }
+    headers.push(b"X-Forwarded-For", b"192.0.2.1");
     assert_eq!(
         real_ip.client_address(&headers, None, &trusted),
-        Some(IpAddr::from([192, 0, 2, 1]))
+        Ok(Some(IpAddr::from([192, 0, 2, 1])))
     );
 }
 

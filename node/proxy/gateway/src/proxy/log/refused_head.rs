@@ -50,8 +50,10 @@ fn log_request(
     state.chain = worker
         .plugin_chains
         .get(&worker.config_of(client.number).instances, Scope::GLOBAL);
-    if state.client.trusted.get() {
-        state.address = state.reported_address(&request.headers);
+    if state.client.trusted.get()
+        && let Ok(address) = state.reported_address(&request.headers)
+    {
+        state.address = address;
     }
     state.log_without_filters(&mut request, status, sent);
 }
