@@ -31,7 +31,7 @@ use crate::{
     in_place::boxed,
     proxy::{
         access::{
-            identity_headers::remove_other_spellings,
+            identity_headers::{self, remove_other_spellings},
             plugins::{self, AccessOutcome, PluginChain},
             request_filters, withheld_token,
         },
@@ -52,7 +52,7 @@ use std::{pin::pin, rc::Rc, time::Instant};
 use tokio::time::timeout_at;
 use troop_compiled::{AccessLogMode, CompiledConfig, Route, Service};
 use troop_http::{
-    Ambiguity, ClientRequest, ConnectionState, HeaderOverlay, HeaderScan, HeaderTable, OptionalBody, ProxyError,
+    Ambiguity, ClientRequest, ConnectionState, HeaderOverlay, HeaderScan, HeaderTable, KnownHeader, OptionalBody, ProxyError,
     Refusal, RequestId,
 };
 use troop_plugin_api::{
@@ -74,6 +74,9 @@ pub(crate) async fn serve(client: &Rc<Client>, request: ClientRequest, body: Opt
         has_response: false,
     };
     let OpenRequest { state, request, .. } = &mut open;
+    if request.headers.has_seen(&[KnownHeader::Identity]) && !client.trusted.get() {
+        identity_headers::remove_forged(&mut request.headers);
+    }
     let outcome = if overloaded {
         // Drop the body first, because the response depends on whether the body was read.
         drop(body);
@@ -262,6 +265,7 @@ impl<'c> RequestState<'c> {
             // future of `attempt` reuses the same memory.
             pin!(self.access(&routed, &mut body)).await?;
         }
+        self.withhold_identity_family(request);
         let service = found.payload.service.as_deref().ok_or(ProxyError::NoService)?;
         let mut first = None;
         if self.can_attempt_at_once(&routed, service, &mut body)? {
@@ -369,6 +373,13 @@ impl<'c> RequestState<'c> {
         if self.chain.is_contended() && self.chain.has_throttled_from(0) {
             boxed(|| self.wait_for_plugins(route)).await?;
         }
+        if self.has_forged_family(routed.request) {
+            identity_headers::withhold_family(
+                &routed.request.headers,
+                &self.chain.secrets,
+                &mut self.edits.headers,
+            );
+        }
         let captures = || routed.captures();
         let id = self.id;
         let service = route.service.as_deref();
@@ -446,6 +457,18 @@ impl<'c> RequestState<'c> {
             Err((plugins::SHED, _)) => Err(ProxyError::Refused(Refusal::RouteShed).into()),
             Err((plugin, failure)) => Err(plugin_failed(plugin, &id, &failure)),
         }
+    }
+
+    #[inline(always)]
+    fn withhold_identity_family(&mut self, request: &ClientRequest) {
+        if self.has_forged_family(request) {
+            identity_headers::withhold_family(&request.headers, &[], &mut self.edits.headers);
+        }
+    }
+
+    #[inline(always)]
+    fn has_forged_family(&self, request: &ClientRequest) -> bool {
+        request.headers.has_seen(&[KnownHeader::IdentityFamily]) && !self.client.trusted.get()
     }
 
     /// Returns the client address that a trusted proxy reports, or the proxy's address if it reports none.

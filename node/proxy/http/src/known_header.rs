@@ -44,6 +44,8 @@ pub enum KnownHeader {
     XKongUpstreamStatus,
     /// One of the headers in which bundled plugins tell the upstream who the client is.
     Identity,
+    /// Another name of that family, such as `X-Consumer-Tier`, which custom plugins use in the same way.
+    IdentityFamily,
     /// A name with punctuation other than `-`. An upstream may treat it like the name with `-` in those places.
     OtherSpelling,
     Other,
@@ -146,6 +148,9 @@ impl KnownHeader {
             .iter()
             .fold(0, |kinds, byte| kinds | KINDS[usize::from(*byte)])
         {
+            USUAL if matches!(name, [_, b'-', _, _, _, _, _, _, _, _, ..]) && is_of_identity_family(name) => {
+                Some(IdentityFamily)
+            }
             USUAL => Some(Other),
             WITH_MARK => Some(if is_alias(name) { Alias } else { OtherSpelling }),
             _ => None,
@@ -325,10 +330,7 @@ fn is_same_word(a: u64, b: u64) -> bool {
 #[cold]
 fn is_alias(name: &[u8]) -> bool {
     let folded = folded(name);
-    // These two are exempt, because many services use a header such as `x_access_token` for their own purposes.
-    let is_service_token = matches!(&folded[..], b"x-access-token" | b"x-id-token");
-    let imitates_plugin = is_identity_header(&folded) && !is_service_token;
-    imitates_plugin || KnownHeader::of(&folded).is_gateway_header()
+    is_of_identity_family(&folded) || KnownHeader::of(&folded).is_gateway_header()
 }
 
 /// Returns the name in lower case, with every punctuation character replaced by `-`.
@@ -346,13 +348,19 @@ pub(crate) fn folded(name: &[u8]) -> Vec<u8> {
 /// Whether `name` is one of the headers in which plugins tell the upstream who the client is. `name` must be in lower
 /// case.
 pub(crate) fn is_identity_header(name: &[u8]) -> bool {
-    [&b"x-consumer-"[..], b"x-credential-", b"x-authenticated-"]
-        .iter()
-        .any(|prefix| name.starts_with(prefix))
-        || matches!(
-            name,
-            b"x-anonymous-consumer" | b"x-userinfo" | b"x-access-token" | b"x-id-token"
-        )
+    is_of_identity_family(name) || matches!(name, b"x-access-token" | b"x-id-token")
+}
+
+/// Whether only the gateway or a trusted proxy may send this header to a service. `X-Access-Token` and `X-Id-Token` are not
+/// of this family, because many services read their own tokens from them.
+fn is_of_identity_family(name: &[u8]) -> bool {
+    let starts_with = |prefix: &[u8]| name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix));
+    match name.get(2).map(u8::to_ascii_lowercase) {
+        Some(b'c') => starts_with(b"x-consumer-") || starts_with(b"x-credential-"),
+        Some(b'a') => starts_with(b"x-authenticated-") || name.eq_ignore_ascii_case(b"x-anonymous-consumer"),
+        Some(b'u') => name.eq_ignore_ascii_case(b"x-userinfo"),
+        _ => false,
+    }
 }
 
 #[cfg(test)]
@@ -369,6 +377,10 @@ mod tests {
             ("X-Forwarded-Port", XForwardedPort),
             ("Date", Date),
             ("Accept", Other),
+            ("X-Consumer-Tier", IdentityFamily),
+            ("X-Credential-Username", IdentityFamily),
+            ("X-Userinfo", IdentityFamily),
+            ("X-Access-Token", Other),
             ("vxa", Other),
             ("x-kong-uxxxxxxx-latency", Other),
             ("", Other),

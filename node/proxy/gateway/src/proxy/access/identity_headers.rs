@@ -1,14 +1,14 @@
 //! Keeps clients from forging the headers in which plugins tell the upstream who the client is.
 //!
-//! Plugins only declare these headers, and the chain removes the client's values. So it does not matter whether a
-//! plugin authenticates the client, admits it as anonymous, or does nothing. One cheap test skips requests without such
-//! headers.
+//! Only a trusted proxy may send `X-Consumer-*` and the rest of that family, on any route. Plugins also declare the headers
+//! that they set, and the chain removes the received values of those, even from a trusted proxy. One cheap test skips
+//! requests without such headers.
 
 use http::HeaderName;
 use troop_compiled::PluginEntry;
 use troop_http::{
     HeaderTable,
-    KnownHeader::{self, Alias, Identity, OtherSpelling},
+    KnownHeader::{self, Alias, Identity, IdentityFamily, OtherSpelling},
 };
 use troop_plugin_api::{Edits, Request, is_same_field};
 
@@ -74,6 +74,28 @@ impl IdentityHeaders {
             .for_each(|name| all.remove(name));
         all
     }
+}
+
+/// Removes the headers in which bundled plugins identify the caller, before the router or any plugin can read them.
+#[cold]
+pub(crate) fn remove_forged(received: &mut HeaderTable) {
+    received.remove_known(Identity);
+}
+
+/// Removes the rest of the family, except for the headers in `spared`. A plugin may read its credential from a header such as
+/// `X-Consumer-Key`, so those are spared until the plugins have run. Values that plugins have set or added are kept.
+#[cold]
+pub(crate) fn withhold_family(received: &HeaderTable, spared: &[String], edits: &mut Edits) {
+    let is_spared = |name: &[u8]| spared.iter().any(|secret| is_same_field(secret.as_bytes(), name));
+    let mut removals = Edits::new();
+    let forged = received
+        .iter()
+        .filter(|header| header.known == IdentityFamily && !is_spared(header.name));
+    for name in forged.filter_map(|header| HeaderName::from_bytes(header.name).ok()) {
+        removals.remove(name);
+    }
+    removals.append(std::mem::take(edits));
+    *edits = removals;
 }
 
 /// Removes the client's `X_User` if a plugin set or removed `X-User`, because an upstream that treats both names alike
