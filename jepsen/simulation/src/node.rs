@@ -192,7 +192,7 @@ pub async fn start(machine: Machine, settings: Settings) -> Result<Result<Node, 
         cluster: Arc::clone(&replica.cluster),
         store: Arc::clone(&store),
         records: EncryptedStore::new(store, Keys::of(process.settings)),
-        admin: Authenticated::new(admin, &access, false),
+        admin: Authenticated::new(admin, &access, troop_admin::TokenRule::Never),
         replica: Rc::new(replica),
     }))
 }

@@ -57,8 +57,8 @@ impl AdminAccess {
     ) -> Result<()> {
         // The listeners were bound in the same order as the entries of `admin_listen`.
         for (listener, listen) in listeners.into_iter().zip(&settings.admin_listen) {
-            let needs_token = settings.needs_admin_token(listen);
-            let service: Arc<dyn Service> = Authenticated::new(Arc::clone(admin), &self.0, needs_token);
+            let rule = settings.token_rule(listen);
+            let service: Arc<dyn Service> = Authenticated::new(Arc::clone(admin), &self.0, rule);
             servers.open(Api::Admin, &service, vec![listener], tls)?;
         }
         Ok(())
@@ -75,8 +75,8 @@ impl AdminAccess {
         (tasks, shutdown): (&TaskSet, &Shutdown),
     ) -> Result<()> {
         for (listen, listener) in listeners {
-            let needs_token = settings.needs_admin_token(&listen);
-            let api = Authenticated::new(Arc::clone(admin), &self.0, needs_token);
+            let rule = settings.token_rule(&listen);
+            let api = Authenticated::new(Arc::clone(admin), &self.0, rule);
             let console = Console::new(api, listen.ssl);
             let recording =
                 Arc::clone(&console).record_traffic(Arc::clone(cluster) as Arc<dyn ClusterControl>);

@@ -11,7 +11,7 @@ use troop_cluster::advertise::{known_elsewhere, outbound_ip};
 use troop_raft_store::RaftStore;
 use troop_runtime::{BoundListener as Socket, SocketFile, bind_udp, close_unused_sockets, inherited_tcp};
 use troop_settings::{HostPort, Listen, Loaded, Settings, StreamListen};
-use troop_stdx::ListenAddr;
+use troop_stdx::{ListenAddr, own_connections};
 
 /// The file mode of the Admin API's Unix socket. Only the node's own user may connect, because access to the socket
 /// gives full control of the cluster.
@@ -85,14 +85,18 @@ fn bind_each(settings: &Settings) -> Result<BoundListeners> {
             StreamListen::Udp(address) => drop(with_hint("stream_listen", address, bind_udp(*address))?),
         }
     }
-    Ok(BoundListeners {
-        peer: bind_peer(settings.peer_listen)?,
-        apis: ApiListeners {
-            admin: bind_all("admin_listen", &settings.admin_listen, ADMIN_FILE_MODE)?,
-            status: bind_all("status_listen", &settings.status_listen, PUBLIC_FILE_MODE)?,
-            console: bind_console(settings),
-        },
-    })
+    let peer = bind_peer(settings.peer_listen)?;
+    let apis = ApiListeners {
+        admin: bind_all("admin_listen", &settings.admin_listen, ADMIN_FILE_MODE)?,
+        status: bind_all("status_listen", &settings.status_listen, PUBLIC_FILE_MODE)?,
+        console: bind_console(settings),
+    };
+    let consoles = apis.console.iter().map(|(_, listener)| listener);
+    let listeners = apis.admin.iter().chain(&apis.status).chain(consoles);
+    for address in listeners.filter_map(|listener| listener.bound_address().ip()) {
+        own_connections::watch_port(address.port());
+    }
+    Ok(BoundListeners { peer, apis })
 }
 
 /// Binds the console's listeners. A failure is only logged, because several nodes on one machine share the default

@@ -6,19 +6,32 @@ use crate::error::SettingOrigin;
 use crate::listen::Listen;
 use crate::table::{Settings, table};
 
+/// Which requests to a listener need an Admin token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TokenRule {
+    Always,
+    /// Only the requests that troop has sent itself, for a route, a plugin or a script.
+    IfRelayed,
+    Never,
+}
+
 impl Settings {
-    /// Returns whether clients of this listener need an Admin token. With `admin_auth = auto`, loopback and unix
-    /// sockets need none, because their clients already have access to the machine. A TLS listener that requires client
+    /// Returns which clients of this listener need an Admin token. With `admin_auth = auto`, the clients of loopback and unix
+    /// sockets need none, because they already have access to the machine. A TLS listener that requires client
     /// certificates needs none either.
-    pub fn needs_admin_token(&self, listen: &Listen) -> bool {
+    pub fn token_rule(&self, listen: &Listen) -> TokenRule {
         match self.admin_auth {
-            AdminAuth::On => true,
-            AdminAuth::Off => false,
-            AdminAuth::Auto => {
-                let has_certificate = listen.ssl && self.admin_ssl_client_ca.is_some();
-                !listen.address.is_local() && !has_certificate && !self.insecure_admin
-            }
+            AdminAuth::On => TokenRule::Always,
+            AdminAuth::Off => TokenRule::Never,
+            AdminAuth::Auto if listen.ssl && self.admin_ssl_client_ca.is_some() => TokenRule::Never,
+            AdminAuth::Auto if listen.address.is_local() || self.insecure_admin => TokenRule::IfRelayed,
+            AdminAuth::Auto => TokenRule::Always,
         }
+    }
+
+    /// Returns whether every client of this listener needs an Admin token.
+    pub fn needs_admin_token(&self, listen: &Listen) -> bool {
+        self.token_rule(listen) == TokenRule::Always
     }
 
     /// Returns whether the web console is served on this listener. A listener that other machines can reach needs TLS

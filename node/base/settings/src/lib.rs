@@ -61,6 +61,7 @@ mod value_files;
 mod vaults;
 mod web_origin;
 
+pub use admin_access::TokenRule;
 pub use allowed_listeners::{listener_addresses, reserved_ports};
 pub use backup_target::BackupTarget;
 pub use charset::Charset;

@@ -170,7 +170,8 @@ settings! {
         /// from the cluster's CA.
         peer_listen: SocketAddr = "0.0.0.0:7443";
         /// Whether clients of the Admin API need an [Admin token](../operate/admin-security.md). `auto` requires a
-        /// token on addresses other than loopback, unless `admin_ssl_client_ca` or `insecure_admin` is set. `on`
+        /// token on addresses other than loopback, unless `admin_ssl_client_ca` or `insecure_admin` is set. It also
+        /// requires one for the requests that the node sends itself, for a route, a plugin or a script. `on`
         /// always requires a token, and `off` never does. With `off` and a non-loopback address in `admin_listen`,
         /// the node refuses to start unless you set `admin_ssl_client_ca` or `insecure_admin`.
         admin_auth: AdminAuth = "auto";

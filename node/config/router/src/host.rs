@@ -140,12 +140,16 @@ pub fn split_host(text: &str) -> (&str, Option<u16>) {
         text.bytes().position(|byte| byte == b':')
     };
     let (name, rest) = text.split_at(name_length.unwrap_or(text.len()));
-    let port = rest.strip_prefix(':').and_then(|digits| port_number(digits.as_bytes()));
+    let port = rest
+        .strip_prefix(':')
+        .and_then(|digits| port_number(digits.as_bytes()));
     if port.is_none() && !matches!(rest, "" | ":") {
         return (text, None);
     }
     // Without its dot, the pattern `*.` would match every host.
-    let shorter = name.strip_suffix('.').filter(|shorter| !matches!(*shorter, "" | "*"));
+    let shorter = name
+        .strip_suffix('.')
+        .filter(|shorter| !matches!(*shorter, "" | "*"));
     (shorter.unwrap_or(name), port)
 }
 

@@ -8,7 +8,8 @@ use crate::{
 };
 
 /// The ways in which servers find other segments in a path, in the order in which they apply them.
-const SEPARATIONS: [fn(&str) -> Option<String>; 3] = [decoded, with_backslashes_as_slashes, without_parameters];
+const SEPARATIONS: [fn(&str) -> Option<String>; 3] =
+    [decoded, with_backslashes_as_slashes, without_parameters];
 
 /// Returns whether some server finds a `..` segment in `text`, which is a normalized path or a part of one.
 pub fn hides_parent_segment(text: &str) -> bool {
@@ -49,7 +50,10 @@ pub fn other_readings(path: &str, matched: &PathMatch<'_>) -> Vec<String> {
 pub fn path_after_authority(target: &str) -> Option<&str> {
     const SLASHES: [char; 2] = ['/', '\\'];
     let path = target.split('?').next()?;
-    let authority = path.strip_prefix('/')?.strip_prefix(SLASHES)?.trim_start_matches(SLASHES);
+    let authority = path
+        .strip_prefix('/')?
+        .strip_prefix(SLASHES)?
+        .trim_start_matches(SLASHES);
     Some(authority.find(SLASHES).map_or("", |end| &authority[end + 1..]))
 }
 
@@ -88,7 +92,9 @@ fn with_backslashes_as_slashes(text: &str) -> Option<String> {
 }
 
 fn without_parameters(text: &str) -> Option<String> {
-    let names = text.split('/').map(|segment| segment.split_once(';').map_or(segment, |(name, _)| name));
+    let names = text
+        .split('/')
+        .map(|segment| segment.split_once(';').map_or(segment, |(name, _)| name));
     text.contains(';').then(|| names.collect::<Vec<_>>().join("/"))
 }
 
@@ -98,8 +104,16 @@ fn in_lower_case(path: &str, kept: usize) -> Option<String> {
     let mut lower = String::with_capacity(path.len());
     for (at, letter) in path.char_indices() {
         let is_kept = at < kept || digits_left > 0;
-        lower.push(if is_kept { letter } else { letter.to_ascii_lowercase() });
-        digits_left = if letter == '%' { 2 } else { digits_left.saturating_sub(1) };
+        lower.push(if is_kept {
+            letter
+        } else {
+            letter.to_ascii_lowercase()
+        });
+        digits_left = if letter == '%' {
+            2
+        } else {
+            digits_left.saturating_sub(1)
+        };
     }
     (lower != path).then_some(lower)
 }
@@ -116,10 +130,25 @@ mod tests {
 
     #[test]
     fn a_parent_segment_is_found_behind_every_separator() {
-        for text in ["/a/..%2Fb", "/a%2F../b", "/a%2F..", r"/a/..\b", "/a/..;x/b", "/a/..%3B/b", "..%2Fb"] {
+        for text in [
+            "/a/..%2Fb",
+            "/a%2F../b",
+            "/a%2F..",
+            r"/a/..\b",
+            "/a/..;x/b",
+            "/a/..%3B/b",
+            "..%2Fb",
+        ] {
             assert!(hides_parent_segment(text), "{text}");
         }
-        for text in ["/a%2Fb", "/main..topic%2Fx", "/a/...%2Fb", "/a/..%252Fb", "/a;../b", "../b"] {
+        for text in [
+            "/a%2Fb",
+            "/main..topic%2Fx",
+            "/a/...%2Fb",
+            "/a/..%252Fb",
+            "/a;../b",
+            "../b",
+        ] {
             assert!(!hides_parent_segment(text), "{text}");
         }
     }
@@ -136,7 +165,11 @@ mod tests {
             ("/docs/", 6, &[]),
             ("/", 0, &[]),
         ] {
-            assert_eq!(other_readings(path, &PathMatch::Prefix { length }), expected, "{path}");
+            assert_eq!(
+                other_readings(path, &PathMatch::Prefix { length }),
+                expected,
+                "{path}"
+            );
         }
     }
 

@@ -5,6 +5,7 @@
 mod caller;
 pub(crate) mod endpoint_rules;
 mod last_uses;
+pub(crate) mod relayed;
 mod token;
 
 pub use caller::Caller;

@@ -1,9 +1,11 @@
-//! The outermost layer of the Admin API, which authenticates requests and writes the audit log. Each listener either
-//! requires a token or does not. In both cases, a token that is sent is verified and its role applies. If a required
+//! The outermost layer of the Admin API, which authenticates requests and writes the audit log. Each listener has a
+//! [`TokenRule`]. Whatever the rule is, a token that is sent is verified and its role applies. If a required
 //! token is missing, only `GET /troop/health` and `OPTIONS` are served, and the request body is not read.
 
 use crate::{
-    access::{AdminToken, Caller, LOCAL, StoredToken, TokenError, endpoint_rules::only_reads},
+    access::{
+        AdminToken, Caller, LOCAL, StoredToken, TokenError, endpoint_rules::only_reads, relayed::Relayed,
+    },
     admin::Admin,
     audit_log::AuditLog,
     error::ApiError,
@@ -21,6 +23,7 @@ use futures_util::{StreamExt as _, future::BoxFuture};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, header, request};
 use serde_json::Value;
 use std::sync::Arc;
+use troop_settings::TokenRule;
 use troop_stdx::{ClientAddr, clock::now_ms};
 use troop_store::read;
 use troop_telemetry::AuditEntry;
@@ -161,16 +164,16 @@ fn refused(error: TokenError) -> ApiError {
 pub struct Authenticated {
     inner: Arc<dyn Service>,
     control: Arc<AccessControl>,
-    needs_token: bool,
+    rule: TokenRule,
 }
 
 impl Authenticated {
-    /// Wraps `inner` with authentication. If `needs_token` is set, requests without a valid token are rejected.
-    pub fn new(inner: Arc<dyn Service>, control: &Arc<AccessControl>, needs_token: bool) -> Arc<Self> {
+    /// Wraps `inner` with authentication. `rule` says which requests are rejected without a valid token.
+    pub fn new(inner: Arc<dyn Service>, control: &Arc<AccessControl>, rule: TokenRule) -> Arc<Self> {
         Arc::new(Authenticated {
             inner,
             control: Arc::clone(control),
-            needs_token,
+            rule,
         })
     }
 
@@ -182,8 +185,13 @@ impl Authenticated {
         let found = match (token(&head.headers), logins) {
             (Some(text), _) if AdminToken::has_troop_prefix(text) => self.control.caller(text),
             (Some(text), Some(logins)) => self.control.person(&**logins, text).await,
+            _ if self.rule == TokenRule::IfRelayed && head.extensions.get::<Relayed>().is_some() => {
+                Err(needs_token(
+                    "a request from a route, a plugin or a script needs an Admin token, unless admin_auth is off",
+                ))
+            }
             // Other tokens are ignored, because clients that were configured for Kong may send a Kong token.
-            _ if !self.needs_token => Ok(Caller::admin()),
+            _ if self.rule != TokenRule::Always => Ok(Caller::admin()),
             (Some(_), None) => Err(needs_token("this is no Admin token of troop")),
             (None, _) => Err(needs_token("this needs an Admin token")),
         };

@@ -71,6 +71,7 @@ pub use response_headers::ResponseInfo;
 pub use server::{ListenerProtocol, Service, serve};
 pub use status_api::{StatusApi, StatusParts};
 pub use traced::Traced;
+pub use troop_settings::TokenRule;
 pub use troop_writer::{
     ConfigStore,
     roles::{BUILT_IN_ROLES, Rights, Role},

@@ -6,6 +6,7 @@
 mod protocol;
 
 use crate::{
+    access::relayed::{Relayed, has_passed_a_gateway, is_own_connection},
     error::ApiError,
     options::Options,
     response::{self, Response},
@@ -79,22 +80,25 @@ pub async fn serve(
             () = shutdown.draining() => break,
             Some(ended) = connections.join_next() => log_panic(ended),
             accepted = listener.accept() => match accepted {
-                Ok((socket, client)) => match Arc::clone(&slots).try_acquire_owned() {
-                    Ok(slot) => {
-                        let connection = connection(
-                            Arc::clone(&service),
-                            socket,
-                            client.into(),
-                            protocol.clone(),
-                            shutdown.clone(),
-                        );
-                        connections.spawn(async move {
-                            connection.await;
-                            drop(slot);
-                        });
-                    }
-                    Err(_) => refuse_connection(&socket, client.into(), service.options().connections_max),
-                },
+                Ok((socket, client)) => {
+                    let is_own = is_own_connection(&socket, client);
+                    let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else {
+                        refuse_connection(&socket, client.into(), service.options().connections_max);
+                        continue;
+                    };
+                    let connection = connection(
+                        Arc::clone(&service),
+                        socket,
+                        client.into(),
+                        is_own,
+                        protocol.clone(),
+                        shutdown.clone(),
+                    );
+                    connections.spawn(async move {
+                        connection.await;
+                        drop(slot);
+                    });
+                }
                 Err(error) => pause_after(&error).await,
             },
         }
@@ -150,6 +154,7 @@ async fn connection(
     service: Arc<dyn Service>,
     socket: Socket,
     client_addr: ClientAddr,
+    is_own: bool,
     protocol: ListenerProtocol,
     shutdown: Shutdown,
 ) {
@@ -175,6 +180,9 @@ async fn connection(
         request_flag.store(true, Relaxed);
         request.extensions_mut().insert(client_addr);
         request.extensions_mut().insert(local_address);
+        if is_own || has_passed_a_gateway(request.headers()) {
+            request.extensions_mut().insert(Relayed);
+        }
         respond(Arc::clone(&service), request, closing.clone())
     });
     let ended = if accepted.http2 {

@@ -52,8 +52,8 @@ use std::{pin::pin, rc::Rc, time::Instant};
 use tokio::time::timeout_at;
 use troop_compiled::{AccessLogMode, CompiledConfig, Route, Service};
 use troop_http::{
-    Ambiguity, ClientRequest, ConnectionState, HeaderOverlay, HeaderScan, HeaderTable, KnownHeader, OptionalBody, ProxyError,
-    Refusal, RequestId,
+    Ambiguity, ClientRequest, ConnectionState, HeaderOverlay, HeaderScan, HeaderTable, KnownHeader,
+    OptionalBody, ProxyError, Refusal, RequestId,
 };
 use troop_plugin_api::{
     AccessResult, Action, Client as PluginClient, Edits, Exchange, Identity, Peer, Phases, Reply,

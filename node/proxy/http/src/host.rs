@@ -191,7 +191,16 @@ mod tests {
 
     #[test]
     fn a_host_that_servers_take_for_another_spelling_is_invalid() {
-        for host in ["a.test..", "a.test..:80", ".", "a%2etest", "127.1", "0x7f.0.0.1", "2130706433", "[0::1]"] {
+        for host in [
+            "a.test..",
+            "a.test..:80",
+            ".",
+            "a%2etest",
+            "127.1",
+            "0x7f.0.0.1",
+            "2130706433",
+            "[0::1]",
+        ] {
             assert!(HostCache::default().check(host.as_bytes()).is_none(), "{host}");
         }
     }

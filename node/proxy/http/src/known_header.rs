@@ -354,7 +354,10 @@ pub(crate) fn is_identity_header(name: &[u8]) -> bool {
 /// Whether only the gateway or a trusted proxy may send this header to a service. `X-Access-Token` and `X-Id-Token` are not
 /// of this family, because many services read their own tokens from them.
 fn is_of_identity_family(name: &[u8]) -> bool {
-    let starts_with = |prefix: &[u8]| name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix));
+    let starts_with = |prefix: &[u8]| {
+        name.get(..prefix.len())
+            .is_some_and(|start| start.eq_ignore_ascii_case(prefix))
+    };
     match name.get(2).map(u8::to_ascii_lowercase) {
         Some(b'c') => starts_with(b"x-consumer-") || starts_with(b"x-credential-"),
         Some(b'a') => starts_with(b"x-authenticated-") || name.eq_ignore_ascii_case(b"x-anonymous-consumer"),

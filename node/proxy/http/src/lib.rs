@@ -38,7 +38,7 @@ pub use chunked::{ChunkedDecoder, Decoded};
 pub use client_request::{ClientRequest, TargetScheme};
 pub use compression::CompressionOptions;
 pub use compressor::{Compressor, Compressors};
-pub use error::{Ambiguity, AcceptedFormat, ErrorResponse, ProxyError, Refusal};
+pub use error::{AcceptedFormat, Ambiguity, ErrorResponse, ProxyError, Refusal};
 pub use error_pages::{ErrorPages, ErrorTemplate, ErrorTemplateError};
 pub use header_overlay::HeaderOverlay;
 pub use header_parser::SyntaxError;

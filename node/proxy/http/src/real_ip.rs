@@ -65,7 +65,11 @@ impl RealIp {
 
     fn address_in_header(&self, headers: &HeaderTable, name: &str, trusted: &[IpNet]) -> Option<IpAddr> {
         let mut addresses = vouched_addresses(headers, name, trusted);
-        if self.recursive { addresses.last() } else { addresses.next() }
+        if self.recursive {
+            addresses.last()
+        } else {
+            addresses.next()
+        }
     }
 }
 
@@ -163,11 +167,28 @@ mod tests {
     fn by_default_a_client_cannot_choose_its_address_behind_any_load_balancer() {
         const CLIENT: &str = "9.9.9.9";
         let trusted = ["10.0.0.0/8".parse().expect("a range")];
-        let forged = ["", "6.6.6.6", "10.0.0.1", "junk", "6.6.6.6, 10.0.0.1", "9.9.9.9, 6.6.6.6", CLIENT];
-        for kind in ["sets X-Real-IP", "appends X-Forwarded-For", "does both", "sends a PROXY header"] {
-            for (real_ip, list) in forged.iter().flat_map(|real_ip| forged.map(|list| (*real_ip, list))) {
+        let forged = [
+            "",
+            "6.6.6.6",
+            "10.0.0.1",
+            "junk",
+            "6.6.6.6, 10.0.0.1",
+            "9.9.9.9, 6.6.6.6",
+            CLIENT,
+        ];
+        for kind in [
+            "sets X-Real-IP",
+            "appends X-Forwarded-For",
+            "does both",
+            "sends a PROXY header",
+        ] {
+            for (real_ip, list) in forged
+                .iter()
+                .flat_map(|real_ip| forged.map(|list| (*real_ip, list)))
+            {
                 let sent = [("X-Real-IP", real_ip), ("X-Forwarded-For", list)];
-                let mut headers: HeaderTable = sent.into_iter().filter(|(_, value)| !value.is_empty()).collect();
+                let mut headers: HeaderTable =
+                    sent.into_iter().filter(|(_, value)| !value.is_empty()).collect();
                 balance(kind, &mut headers, CLIENT);
                 let announced = CLIENT.parse().ok().filter(|_| kind == "sends a PROXY header");
                 for recursive in [false, true] {
@@ -188,6 +209,9 @@ mod tests {
         balance("does both", &mut headers, "9.9.9.9");
         balance("appends X-Forwarded-For", &mut headers, "10.0.0.1");
         let trusted = ["10.0.0.0/8".parse().expect("a range")];
-        assert_eq!(RealIp::default().client_address(&headers, None, &trusted), Ok("9.9.9.9".parse().ok()));
+        assert_eq!(
+            RealIp::default().client_address(&headers, None, &trusted),
+            Ok("9.9.9.9".parse().ok())
+        );
     }
 }

@@ -46,7 +46,11 @@ impl Guarded {
         let token = AdminToken::generate();
         let local = token.to_text();
         let control = AccessControl::new(Arc::clone(&test_admin.admin), token);
-        let service = Authenticated::new(Arc::clone(&test_admin.admin) as _, &control, true);
+        let service = Authenticated::new(
+            Arc::clone(&test_admin.admin) as _,
+            &control,
+            troop_admin::TokenRule::Always,
+        );
         Guarded {
             service,
             test_admin,

@@ -43,7 +43,8 @@ impl RequestState<'_> {
         target: &RequestTarget<'_>,
         host: &str,
     ) -> Result<Match<'p, Route>, ProxyError> {
-        let Some(mut found) = self.find_route(config, request, target, &target.path, self.client.route_tls()) else {
+        let Some(mut found) = self.find_route(config, request, target, &target.path, self.client.route_tls())
+        else {
             return Err(self.why_no_route(config, request, target));
         };
         self.routing.route = found.payload.settings.id;
@@ -94,7 +95,8 @@ impl RequestState<'_> {
         target: &RequestTarget<'_>,
     ) -> Result<(), ProxyError> {
         let tls = self.client.route_tls();
-        let checked = path.check(&|other| Some(self.find_route(path.config, request, target, other, tls)?.route));
+        let checked =
+            path.check(&|other| Some(self.find_route(path.config, request, target, other, tls)?.route));
         checked.map_err(|ambiguity| self.refuse_unseen(path.found.payload, path.config, ambiguity.into()))
     }
 

@@ -61,7 +61,9 @@ impl MatchedPath<'_> {
         }
         let captures = self.found.path.captures(path);
         let rest = path.get(self.found.path.length()..).unwrap_or_default();
-        let mut parts = [path, rest].into_iter().chain(captures.iter().map(|capture| capture.value));
+        let mut parts = [path, rest]
+            .into_iter()
+            .chain(captures.iter().map(|capture| capture.value));
         parts.any(hides_parent_segment)
     }
 
@@ -72,7 +74,11 @@ impl MatchedPath<'_> {
         if !route.settings.preserve_path {
             return None;
         }
-        let stripped_length = if route.settings.strip_path { self.found.path.length() } else { 0 };
+        let stripped_length = if route.settings.strip_path {
+            self.found.path.length()
+        } else {
+            0
+        };
         let service_path = route.service.as_ref().and_then(|service| service.path.as_deref());
         let sent = preserved_path(service_path, self.raw, self.normalized, stripped_length)?;
         let stripped = self.normalized.get(..stripped_length)?;
@@ -85,7 +91,8 @@ impl MatchedPath<'_> {
 fn is_bypassed(model: &Model, other: Uuid, own: Uuid) -> bool {
     let own_shares = model.shares(own);
     model.shares(other).iter().any(|protected| {
-        let bypasses = |share: &Share| lacks_protection(model, share, protected) && may_meet(model, share, protected);
+        let bypasses =
+            |share: &Share| lacks_protection(model, share, protected) && may_meet(model, share, protected);
         own_shares.iter().filter(|share| !is_refused(share)).any(bypasses)
     })
 }
@@ -106,7 +113,11 @@ fn is_refused(share: &Share) -> bool {
 }
 
 fn may_refuse(plugin: &Plugin) -> bool {
-    let responds_with_error = || plugin.answered().is_some_and(|answered| answered.status.is_none_or(|status| status >= 400));
+    let responds_with_error = || {
+        plugin
+            .answered()
+            .is_some_and(|answered| answered.status.is_none_or(|status| status >= 400))
+    };
     plugin.effect.protects() || plugin.effect == Effect::Unknown || responds_with_error()
 }
 
