@@ -54,6 +54,7 @@ provide() { # NAME
         'pebble, Knot and the Go programs')
             PATH=$PATH:/usr/sbin && need_command knotd knot && provide 'pebble and the Go programs'
             ;;
+        'nginx, Go, Node.js and Python') install_page_servers ;;
         ngtcp2) need_command gtlsclient ngtcp2-client ;;
         Caddy) install_from_conda_forge CADDY caddy caddy "$caddy_version" ;;
         Postgres) compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || need_packages postgresql ;;
@@ -188,6 +189,15 @@ install_node_modules() { # DIRECTORY TARGET
         cp "$wanted"/package*.json "$modules"
         npm ci --prefix "$modules" --silent --no-audit --no-fund >&2 || { rm -rf "$modules"; return 1; }
     fi
+}
+
+# Servers that each read hosts and paths in their own way.
+install_page_servers() {
+    export PATH=$PATH:/usr/sbin TROOP_PAGE_MODULES=$cache/page-servers TROOP_PAGE_SERVER=$cache/go/page-server
+    command -v go >/dev/null || missing Go "put Go 1.27 or newer on the PATH" || return
+    need_command nginx nginx && need_command python3 python3 || return
+    install_node_modules page-servers "$TROOP_PAGE_MODULES" || return
+    CGO_ENABLED=0 go build -o "$TROOP_PAGE_SERVER" tests/clients/page-servers/server.go >&2
 }
 
 # A certified identity provider.

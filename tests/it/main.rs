@@ -111,6 +111,7 @@ mod node_certificates;
 mod oauth2_codes;
 mod oauth2_scopes;
 mod one_entity;
+mod one_reading;
 mod one_route;
 mod opa;
 mod opened_access;
