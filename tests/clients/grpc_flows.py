@@ -101,8 +101,9 @@ class Admin:
         with urllib.request.urlopen(request, timeout=TIMEOUT) as answer:
             return json.load(answer)
 
-    def serve(self, name, protocol, port, protocols, retries=5):
-        service = self.post("/services", name=name, protocol=protocol, host="127.0.0.1", port=port, retries=retries)
+    def serve(self, name, protocol, port, protocols, retries=5, **fields):
+        service = self.post("/services", name=name, protocol=protocol, host="127.0.0.1", port=port, retries=retries,
+                            **fields)
         self.post("/routes", name=name, protocols=protocols, paths=[f"/{name}."], strip_path=False,
                   service={"id": service["id"]})
         return service
@@ -250,7 +251,7 @@ def main():
     _server, plain_port = origin(echo)
     _secure_server, secure_port = origin(secure_echo, certificate, key)
     admin.serve("plain", "grpc", plain_port, ["grpc", "grpcs"])
-    admin.serve("tls", "grpcs", secure_port, ["grpc", "grpcs"])
+    admin.serve("tls", "grpcs", secure_port, ["grpc", "grpcs"], tls_verify=False)
     admin.post("/certificates", cert=certificate.decode(), key=key.decode(), snis=["*"])
 
     unlimited = [("grpc.max_receive_message_length", -1)]

@@ -91,7 +91,10 @@ fn haproxy_learns_the_client_that_a_trusted_load_balancer_has_reported() {
                 let mut client = send(
                     &node,
                     listener,
-                    &json!({"url": url, "proxy_protocol": version}),
+                    &json!({
+                        "url": url, "proxy_protocol": version,
+                        "tls_verify": url.starts_with("tls").then_some(false),
+                    }),
                     &request,
                 );
                 let (mut response, own) = (String::new(), client.local_addr().unwrap());

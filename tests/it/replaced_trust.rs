@@ -65,6 +65,7 @@ fn a_service_gets_the_new_client_certificate_of_the_node() {
     let files = TlsFiles::make();
     let server = server_with(&files);
     let node = node_with(&[
+        ("trusted_certificates", &path(&files, "authorities.pem")),
         ("client_ssl", "on"),
         ("client_ssl_cert", &path(&files, "old.pem")),
         ("client_ssl_cert_key", &path(&files, "old.key")),
@@ -84,7 +85,10 @@ fn a_service_gets_the_new_client_certificate_of_the_node() {
 fn a_service_gets_the_client_certificate_that_a_script_chose_for_the_request() {
     let files = TlsFiles::make();
     let server = server_with(&files);
-    let node = node_with(&[("untrusted_lua", "on")]);
+    let node = node_with(&[
+        ("trusted_certificates", &path(&files, "authorities.pem")),
+        ("untrusted_lua", "on"),
+    ]);
     let script = format!(
         "local ssl, file = require 'ngx.ssl', require 'pl.file'
         local path = '{}/' .. ngx.var.arg_as
@@ -118,6 +122,7 @@ fn check_authorities(script: impl Fn(u16) -> String, status: u16) {
 
 #[test]
 fn a_service_of_a_replaced_authority_is_refused() {
+    check_authorities(|_| "return".to_owned(), 502);
     check_authorities(|_| "kong.service.set_tls_verify(true)".to_owned(), 502);
 }
 

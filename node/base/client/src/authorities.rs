@@ -19,12 +19,19 @@ const SYSTEM_ROOTS: [&str; 3] = [
 
 static TRUSTED: ArcSwapOption<RootCertStore> = ArcSwapOption::const_empty();
 
+/// The CAs of [`TRUSTED`] together with the system's.
+static TRUSTED_OR_SYSTEM: ArcSwapOption<RootCertStore> = ArcSwapOption::const_empty();
+
 static SYSTEM: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| Arc::new(system_roots()));
 
 /// Replaces the CAs with which plugins verify servers, given as PEM text. Until this is called, the system's CAs are
 /// used.
 pub fn trust_authorities(pem: &[u8]) {
     let roots = Arc::new(roots_of(pem));
+    let mut all = RootCertStore::clone(&roots);
+    let missing = SYSTEM.roots.iter().filter(|root| !roots.roots.contains(root));
+    all.roots.extend(missing.cloned());
+    TRUSTED_OR_SYSTEM.store(Some(Arc::new(all)));
     let before = TRUSTED.swap(Some(Arc::clone(&roots)));
     // Drop TLS connections and sessions only if the CAs really changed. Every SIGHUP rereads the files, but usually
     // just means that logs were rotated.
@@ -36,6 +43,13 @@ pub fn trust_authorities(pem: &[u8]) {
 /// Returns the CAs with which plugins currently verify servers.
 pub fn trusted_roots() -> Arc<RootCertStore> {
     TRUSTED.load_full().unwrap_or_else(|| Arc::clone(&SYSTEM))
+}
+
+/// Returns the CAs of [`trusted_roots`] together with the system's.
+pub(crate) fn trusted_or_system_roots() -> Arc<RootCertStore> {
+    TRUSTED_OR_SYSTEM
+        .load_full()
+        .unwrap_or_else(|| Arc::clone(&SYSTEM))
 }
 
 /// Loads the operating system's CA certificates. The store is empty if no CA bundle is found.

@@ -1,30 +1,36 @@
 //! The standard verification of a server certificate: it must match the requested name, and chain to a trusted CA.
 
 use crate::{
-    authorities::trusted_roots,
+    authorities::{trusted_or_system_roots, trusted_roots},
     verifier::{PROVIDER, ServerCheck},
 };
 use rustls::{
-    CertificateError, Error, OtherError, RootCertStore,
-    client::{verify_server_cert_signed_by_trust_anchor, verify_server_name},
+    CertificateError, Error, OtherError, RootCertStore, client::verify_server_cert_signed_by_trust_anchor,
     server::ParsedCertificate,
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use std::sync::Arc;
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Chain {
-    /// The trusted CAs. `None` means the node's current CAs, which may be replaced between two handshakes.
-    roots: Option<Arc<RootCertStore>>,
-    /// The largest number of intermediate certificates.
-    depth: usize,
+    roots: Roots,
+    /// The largest number of intermediate certificates, or `None` for as many as webpki follows, which are six.
+    depth: Option<usize>,
     other_names: OtherNames,
+}
+
+#[derive(Clone, Debug)]
+enum Roots {
+    Fixed(Arc<RootCertStore>),
+    /// CAs of the node, which may be replaced between two handshakes.
+    Current(fn() -> Arc<RootCertStore>),
 }
 
 /// Names that a server's certificate may have instead of the requested one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct OtherNames {
+    /// Host names and IP addresses. A name such as `*.a.test` is matched only by a certificate with that wildcard.
     pub hosts: Vec<String>,
     /// The accepted URI subject alternative names, which must match exactly.
     pub uris: Vec<String>,
@@ -33,32 +39,41 @@ pub struct OtherNames {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("certificate chain is longer than tls_verify_depth")]
-struct TooDeep;
+pub(crate) enum TooDeep {
+    #[error("the certificate chain is longer than tls_verify_depth")]
+    ForField(usize),
+    #[error("the certificate chain is too long")]
+    ForAny,
+}
 
 impl Chain {
     /// Requires a chain to one of the CAs in `roots`. If the store is empty, no server is accepted.
     pub fn to(roots: RootCertStore) -> Self {
-        Chain {
-            roots: Some(Arc::new(roots)),
-            depth: usize::MAX,
-            other_names: OtherNames::default(),
-        }
+        Chain::new(Roots::Fixed(Arc::new(roots)))
     }
 
     /// Requires a chain to one of the CAs that the node trusts at the time of the handshake.
     pub fn to_trusted() -> Self {
+        Chain::new(Roots::Current(trusted_roots))
+    }
+
+    /// Like [`Chain::to_trusted`], but always includes the system's CAs.
+    pub fn to_trusted_or_system() -> Self {
+        Chain::new(Roots::Current(trusted_or_system_roots))
+    }
+
+    fn new(roots: Roots) -> Self {
         // Load the system's CAs now, so that no handshake has to wait for the disk.
-        drop(trusted_roots());
+        drop(roots.get());
         Chain {
-            roots: None,
-            depth: usize::MAX,
+            roots,
+            depth: None,
             other_names: OtherNames::default(),
         }
     }
 
-    /// Limits the chain to at most `depth` intermediate certificates.
-    pub fn at_most(self, depth: usize) -> Self {
+    /// Limits the chain to at most `depth` intermediate certificates, if a depth is given.
+    pub fn at_most(self, depth: Option<usize>) -> Self {
         Chain { depth, ..self }
     }
 
@@ -67,18 +82,40 @@ impl Chain {
         Chain { other_names, ..self }
     }
 
-    fn has_other_name(&self, leaf: &CertificateDer<'_>) -> bool {
-        let Ok(leaf) = EndEntityCert::try_from(leaf) else {
-            return false;
-        };
+    /// Accepts a certificate for one of `hosts` in the place of one for the requested name. Exclusive other names remain
+    /// the only ones.
+    pub fn expecting(mut self, hosts: &[String]) -> Self {
+        if !self.other_names.is_exclusive {
+            self.other_names.hosts.splice(..0, hosts.iter().cloned());
+            self.other_names.is_exclusive = true;
+        }
+        self
+    }
+
+    fn check_name(
+        &self,
+        leaf: &CertificateDer<'_>,
+        requested: &ServerName<'_>,
+    ) -> Result<(), CertificateError> {
+        let leaf = EndEntityCert::try_from(leaf).map_err(|_| CertificateError::BadEncoding)?;
         let OtherNames { hosts, uris, .. } = &self.other_names;
-        let mut hosts = hosts
-            .iter()
-            .filter_map(|host| ServerName::try_from(host.as_str()).ok());
-        hosts.any(|host| leaf.verify_is_valid_for_subject_name(&host).is_ok())
+        let requested = Some(requested).filter(|_| !self.other_names.is_exclusive);
+        let is_named = requested.is_some_and(|name| leaf.verify_is_valid_for_subject_name(name).is_ok())
+            || hosts.iter().any(|host| is_for_host(&leaf, host))
             || leaf
                 .valid_uri_names()
-                .any(|leaf_uri| uris.iter().any(|uri| uri == leaf_uri))
+                .any(|shown| uris.iter().any(|uri| uri == shown));
+        if is_named {
+            return Ok(());
+        }
+        let first_host = || ServerName::try_from(hosts.first()?.clone()).ok();
+        Err(match requested.map(ServerName::to_owned).or_else(first_host) {
+            Some(expected) => CertificateError::NotValidForNameContext {
+                expected,
+                presented: leaf.valid_dns_names().map(str::to_owned).collect(),
+            },
+            None => CertificateError::NotValidForName,
+        })
     }
 
     fn find_path(
@@ -89,7 +126,8 @@ impl Chain {
         now: UnixTime,
     ) -> Result<(), webpki::Error> {
         let is_short = |path: &VerifiedPath<'_>| {
-            if path.intermediate_certificates().count() > self.depth {
+            let count = path.intermediate_certificates().count();
+            if self.depth.is_some_and(|depth| count > depth) {
                 Err(webpki::Error::MaximumPathDepthExceeded)
             } else {
                 Ok(())
@@ -120,13 +158,17 @@ impl ServerCheck for Chain {
         now: UnixTime,
     ) -> Result<(), Error> {
         let parsed = ParsedCertificate::try_from(leaf)?;
-        let roots = self.roots.clone().unwrap_or_else(trusted_roots);
+        let roots = self.roots.get();
         match self.find_path(leaf, others, &roots, now) {
             Ok(()) => {}
             // `openssl req -x509` marks a self-signed server certificate as a CA. Accept it as the leaf if it is itself
             // a trusted root.
             Err(webpki::Error::CaUsedAsEndEntity) if is_root(leaf, &roots) => {}
-            Err(webpki::Error::MaximumPathDepthExceeded) => return Err(invalid_certificate(TooDeep)),
+            Err(webpki::Error::MaximumPathDepthExceeded) => {
+                return Err(invalid_certificate(
+                    self.depth.map_or(TooDeep::ForAny, TooDeep::ForField),
+                ));
+            }
             Err(error) => {
                 // Callers distinguish failures by rustls's error values, which only rustls's own verification produces,
                 // so run that to get the error.
@@ -135,13 +177,25 @@ impl ServerCheck for Chain {
                 return Err(invalid_certificate(error));
             }
         }
-        match verify_server_name(&parsed, name) {
-            Err(_) if self.has_other_name(leaf) => Ok(()),
-            Ok(()) if self.other_names.is_exclusive && !self.has_other_name(leaf) => {
-                Err(CertificateError::NotValidForName.into())
-            }
-            verified => verified,
+        Ok(self.check_name(leaf, name)?)
+    }
+}
+
+impl Roots {
+    fn get(&self) -> Arc<RootCertStore> {
+        match self {
+            Roots::Fixed(roots) => Arc::clone(roots),
+            Roots::Current(current) => current(),
         }
+    }
+}
+
+fn is_for_host(leaf: &EndEntityCert<'_>, host: &str) -> bool {
+    match ServerName::try_from(host) {
+        Ok(name) => leaf.verify_is_valid_for_subject_name(&name).is_ok(),
+        Err(_) => leaf
+            .valid_dns_names()
+            .any(|shown| shown.eq_ignore_ascii_case(host)),
     }
 }
 
@@ -156,7 +210,7 @@ fn invalid_certificate(error: impl std::error::Error + Send + Sync + 'static) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::authorities::roots_of;
+    use crate::{Rejection, Remedies, authorities::roots_of};
     use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
 
     /// Creates a self-signed CA certificate for `a.test`, like the ones that `openssl req -x509` makes.
@@ -172,7 +226,7 @@ mod tests {
         let chain = Chain::to(roots_of(trusted.pem().as_bytes()));
         let name = ServerName::try_from(name).expect("a name");
         let checked = chain.check(shown.der(), &[], &name, UnixTime::now());
-        checked.err().map(|error| format!("{error:?}"))
+        Rejection::from_tls(&checked.err()?, Remedies::SSL_VERIFY).map(|rejection| rejection.to_string())
     }
 
     #[test]
@@ -180,15 +234,15 @@ mod tests {
         let (own, other, expired) = (self_signed_ca(4000), self_signed_ca(4000), self_signed_ca(2000));
         assert_eq!(refusal(&own, &own, "a.test"), None);
         for (refusal, cause) in [
-            (
-                refusal(&own, &own, "b.test"),
-                "InvalidCertificate(NotValidForName",
-            ),
+            (refusal(&own, &own, "b.test"), "is for a.test, and not for b.test"),
             (
                 refusal(&expired, &expired, "a.test"),
-                "InvalidCertificate(Expired",
+                "has expired; replace it, or skip the check with ssl_verify=false",
             ),
-            (refusal(&own, &other, "a.test"), "CaUsedAsEndEntity"),
+            (
+                refusal(&own, &other, "a.test"),
+                "add its CA to the setting trusted_certificates",
+            ),
         ] {
             assert!(
                 refusal.as_ref().is_some_and(|text| text.contains(cause)),

@@ -11,6 +11,7 @@ use crate::{
     http_connection::{BoxError, HttpConnection, Protocol},
     http_proxy::{HttpProxy, Proxies},
     http_route::{Routing, Server},
+    rejection::Remedies,
     reuse::{Peer, PoolSilence},
     tls::TlsClient,
     trust_generation::TrustGeneration,
@@ -55,6 +56,17 @@ pub enum Trust<'a> {
     NoVerification,
 }
 
+impl Trust<'_> {
+    /// Reads a field such as `ssl_verify`. Only an explicit false turns verification off.
+    pub fn from_switch(verifies: Option<bool>) -> Self {
+        if verifies == Some(false) {
+            Trust::NoVerification
+        } else {
+            Trust::System
+        }
+    }
+}
+
 /// A source of a TLS client certificate. It is read for each request, so that a renewed certificate takes effect
 /// immediately.
 pub trait CertificateSource: Send + Sync {
@@ -82,6 +94,7 @@ pub enum HttpError {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct HttpSettings {
     verifies: bool,
+    remedies: Option<Remedies>,
     /// The custom CA certificates as PEM text, if the client does not use the node's CAs.
     authorities: Option<String>,
     certificate: Option<Uuid>,
@@ -174,6 +187,7 @@ impl HttpClient {
         let client = HttpClient {
             settings: HttpSettings {
                 verifies: trust != Trust::NoVerification,
+                remedies: None,
                 authorities: None,
                 certificate: None,
                 routing: Routing::direct(),
@@ -199,6 +213,12 @@ impl HttpClient {
     pub fn trusting(mut self, pem: &str) -> Self {
         self.custom_tls = Some(TlsClient::trusting(roots_of(pem.as_bytes())));
         self.settings.authorities = Some(pem.to_owned());
+        self
+    }
+
+    /// Names these remedies in the error for a rejected certificate.
+    pub fn advising(mut self, remedies: Remedies) -> Self {
+        self.settings.remedies = Some(remedies);
         self
     }
 
@@ -444,6 +464,9 @@ impl HttpClient {
         }
         let tls = self.custom_tls.clone();
         let mut tls = tls.unwrap_or_else(|| TlsClient::of_node(self.settings.verifies));
+        if let Some(remedies) = self.settings.remedies {
+            tls = tls.advising(remedies);
+        }
         if let Some(certificate) = certificate {
             tls = tls.identified_by(Arc::new(certificate));
         }

@@ -18,6 +18,7 @@
 //! | `tls.rs` | the TLS client configuration and the handshake |
 //! | `verifier.rs` | the verifier of server certificates |
 //! | `chain.rs` | the standard check of a certificate's name and chain |
+//! | `rejection.rs` | says why a certificate was rejected, and what helps |
 //! | `retry_after.rs` | the `Retry-After` header |
 //! | `names.rs` | host name resolution |
 //! | `local.rs` | detects this node's own addresses and link-local addresses |
@@ -39,6 +40,7 @@ mod names;
 mod provider;
 mod race;
 mod redirects;
+mod rejection;
 mod retransmissions;
 mod retry_after;
 mod reuse;
@@ -63,6 +65,7 @@ pub use http_proxy::{HttpProxy, Proxies, authority};
 pub use local::{is_local, machine_addresses};
 pub use names::{lookup_counts, lookup_failure, name_servers, resolve, set_connector};
 pub use provider::tls_provider;
+pub use rejection::{Rejection, Remedies, tls_error};
 pub use retry_after::retry_after;
 pub use reuse::{POOL_SILENCE_MAX, Peer, PoolSilence, has_moved};
 pub use tls::TlsClient;

@@ -2,6 +2,7 @@
 
 use crate::{
     chain::Chain,
+    rejection::Remedies,
     trust_generation::ResumingConfig,
     verifier::{PROVIDER, no_verification, verifier},
 };
@@ -31,6 +32,7 @@ static UNVERIFIED: LazyLock<ResumingConfig> =
 pub struct TlsClient {
     config: Arc<ClientConfig>,
     verifies: bool,
+    remedies: Remedies,
 }
 
 impl TlsClient {
@@ -41,6 +43,7 @@ impl TlsClient {
         TlsClient {
             config: shared.current(),
             verifies,
+            remedies: Remedies::NODE,
         }
     }
 
@@ -49,7 +52,13 @@ impl TlsClient {
         TlsClient {
             config: Arc::new(config(verifier(Chain::to(roots)))),
             verifies: true,
+            remedies: Remedies::default(),
         }
+    }
+
+    /// Names these remedies in the error for a rejected certificate.
+    pub fn advising(self, remedies: Remedies) -> Self {
+        TlsClient { remedies, ..self }
     }
 
     /// Presents this client certificate to servers that request one.
@@ -72,7 +81,7 @@ impl TlsClient {
     /// checked against the certificate.
     ///
     /// # Errors
-    /// If the failure is a TLS error, the returned I/O error wraps the rustls error.
+    /// [`tls_error`](crate::tls_error) finds the TLS error in the returned error, if there is one.
     pub async fn handshake<S>(&self, stream: S, name: &str) -> io::Result<TlsStream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -81,6 +90,7 @@ impl TlsClient {
         TlsConnector::from(Arc::clone(&self.config))
             .connect(name, stream)
             .await
+            .map_err(|error| self.remedies.explain(error))
     }
 }
 

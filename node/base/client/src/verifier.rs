@@ -41,8 +41,8 @@ pub fn verifier(check: impl ServerCheck + 'static) -> Arc<dyn ServerCertVerifier
     Arc::new(Verifier(Some(Box::new(check))))
 }
 
-/// Returns a verifier that accepts any server, so the connection is encrypted but not authenticated. That is Kong's
-/// default for upstreams and log collectors.
+/// Returns a verifier that accepts any server, so the connection is encrypted but not authenticated. Use it only
+/// where a user has turned verification off.
 ///
 /// Even the handshake signature is not checked, because an attacker could simply present a certificate for their own
 /// key. As in nginx, weak keys, old formats and malformed certificates are therefore accepted.

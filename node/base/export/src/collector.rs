@@ -20,7 +20,7 @@ use std::{
     time::Duration,
 };
 use thiserror::Error;
-use troop_client::{HttpClient, Received, Reuse, Trust};
+use troop_client::{HttpClient, Received, Remedies, Reuse, Trust};
 use troop_telemetry::{
     otlp,
     trace::{AttributeValue, Span},
@@ -178,7 +178,10 @@ fn check_grpc_status(trailers: &HeaderMap) -> Result<(), SendError> {
 fn client(protocol: OtlpProtocol, trust: Trust<'_>) -> Result<HttpClient, DestinationError> {
     let client = HttpClient::new(trust, POST_TIMEOUT, RESPONSE_MAX_BYTES);
     let client = client.map_err(|_| DestinationError::NoCertificate)?;
-    let client = client.keeping_idle_for(Duration::MAX);
+    let client = client.keeping_idle_for(Duration::MAX).advising(Remedies {
+        authorities: Some("the setting tracing_ca_cert"),
+        ..Remedies::default()
+    });
     Ok(match protocol {
         OtlpProtocol::Http => client,
         OtlpProtocol::Grpc => client.over_http2(),

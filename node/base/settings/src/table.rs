@@ -305,11 +305,11 @@ settings! {
         pg_database: String = "kong", kong "pg_database";
         /// Schema of Kong's tables. The default is the first schema in the search path of `pg_user`.
         pg_schema: Option<String> = "", kong "pg_schema";
-        /// Connects to `pg_host` with TLS if the server supports it.
+        /// Connects to `pg_host` with TLS. If `pg_ssl_verify` is off, a server without TLS is accepted too.
         pg_ssl: bool = "off", kong "pg_ssl";
         /// If this setting and `pg_ssl` are both on, troop requires TLS for Kong's database and verifies the
         /// database's certificate against `trusted_certificates`.
-        pg_ssl_verify: bool = "off", kong "pg_ssl_verify";
+        pg_ssl_verify: bool = "on", kong "pg_ssl_verify";
         /// How long a node may be unresponsive before the leader removes it from the cluster; 0 disables automatic
         /// removal. A dead voter is removed only if a learner can replace it, or if the remaining number of voters
         /// is odd and at least three. A removed Raft member can rejoin only with an empty data directory. A removed
@@ -605,26 +605,29 @@ settings! {
         client_ssl_cert: Option<PemSource> = "", kong "client_ssl_cert";
         /// PEM file with the private key of `client_ssl_cert`.
         client_ssl_cert_key: Option<PemSource> = "", kong "client_ssl_cert_key";
-        /// Verifies the certificates of `https` services whose `tls_verify` is null.
-        upstream_tls_verify: bool = "off", kong "nginx_http_proxy_ssl_verify";
-        /// Maximum number of intermediate certificates for `https` services whose `tls_verify_depth` is null.
-        upstream_tls_verify_depth: usize = "1", kong "nginx_http_proxy_ssl_verify_depth";
-        /// Certificate authorities for verifying `https` services that have no `ca_certificates`. The certificates
-        /// are read at startup. A relative path is resolved against `data_dir`.
-        upstream_tls_trusted_certificates: TrustedCertificates = "system", kong "nginx_http_proxy_ssl_trusted_certificate";
+        /// Verifies the certificates of `https`, `wss` and `grpcs` services whose `tls_verify` is null.
+        upstream_tls_verify: bool = "on", kong "nginx_http_proxy_ssl_verify";
+        /// Maximum number of intermediate certificates for `https`, `wss` and `grpcs` services whose
+        /// `tls_verify_depth` is null. By default, a chain may have six, which is the most that troop supports.
+        upstream_tls_verify_depth: Option<usize> = "", kong "nginx_http_proxy_ssl_verify_depth";
+        /// Certificate authorities for verifying `https`, `wss` and `grpcs` services that have no `ca_certificates`.
+        /// The default is the system's CAs together with `trusted_certificates`. The certificates are read at
+        /// startup. A relative path is resolved against `data_dir`.
+        upstream_tls_trusted_certificates: Option<TrustedCertificates> = "", kong "nginx_http_proxy_ssl_trusted_certificate";
         /// Verifies the certificates of services with the protocol `tls` whose `tls_verify` is null.
-        stream_tls_verify: bool = "off", kong "nginx_stream_proxy_ssl_verify";
+        stream_tls_verify: bool = "on", kong "nginx_stream_proxy_ssl_verify";
         /// Maximum number of intermediate certificates for services with the protocol `tls` whose
-        /// `tls_verify_depth` is null.
-        stream_tls_verify_depth: usize = "1", kong "nginx_stream_proxy_ssl_verify_depth";
+        /// `tls_verify_depth` is null. By default, a chain may have six, which is the most that troop supports.
+        stream_tls_verify_depth: Option<usize> = "", kong "nginx_stream_proxy_ssl_verify_depth";
         /// Certificate authorities for verifying services with the protocol `tls` that have no `ca_certificates`.
-        /// The certificates are read at startup. A relative path is resolved against `data_dir`.
-        stream_tls_trusted_certificates: TrustedCertificates = "system", kong "nginx_stream_proxy_ssl_trusted_certificate";
-        /// Certificate authorities for the node's own outgoing connections; `system` means the system's CAs. This
-        /// setting applies to TLS health checks, plugins, scripts, `pg_host` (if `pg_ssl_verify` is on) and
-        /// `tracing_endpoint` (unless `tracing_ca_cert` is set). It does not apply to proxied requests; see
-        /// `upstream_tls_trusted_certificates` for those. Log plugins verify certificates only if their
-        /// `ssl_verify` is on. A relative path is resolved against `data_dir`.
+        /// The default is the system's CAs together with `trusted_certificates`. The certificates are read at
+        /// startup. A relative path is resolved against `data_dir`.
+        stream_tls_trusted_certificates: Option<TrustedCertificates> = "", kong "nginx_stream_proxy_ssl_trusted_certificate";
+        /// Certificate authorities for outgoing connections; `system` means the system's CAs. This setting applies
+        /// to TLS health checks, plugins, scripts, vaults, backups, `pg_host` and `tracing_endpoint` (unless
+        /// `tracing_ca_cert` is set). It also applies to services, unless they have `ca_certificates` or
+        /// `upstream_tls_trusted_certificates` or `stream_tls_trusted_certificates` is set. A relative path is
+        /// resolved against `data_dir`.
         trusted_certificates: TrustedCertificates = "system", kong "lua_ssl_trusted_certificate";
         /// Certificate files of `admin_listen`, in the same format as `ssl_cert`. TLS versions and cipher suites
         /// are the same as on the proxy ports.

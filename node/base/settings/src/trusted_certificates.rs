@@ -1,5 +1,4 @@
-//! The CAs that the node trusts when it connects to servers other than proxied services. Kong: the values are those of
-//! `lua_ssl_trusted_certificate`.
+//! The CAs that the node trusts when it connects to servers. Kong: the values are those of `lua_ssl_trusted_certificate`.
 
 use std::path::Path;
 

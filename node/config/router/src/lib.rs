@@ -25,6 +25,7 @@
 //! | `partial.rs` | the lookup of a request without its header values, query and source |
 //! | `stream.rs`, `stream/` | routes for TCP, TLS and UDP |
 //! | `reach.rs`, `reach/` | the hosts and paths that a route can match, without a request |
+//! | `route_hosts.rs` | the hosts of a route as names in the certificate of its service |
 //! | `cover.rs` | whether one route takes all requests of another |
 //! | `normalize.rs`, `upstream_path.rs`, `preserved_path.rs` | the path before matching, and after it |
 //! | `readings.rs` | the other paths for which servers take a path |
@@ -53,6 +54,7 @@ mod ranked_list;
 mod reach;
 mod readings;
 mod request;
+mod route_hosts;
 mod router;
 mod rule;
 mod search;
@@ -73,6 +75,7 @@ pub use crate::preserved_path::{has_parent_segment, preserved_path};
 pub use crate::reach::{Area, NamePattern, PathPattern, Reach};
 pub use crate::readings::{can_be_folded, hides_parent_segment, other_readings, path_after_authority};
 pub use crate::request::{Headers, NoHeaders, RequestHead, Tls, UNSPECIFIED_ADDRESS};
+pub use crate::route_hosts::RouteHosts;
 pub use crate::router::Router;
 pub use crate::spec::RouteSpec;
 pub use crate::stream::{ConnectionInfo, Protocols, StreamFields, StreamRouter, StreamSpec};

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rustls::AlertDescription;
 use serde_json::Value;
+use troop_client::{Rejection, Remedies, tls_error};
 
 use crate::args::Target;
 use crate::connect::{AdminAddress, UnusableFile};
@@ -136,7 +137,7 @@ impl Target {
             return CommandError::Usage(file.to_string());
         }
         let address = self.admin().clone();
-        match cause.and_then(|cause| cause.downcast_ref::<rustls::Error>()) {
+        match tls_error(&source) {
             Some(error) => CommandError::NoTls {
                 address,
                 reason: tls_error_reason(error, self.tls_args.admin_cert.is_some()),
@@ -266,12 +267,18 @@ fn tls_error_reason(error: &rustls::Error, shows_certificate: bool) -> String {
                 "the node asks for a certificate: set --admin-cert and --admin-key".to_owned()
             }
         }
-        rustls::Error::InvalidCertificate(reason) => {
-            format!("its certificate is not trusted ({reason}): name its CA with --admin-ca")
-        }
         rustls::Error::InvalidMessage(_) => "the port does not speak TLS: leave out https://".to_owned(),
-        other => other.to_string(),
+        other => with_remedy(other, "the file of --admin-ca"),
     }
+}
+
+/// Describes a TLS error. For a certificate of an unknown CA, the text says that the CA belongs into `authorities`.
+fn with_remedy(error: &rustls::Error, authorities: &'static str) -> String {
+    let remedies = Remedies {
+        authorities: Some(authorities),
+        ..Remedies::default()
+    };
+    Rejection::from_tls(error, remedies).map_or_else(|| error.to_string(), |rejection| rejection.to_string())
 }
 
 /// Builds the error, with a hint, for a failed connection to the Kong Admin API from which `troop import` reads.
@@ -283,17 +290,11 @@ pub(crate) fn no_source(address: &AdminAddress, source: io::Error) -> CommandErr
         let text = format!("the token for {address} has a blank or another character that no token has");
         return CommandError::Usage(text);
     }
-    match cause.and_then(|cause| cause.downcast_ref::<rustls::Error>()) {
+    match tls_error(&source) {
         // Kong generates a self-signed certificate if none is configured.
-        Some(rustls::Error::InvalidCertificate(reason)) => CommandError::NoTls {
-            address,
-            reason: format!(
-                "its certificate is not trusted ({reason}): add its CA to those of this machine, or import from an http:// address"
-            ),
-        },
         Some(error) => CommandError::NoTls {
             address,
-            reason: error.to_string(),
+            reason: with_remedy(error, "those of this machine, or import from an http:// address"),
         },
         None => CommandError::NoSource { address, source },
     }

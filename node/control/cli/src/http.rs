@@ -236,7 +236,7 @@ fn lost(error: NoResponse, may_have_changed: bool) -> NoResponse {
 
 /// Returns whether the error is a TLS handshake failure, in which case the node never saw the request.
 fn is_tls(error: &io::Error) -> bool {
-    error.get_ref().is_some_and(|cause| cause.is::<rustls::Error>())
+    troop_client::tls_error(error).is_some()
 }
 
 /// Builds the error for a connection that closed before the response was complete.

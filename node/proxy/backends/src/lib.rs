@@ -27,7 +27,7 @@ pub use concurrency::{ConcurrencyLimit, ConcurrencyPermit};
 pub use health_check::{HealthChecker, TargetState};
 pub use latency::TimedAttempt;
 pub use named_backend::NamedBackend;
-pub use options::{UpstreamVerification, VerificationDefaults};
+pub use options::{DefaultAuthorities, UpstreamVerification, VerificationDefaults};
 pub use problems::UpstreamProblems;
 pub use resolver::{PluginNames, Resolver};
 pub use retry_budget::{RetryBudget, RetryPermit};

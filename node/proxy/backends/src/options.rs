@@ -1,11 +1,11 @@
-//! The settings for verifying backends. Their defaults are Kong's.
+//! The settings for verifying backends.
 
 use std::sync::Arc;
 
-/// The default certificate verification for services, by protocol. Kong: `grpcs` is not covered, because nginx has
-/// separate directives for it.
+/// The default certificate verification for services, by protocol.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UpstreamVerification {
+    /// The defaults for `https`, `wss` and `grpcs`.
     pub https: VerificationDefaults,
     pub tls: VerificationDefaults,
 }
@@ -14,20 +14,26 @@ pub struct UpstreamVerification {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct VerificationDefaults {
     pub verify: bool,
-    /// Largest number of intermediate certificates.
-    pub depth: usize,
-    /// The trusted CA certificates in PEM, or `None` to use the system's.
-    pub authorities: Option<Arc<[u8]>>,
+    /// Largest number of intermediate certificates, or `None` for no limit.
+    pub depth: Option<usize>,
+    pub authorities: DefaultAuthorities,
+}
+
+/// The CAs for services that name none.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum DefaultAuthorities {
+    /// The system's CAs, and those that the node trusts for its own calls.
+    TrustedOrSystem,
+    System,
+    Pem(Arc<[u8]>),
 }
 
 impl Default for VerificationDefaults {
-    /// Kong: these are nginx's defaults. A depth of 1 allows a root, one intermediate certificate and the upstream's
-    /// certificate.
     fn default() -> Self {
         VerificationDefaults {
-            verify: false,
-            depth: 1,
-            authorities: None,
+            verify: true,
+            depth: None,
+            authorities: DefaultAuthorities::TrustedOrSystem,
         }
     }
 }

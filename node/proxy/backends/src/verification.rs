@@ -1,12 +1,11 @@
 //! TLS settings for upstream connections: the verification of the upstream's certificate, and the client certificate.
 //!
-//! Kong: the certificate is verified only if the service has `tls_verify` or the settings enable it for all services.
-//! It must then match the requested name and chain to one of the service's CAs, or to a system root if the service has
-//! none, through at most `tls_verify_depth` intermediate certificates.
+//! The certificate is verified unless the service or the settings turn that off. It must be for an expected name, and
+//! chain to one of the service's CAs, or to a default CA if the service has none.
 
 use crate::{
     certified_keys::{CertifiedKeys, CurrentKeys},
-    options::VerificationDefaults,
+    options::{DefaultAuthorities, VerificationDefaults},
 };
 use rustls::{
     ClientConfig, RootCertStore, SignatureScheme,
@@ -25,21 +24,20 @@ use troop_client::{
 };
 
 pub enum Verification {
-    None,
-    /// The certificate must chain to one of these CAs through at most `depth` intermediate certificates.
+    Disabled,
+    /// The certificate must chain to one of these CAs, through at most `depth` intermediate certificates if that is set.
     Chain {
         authorities: Authorities,
-        depth: usize,
+        depth: Option<usize>,
         other_names: OtherNames,
     },
 }
 
-#[derive(Clone)]
 pub enum Authorities {
-    /// The system's root certificates. They are loaded in advance, because [`UpstreamTls::changed`] runs on workers.
-    System(RootCertStore),
+    System,
     /// The CAs that the node trusts for the servers that plugins call.
     Trusted,
+    TrustedOrSystem,
     /// The given CA certificates, in DER.
     Custom(Vec<CertificateDer<'static>>),
 }
@@ -50,11 +48,9 @@ pub struct UpstreamTls {
     config: ResumingConfig,
     /// Whether the client certificate in these settings is usable, or `None` if they have none.
     client_certificate_is_usable: Option<bool>,
-    verifies: bool,
-    verifier: Arc<dyn ServerCertVerifier>,
-    /// The CAs and the additional accepted names from which `verifier` was built.
-    authorities: Option<(Authorities, OtherNames)>,
-    /// A copy of these settings with the opposite value of `verifies`, created when a request first needs it.
+    /// The check of the upstream's certificate, or `None` if verification is off.
+    chain: Option<Chain>,
+    /// A copy of these settings with the opposite value of [`UpstreamTls::verifies`], created on first use.
     other: OnceLock<Arc<UpstreamTls>>,
 }
 
@@ -67,28 +63,18 @@ impl UpstreamTls {
         default_keys: Option<CurrentKeys>,
         provider: &Arc<CryptoProvider>,
     ) -> Result<Self, rustls::Error> {
-        let verify = !matches!(verification, Verification::None);
-        let (verifier, authorities) = match verification {
-            Verification::None => (no_verification(), None),
+        let chain = match verification {
+            Verification::Disabled => None,
             Verification::Chain {
                 authorities,
                 depth,
                 other_names,
-            } => (
-                verifier(
-                    authorities
-                        .clone()
-                        .chain()
-                        .at_most(depth)
-                        .or_named(other_names.clone()),
-                ),
-                Some((authorities, other_names)),
-            ),
+            } => Some(authorities.chain().at_most(depth).or_named(other_names)),
         };
         let config = ClientConfig::builder_with_provider(Arc::clone(provider))
             .with_safe_default_protocol_versions()?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::clone(&verifier));
+            .with_custom_certificate_verifier(verifier_for(chain.as_ref()));
         let client_certificate_is_usable = certified_keys.as_ref().map(|keys| keys.is_usable());
         let client_certificate = match (certified_keys, default_keys) {
             (Some(keys), _) => Some(ClientCertificate::Configured(keys)),
@@ -101,16 +87,14 @@ impl UpstreamTls {
         Ok(UpstreamTls {
             config: ResumingConfig::new(config),
             client_certificate_is_usable,
-            verifies: verify,
-            verifier,
-            authorities,
+            chain,
             other: OnceLock::new(),
         })
     }
 
     /// Whether the upstream's certificate is verified.
     pub fn verifies(&self) -> bool {
-        self.verifies
+        self.chain.is_some()
     }
 
     /// Whether these settings include a client certificate, which takes precedence over the upstream entity's.
@@ -128,35 +112,32 @@ impl UpstreamTls {
     /// Returns these settings with verification turned on or off. If it is turned on here, certificates are verified as
     /// in [`DefaultTls`].
     pub fn verifying(self: &Arc<Self>, verify: bool, default: &DefaultTls) -> Arc<UpstreamTls> {
-        if self.verifies == verify {
+        if self.verifies() == verify {
             return Arc::clone(self);
         }
-        let other = self.other.get_or_init(|| {
-            let verifier = Arc::clone(&default.upstream_tls(verify).verifier);
-            let mut config = ClientConfig::clone(&self.config.current());
-            config.dangerous().set_certificate_verifier(Arc::clone(&verifier));
-            Arc::new(UpstreamTls {
-                config: ResumingConfig::new(config),
-                client_certificate_is_usable: self.client_certificate_is_usable,
-                verifies: verify,
-                verifier,
-                authorities: default.upstream_tls(verify).authorities.clone(),
-                other: OnceLock::new(),
-            })
-        });
-        Arc::clone(other)
+        let other = || Arc::new(self.with(default.upstream_tls(verify).chain.clone(), None));
+        Arc::clone(self.other.get_or_init(other))
     }
 
     /// Returns a copy of these settings with another client certificate or another verification depth.
     pub fn changed(&self, certificate: Option<&CertifiedKey>, depth: Option<usize>) -> UpstreamTls {
-        let mut config = ClientConfig::clone(&self.config.current());
-        let verifier = match self.authorities.clone().zip(depth) {
-            Some(((authorities, names), depth)) => {
-                verifier(authorities.chain().at_most(depth).or_named(names))
-            }
-            None => Arc::clone(&self.verifier),
+        let chain = match (self.chain.clone(), depth) {
+            (Some(chain), Some(_)) => Some(chain.at_most(depth)),
+            (chain, _) => chain,
         };
-        config.dangerous().set_certificate_verifier(Arc::clone(&verifier));
+        self.with(chain, certificate)
+    }
+
+    /// Returns a copy of these settings that accepts a certificate for one of `hosts`, whatever name is sent as SNI.
+    pub fn expecting(&self, hosts: &[String]) -> UpstreamTls {
+        self.with(self.chain.clone().map(|chain| chain.expecting(hosts)), None)
+    }
+
+    fn with(&self, chain: Option<Chain>, certificate: Option<&CertifiedKey>) -> UpstreamTls {
+        let mut config = ClientConfig::clone(&self.config.current());
+        config
+            .dangerous()
+            .set_certificate_verifier(verifier_for(chain.as_ref()));
         if let Some(certificate) = certificate {
             let keys = Arc::new(CertifiedKeys::new(certificate.clone()));
             config.client_auth_cert_resolver = Arc::new(ClientCertificate::Configured(keys));
@@ -164,9 +145,7 @@ impl UpstreamTls {
         UpstreamTls {
             config: ResumingConfig::new(config),
             client_certificate_is_usable: certificate.map(|_| true).or(self.client_certificate_is_usable),
-            verifies: self.verifies,
-            verifier,
-            authorities: self.authorities.clone(),
+            chain,
             other: OnceLock::new(),
         }
     }
@@ -195,6 +174,10 @@ impl UpstreamTls {
     }
 }
 
+fn verifier_for(chain: Option<&Chain>) -> Arc<dyn ServerCertVerifier> {
+    chain.cloned().map_or_else(no_verification, verifier)
+}
+
 impl fmt::Debug for UpstreamTls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("UpstreamTls").finish_non_exhaustive()
@@ -205,14 +188,18 @@ impl Authorities {
     /// Returns the CAs for services that specify none.
     pub fn by_default(defaults: &VerificationDefaults) -> Self {
         match &defaults.authorities {
-            Some(pem) => Authorities::Custom(CertificateDer::pem_slice_iter(pem).flatten().collect()),
-            None => Authorities::System(system_roots()),
+            DefaultAuthorities::TrustedOrSystem => Authorities::TrustedOrSystem,
+            DefaultAuthorities::System => Authorities::System,
+            DefaultAuthorities::Pem(pem) => {
+                Authorities::Custom(CertificateDer::pem_slice_iter(pem).flatten().collect())
+            }
         }
     }
 
     fn chain(self) -> Chain {
         match self {
-            Authorities::System(roots) => Chain::to(roots),
+            Authorities::System => Chain::to(system_roots()),
+            Authorities::TrustedOrSystem => Chain::to_trusted_or_system(),
             Authorities::Trusted => Chain::to_trusted(),
             Authorities::Custom(certificates) => {
                 let mut roots = RootCertStore::empty();
@@ -248,16 +235,13 @@ impl fmt::Debug for ClientCertificate {
     }
 }
 
-/// The verification depth where no service specifies one, which is unlimited.
-const ANY_DEPTH: usize = usize::MAX;
-
 /// The upstream TLS settings for connections that have no service-level settings: health checks, and requests that a
 /// plugin switches to TLS.
 pub struct DefaultTls {
     verified: Arc<UpstreamTls>,
     unverified: Arc<UpstreamTls>,
-    /// The settings for `https` services, present only if they are verified by default.
-    of_services: Option<Arc<UpstreamTls>>,
+    /// The settings for `https` services whose TLS fields are null.
+    of_services: Arc<UpstreamTls>,
 }
 
 impl DefaultTls {
@@ -267,23 +251,20 @@ impl DefaultTls {
         let provider = Arc::new(tls_provider());
         let verification = Verification::Chain {
             authorities: Authorities::Trusted,
-            depth: ANY_DEPTH,
+            depth: None,
             other_names: OtherNames::default(),
         };
+        let verified = Arc::new(UpstreamTls::new(
+            verification,
+            None,
+            certified_keys.clone(),
+            &provider,
+        )?);
+        let unverified = UpstreamTls::new(Verification::Disabled, None, certified_keys, &provider)?;
         Ok(DefaultTls {
-            of_services: None,
-            verified: Arc::new(UpstreamTls::new(
-                verification,
-                None,
-                certified_keys.clone(),
-                &provider,
-            )?),
-            unverified: Arc::new(UpstreamTls::new(
-                Verification::None,
-                None,
-                certified_keys,
-                &provider,
-            )?),
+            of_services: Arc::clone(&verified),
+            verified,
+            unverified: Arc::new(unverified),
         })
     }
 
@@ -299,19 +280,16 @@ impl DefaultTls {
                 other_names: OtherNames::default(),
             };
             let provider = Arc::new(tls_provider());
-            self.of_services = Some(Arc::new(UpstreamTls::new(
-                verification,
-                None,
-                certified_keys,
-                &provider,
-            )?));
+            self.of_services = Arc::new(UpstreamTls::new(verification, None, certified_keys, &provider)?);
+        } else {
+            self.of_services = Arc::clone(&self.unverified);
         }
         Ok(self)
     }
 
     /// Returns the settings for a service without TLS to which a plugin sends a request over TLS.
     pub fn of_service(&self) -> &Arc<UpstreamTls> {
-        self.of_services.as_ref().unwrap_or(&self.unverified)
+        &self.of_services
     }
 
     pub fn upstream_tls(&self, verify: bool) -> &Arc<UpstreamTls> {

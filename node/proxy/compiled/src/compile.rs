@@ -20,7 +20,7 @@ use troop_http::{
     host::{in_brackets, split_host},
 };
 use troop_plugin_api::{Matched, Scheme};
-use troop_router::{Channel, Endpoint, PathHandling, RouteFields, RouteSpec};
+use troop_router::{Channel, Endpoint, PathHandling, RouteFields, RouteHosts, RouteSpec};
 use troop_schema::handshake_protocol;
 use uuid::Uuid;
 
@@ -47,7 +47,7 @@ pub struct Service {
     pub limit: Option<Box<ConcurrencyLimit>>,
     /// The TLS settings for upstream connections, or `None` if the protocol does not use TLS.
     pub upstream_tls: Option<Arc<UpstreamTls>>,
-    /// The SNI to send upstream, if it differs from the name in the `Host` header.
+    /// The only name that is sent as SNI and expected in the certificate, if the service has one.
     pub tls_server_name: Option<Arc<str>>,
     /// The `Host` header to send when the service's host is not an upstream entity.
     pub host_header: Arc<str>,
@@ -182,7 +182,8 @@ pub struct RouteSettings {
     pub protocols: RouteProtocols,
     pub strip_path: bool,
     pub path_handling: PathHandling,
-    pub preserve_host: bool,
+    /// The hosts that the route names, if it has `preserve_host`.
+    pub preserved_hosts: Option<RouteHosts>,
     /// Whether `X-Forwarded-Host` and `X-Forwarded-Port` carry the port from the client's `Host` header.
     pub preserve_port: bool,
     /// Whether the upstream receives the path as the client sent it, instead of the normalized path used for routing.
@@ -319,6 +320,7 @@ impl RouteEntry {
             }
             (Some(_), _) => return Ok(None),
         };
+        let preserved_hosts = (record.preserve_host == Some(true)).then(|| RouteHosts::for_route(&spec));
         Ok(Some(RouteEntry {
             spec: Arc::new(spec),
             forwarding: Forwarding::compile(record)?,
@@ -331,7 +333,7 @@ impl RouteEntry {
                 protocols: admits,
                 path_handling: path_handling(record.path_handling.as_deref(), flavor),
                 strip_path: record.strip_path.unwrap_or(true),
-                preserve_host: record.preserve_host.unwrap_or(false),
+                preserved_hosts,
                 preserve_port: record.preserve_port.unwrap_or(false),
                 preserve_path: record.preserve_path.unwrap_or(false),
                 has_rare_settings: record.preserve_path == Some(true) || record.access_log.is_some(),

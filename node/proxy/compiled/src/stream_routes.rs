@@ -14,7 +14,7 @@ use troop_entities::{AccessLogMode, BackendRecord, RouteRecord};
 use troop_expression::{Expression, Flavor, Subsystem};
 use troop_model::Model;
 use troop_plugin_api::Matched;
-use troop_router::{Protocols, StreamFields, StreamRouter, StreamSpec};
+use troop_router::{Protocols, RouteHosts, StreamFields, StreamRouter, StreamSpec};
 use uuid::Uuid;
 
 /// A compiled stream route with its service.
@@ -23,8 +23,8 @@ pub struct StreamRoute {
     pub id: Uuid,
     pub name: Option<Arc<str>>,
     pub service: Option<Arc<Service>>,
-    /// Whether the client's SNI is passed on to the upstream.
-    pub preserves_host: bool,
+    /// The route's `snis`, if the client's SNI is passed on to the upstream.
+    pub preserved_hosts: Option<RouteHosts>,
     /// The ALPN protocols that the TLS handshake may negotiate.
     pub alpn: Option<Arc<[String]>>,
     pub access_log: AccessLogMode,
@@ -40,7 +40,7 @@ pub struct StreamEntry {
     id: Uuid,
     name: Option<Arc<str>>,
     service: Option<Uuid>,
-    preserves_host: bool,
+    preserved_hosts: Option<RouteHosts>,
     alpn: Option<Arc<[String]>>,
     access_log: AccessLogMode,
     /// The names of the route's listeners, or `None` if it is served on the stream ports from the node's settings.
@@ -70,7 +70,7 @@ impl StreamRoute {
         StreamRoute {
             id: self.id,
             name: self.name.clone(),
-            preserves_host: self.preserves_host,
+            preserved_hosts: self.preserved_hosts.clone(),
             alpn: self.alpn.clone(),
             access_log: self.access_log,
             service: backends
@@ -135,7 +135,8 @@ impl StreamEntry {
             spec,
             id: record.id,
             name: record.name.clone(),
-            preserves_host: record.preserve_host == Some(true),
+            preserved_hosts: (record.preserve_host == Some(true))
+                .then(|| RouteHosts::from_names(record.snis.as_deref().unwrap_or_default())),
             alpn: record.alpn.clone(),
             access_log: record.access_log.unwrap_or_default(),
             service: record.service,
@@ -192,7 +193,7 @@ impl StreamRoutes {
             let route = StreamRoute {
                 id: entry.id,
                 name: entry.name.clone(),
-                preserves_host: entry.preserves_host,
+                preserved_hosts: entry.preserved_hosts.clone(),
                 alpn: entry.alpn.clone(),
                 access_log: entry.access_log,
                 service,

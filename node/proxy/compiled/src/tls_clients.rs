@@ -21,9 +21,10 @@ use troop_schema::pki::Certificate;
 use uuid::Uuid;
 
 /// The TLS settings of a service, used as the key of the cache of TLS client configurations.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct UpstreamTlsKey {
-    /// The maximum number of intermediate certificates, or `None` if verification is off.
+    verifies: bool,
+    /// The maximum number of intermediate certificates, if there is one.
     depth: Option<usize>,
     /// The ids of the trusted CA certificates. If the set is empty, the CAs from `defaults` are trusted.
     authorities: BTreeSet<Uuid>,
@@ -42,14 +43,14 @@ impl UpstreamTlsKey {
     /// Builds the key for a service. If verification is off, its CA certificates are ignored.
     pub fn of(record: &ServiceRecord, verification: &UpstreamVerification) -> Self {
         let defaults = match record.protocol.as_str() {
-            "https" | "wss" => verification.https.clone(),
             "tls" => verification.tls.clone(),
-            _ => VerificationDefaults::default(),
+            _ => verification.https.clone(),
         };
         let verify = record.tls_verify.unwrap_or(defaults.verify);
         let sans = record.tls_sans.clone().unwrap_or_default();
         UpstreamTlsKey {
-            depth: verify.then(|| record.tls_verify_depth.unwrap_or(defaults.depth)),
+            verifies: verify,
+            depth: record.tls_verify_depth.or(defaults.depth).filter(|_| verify),
             authorities: record
                 .ca_certificates
                 .iter()
@@ -119,9 +120,9 @@ impl UpstreamTlsCache {
     }
 
     fn verification(&self, key: &UpstreamTlsKey) -> Verification {
-        let Some(depth) = key.depth else {
-            return Verification::None;
-        };
+        if !key.verifies {
+            return Verification::Disabled;
+        }
         let named = key.authorities.iter();
         let authorities = if key.authorities.is_empty() {
             Authorities::by_default(&key.defaults)
@@ -130,7 +131,7 @@ impl UpstreamTlsCache {
         };
         Verification::Chain {
             authorities,
-            depth,
+            depth: key.depth,
             other_names: key.other_names.clone(),
         }
     }

@@ -75,8 +75,8 @@ pub use crate::{
     test_request::TestRequestError,
 };
 pub use troop_backends::{
-    AddressStatus, CertifiedKeyError, DnsOptions, RecordType, ServedCertificate, TargetStatus,
-    UpstreamStatus, UpstreamVerification, VerificationDefaults,
+    AddressStatus, CertifiedKeyError, DefaultAuthorities, DnsOptions, RecordType, ServedCertificate,
+    TargetStatus, UpstreamStatus, UpstreamVerification, VerificationDefaults,
 };
 pub use troop_compiled::{
     Broadcast, ConfigMetrics, PendingRecords, Plugins, RolloutOptions, RolloutSource, RolloutStage,

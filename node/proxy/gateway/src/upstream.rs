@@ -19,3 +19,5 @@ pub(crate) mod pool;
 pub(crate) mod proxy_protocol;
 pub(crate) mod retry;
 pub(crate) mod sent_requests;
+pub(crate) mod server_names;
+mod tls_by_names;

@@ -53,11 +53,19 @@ pub(super) fn find_files(settings: &mut Settings, read: ReadFile) {
         &mut settings.status_ssl_cert,
         &mut settings.status_ssl_cert_key,
         &mut settings.trusted_certificates.sources,
-        &mut settings.upstream_tls_trusted_certificates.sources,
-        &mut settings.stream_tls_trusted_certificates.sources,
+    ];
+    let for_services = [
+        &mut settings.upstream_tls_trusted_certificates,
+        &mut settings.stream_tls_trusted_certificates,
     ];
     let sources = lists
         .into_iter()
+        .chain(
+            for_services
+                .into_iter()
+                .flatten()
+                .map(|trusted| &mut trusted.sources),
+        )
         .flatten()
         .chain(&mut settings.client_ssl_cert)
         .chain(&mut settings.client_ssl_cert_key);

@@ -31,20 +31,24 @@ const CONCURRENT: &str = "max_concurrent_requests";
 const WAITING: &str = "max_waiting_requests";
 
 pub(crate) fn table() -> Entity {
-    let table =
-        Entity::table(
-            "services",
-            vec![
+    let table = Entity::table(
+        "services",
+        vec![
             ("id", typedef::id()),
             ("created_at", typedef::created_at()),
             ("updated_at", typedef::updated_at()),
-            ("name", typedef::unique_name().risks(DECIDES_ROUTING).describe("Name of the service.")),
+            (
+                "name",
+                typedef::unique_name()
+                    .risks(DECIDES_ROUTING)
+                    .describe("Name of the service."),
+            ),
             (
                 "retries",
                 Field::integer()
                     .between(0, 32767)
                     .default(5)
-.hazard(Hazard::UnlessRaised)
+                    .hazard(Hazard::UnlessRaised)
                     .describe("Maximum number of retries per request."),
             ),
             (
@@ -54,7 +58,7 @@ pub(crate) fn table() -> Entity {
                     .values_since(4, websocket::PROTOCOLS)
                     .required()
                     .default("http")
-.risks(DECIDES_ROUTING)
+                    .risks(DECIDES_ROUTING)
                     .describe("Protocol between gateway and service."),
             ),
             (
@@ -73,28 +77,28 @@ pub(crate) fn table() -> Entity {
             (
                 "path",
                 typedef::path()
-.risks(&[Risk::Request])
+                    .risks(&[Risk::Request])
                     .describe("Optional prefix that is added to the path of each forwarded request."),
             ),
             (
                 "connect_timeout",
                 typedef::timeout_above_zero()
                     .default(60000)
-.hazard(Hazard::Timeout)
+                    .hazard(Hazard::Timeout)
                     .describe("Timeout for connecting to the service, in ms."),
             ),
             (
                 "write_timeout",
                 typedef::timeout_above_zero()
                     .default(60000)
-.hazard(Hazard::Timeout)
+                    .hazard(Hazard::Timeout)
                     .describe("Timeout between two successive writes to the service, in ms."),
             ),
             (
                 "read_timeout",
                 typedef::timeout_above_zero()
                     .default(60000)
-.hazard(Hazard::Timeout)
+                    .hazard(Hazard::Timeout)
                     .describe("Timeout between two successive reads from the service, in ms."),
             ),
             ("tags", typedef::tags()),
@@ -109,8 +113,8 @@ pub(crate) fn table() -> Entity {
             (
                 "tls_verify",
                 Field::boolean().describe(
-                    "Whether the certificate of the service is verified. If null, the setting \
-                     `upstream_tls_verify` decides.",
+                    "Whether the certificate of the service is verified. If null, it is verified unless \
+                     the setting `upstream_tls_verify` or `stream_tls_verify` is off.",
                 ),
             ),
             (
@@ -123,8 +127,8 @@ pub(crate) fn table() -> Entity {
             (
                 "ca_certificates",
                 Field::array(typedef::uuid().soft_reference("ca_certificates")).describe(
-                    "Ids of the CA certificates for verifying the service. If null, the node's trusted CAs \
-                     are used, which by default are the system's.",
+                    "Ids of the CA certificates for verifying the service. If null, the system's CAs and \
+                     those in the setting `trusted_certificates` are used by default.",
                 ),
             ),
             ("tls_sans", tls_sans()),
@@ -137,55 +141,55 @@ pub(crate) fn table() -> Entity {
                 "enabled",
                 Field::boolean()
                     .required()
-.default(true)
-.risks(DECIDES_ROUTING)
+                    .default(true)
+                    .risks(DECIDES_ROUTING)
                     .describe("Whether the routes of the service are active."),
             ),
         ],
-        )
-        .risks(&[Risk::Backend])
-        .on_traffic(TrafficEffect::Name, "name")
-        .on_traffic(TrafficEffect::Routes, "host port path enabled")
-        .on_traffic(TrafficEffect::Bounds(Bound::Retries), "retries")
-        .on_traffic(
-            TrafficEffect::Bounds(Bound::Time(Span::Connect)),
-            "connect_timeout",
-        )
-        .on_traffic(TrafficEffect::Bounds(Bound::Time(Span::Write)), "write_timeout")
-        .on_traffic(TrafficEffect::Bounds(Bound::Time(Span::Read)), "read_timeout")
-        .on_traffic(
-            TrafficEffect::Bounds(Bound::Concurrency),
-            "max_concurrent_requests",
-        )
-        .on_traffic(TrafficEffect::Bounds(Bound::Queue), "max_waiting_requests")
-        .found_by("name")
-        .shorthand(Shorthand::new("url", url(), expand_url))
-        .check(Check::in_own_words(
-            vec![CONCURRENT, WAITING],
-            waiting_needs_limit,
-        ))
-        .check(Check::conditional(
-            "protocol",
-            Match::one_of(["tcp", "tls", "udp", "grpc", "grpcs"]),
-            "path",
-            Match::eq(Value::Null),
-        ))
-        .check(Check::conditional(
-            "protocol",
-            Match::not_one_of(["http", "https"]),
-            "http2",
-            Match::eq(Value::Null),
-        ))
-        .check(Check::conditional(
-            "protocol",
-            Match::not_one_of(["tcp", "tls", "tls_passthrough"]),
-            "proxy_protocol",
-            Match::eq(Value::Null),
-        ));
+    )
+    .risks(&[Risk::Backend])
+    .on_traffic(TrafficEffect::Name, "name")
+    .on_traffic(TrafficEffect::Routes, "host port path enabled")
+    .on_traffic(TrafficEffect::Bounds(Bound::Retries), "retries")
+    .on_traffic(
+        TrafficEffect::Bounds(Bound::Time(Span::Connect)),
+        "connect_timeout",
+    )
+    .on_traffic(TrafficEffect::Bounds(Bound::Time(Span::Write)), "write_timeout")
+    .on_traffic(TrafficEffect::Bounds(Bound::Time(Span::Read)), "read_timeout")
+    .on_traffic(
+        TrafficEffect::Bounds(Bound::Concurrency),
+        "max_concurrent_requests",
+    )
+    .on_traffic(TrafficEffect::Bounds(Bound::Queue), "max_waiting_requests")
+    .found_by("name")
+    .shorthand(Shorthand::new("url", url(), expand_url))
+    .check(Check::in_own_words(
+        vec![CONCURRENT, WAITING],
+        waiting_needs_limit,
+    ))
+    .check(Check::conditional(
+        "protocol",
+        Match::one_of(["tcp", "tls", "udp", "grpc", "grpcs"]),
+        "path",
+        Match::eq(Value::Null),
+    ))
+    .check(Check::conditional(
+        "protocol",
+        Match::not_one_of(["http", "https"]),
+        "http2",
+        Match::eq(Value::Null),
+    ))
+    .check(Check::conditional(
+        "protocol",
+        Match::not_one_of(["tcp", "tls", "tls_passthrough"]),
+        "proxy_protocol",
+        Match::eq(Value::Null),
+    ));
     TLS_ONLY.into_iter().fold(table, |table, field| {
         table.check(Check::conditional(
             "protocol",
-            Match::not_one_of(["https", "tls"]),
+            Match::not_one_of(["https", "tls", "grpcs"]),
             field,
             Match::eq(Value::Null),
         ))
@@ -214,7 +218,7 @@ fn tls_sans() -> Field {
         ),
     ];
     let about = "Subject alternative names that are accepted in the service's certificate, in addition to \
-                 the server name (SNI) that the gateway sends.";
+                 `tls_server_name`, or to the names of the service and the route if that is null.";
     Field::record(names)
         .nullable()
         .unlisted()
@@ -224,7 +228,8 @@ fn tls_sans() -> Field {
 
 fn tls_server_name() -> Field {
     let about = "Server name (SNI) that is sent to the service and expected in its certificate. If null, the \
-                 name is taken from the `Host` header that the gateway sends to the service.";
+                 certificate may be for the service's host, for the target or the `host_header` of its \
+                 upstream, or for a host that a route with `preserve_host` lists.";
     typedef::sni().unlisted().since(4).describe(about)
 }
 

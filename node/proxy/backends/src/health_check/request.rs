@@ -28,6 +28,7 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 use troop_balancer::{Backend, Fault, health::Report};
+use troop_client::Remedies;
 use troop_http::host::{host_name, in_brackets};
 use troop_runtime::running_timeout;
 
@@ -46,6 +47,11 @@ const HTTP2: &[u8] = b"h2";
 
 /// The encoded gRPC response of a healthy server: an uncompressed two-byte message whose first field is `SERVING`.
 const GRPC_SERVING: [u8; 7] = [0, 0, 0, 0, 2, 0x08, 0x01];
+
+const REMEDIES: Remedies = Remedies {
+    name: Some("https_sni"),
+    ..Remedies::NODE.or_switch("https_verify_certificate=false")
+};
 
 /// Why a check counts as a failure.
 #[derive(Debug, Error)]
@@ -194,7 +200,8 @@ async fn connect_tls(
     let name = bare_name(wanted.sni.as_deref().unwrap_or(host));
     let name = tls_server_name(name, wanted.verify, stream.peer_addr()?.ip())?;
     let connector = TlsConnector::from(tls.upstream_tls(wanted.verify).config(certified_keys, protocol));
-    let stream = connector.connect(name, stream).await.map_err(CheckFailed::Tls)?;
+    let connected = connector.connect(name, stream).await;
+    let stream = connected.map_err(|error| CheckFailed::Tls(REMEDIES.explain(error)))?;
     Ok(Box::new(stream))
 }
 

@@ -27,9 +27,10 @@ use crate::{
         connect::Dial,
         http1::send::UpstreamError,
         io::UpstreamIo,
-        picker::{PickedBackend, tls_key},
+        picker::PickedBackend,
         pool::ConnectionKey,
         proxy_protocol::send_header,
+        server_names::{SentName, tls_key},
     },
 };
 use std::{
@@ -284,11 +285,12 @@ async fn relay(
         }
     };
     let mut share = session.admit(service).await?;
-    let preserved_name = session
+    let preserved = session
         .hello
         .sni
         .as_deref()
-        .filter(|_| routed.route.preserves_host);
+        .zip(routed.route.preserved_hosts.as_ref());
+    let sent_name = preserved.map(|(name, hosts)| SentName::ClientSni(name, hosts));
     // Offer the client's ALPN protocol to the backend, because a `tls` service may require it just as the client does.
     let protocol = match &stream {
         ClientIo::Tls(stream) => stream.get_ref().1.alpn_protocol().map(<[u8]>::to_vec),
@@ -298,11 +300,7 @@ async fn relay(
         async |picked: &PickedBackend<'_>, dial: Dial<'_>| -> Result<UpstreamIo, UpstreamError> {
             let key = ConnectionKey {
                 address: picked.address,
-                tls: tls_key(
-                    service,
-                    preserved_name.unwrap_or(&picked.host),
-                    picked.certified_keys.as_ref(),
-                ),
+                tls: tls_key(service, dial.picker, picked, || sent_name),
             };
             let mut backend = dial.tcp(key.address).await?;
             announce_client(session, service, &mut backend).await?;

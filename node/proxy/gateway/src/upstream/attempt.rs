@@ -20,11 +20,12 @@ use crate::upstream::{
         response_body::Http2ResponseBody,
         send::{build_request, split_response, try_http2},
     },
-    picker::{PickedBackend, Picker, tls_key},
+    picker::{PickedBackend, Picker},
     pinning,
     pool::{ConnectionKey, PoolGuard},
     retry::is_idempotent,
     sent_requests::{traced_http1, traced_http2},
+    server_names::tls_key,
 };
 use std::{
     future::poll_fn,
@@ -299,7 +300,7 @@ impl<'a> Attempt<'a> {
         }
         let key = ConnectionKey {
             address: picked.address,
-            tls: tls_key(self.service, host, picked.certified_keys.as_ref()),
+            tls: tls_key(self.service, picker, &picked, || self.request.sent_name()),
         };
         Ok((picked, key, sent_at))
     }

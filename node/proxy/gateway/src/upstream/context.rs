@@ -9,12 +9,14 @@ use crate::{
         },
         http2::pool::Http2Pool,
         pool::{ClientPool, Http1Pool},
+        server_names::SentName,
     },
 };
 use http::Method;
 use std::{rc::Rc, sync::Arc};
 use troop_backends::{HashInputs, Resolver};
 use troop_http::{ConnectionTimer, HeaderOverlay, HeaderScan, InterimResponses, Limits, WallClock};
+use troop_router::RouteHosts;
 
 pub(crate) struct UpstreamContext<'a> {
     pub pool: &'a Http1Pool,
@@ -38,6 +40,8 @@ pub(crate) struct UpstreamRequest<'a> {
     pub forwarded: &'a ForwardedHeaders<'a>,
     /// The `Host` to send instead of the backend's name, if any.
     pub host: Option<&'a str>,
+    /// The hosts of the route, if `host` is the client's.
+    pub preserved_hosts: Option<&'a RouteHosts>,
     pub expected: Expected,
     pub client_pool: &'a ClientPool,
     /// The values that an upstream with hash-based load balancing can hash on.
@@ -45,6 +49,14 @@ pub(crate) struct UpstreamRequest<'a> {
 }
 
 impl UpstreamRequest<'_> {
+    pub fn sent_name(&self) -> Option<SentName<'_>> {
+        let host = self.host?;
+        Some(match self.preserved_hosts {
+            Some(hosts) => SentName::ClientHost(host, hosts),
+            None => SentName::Edited(host),
+        })
+    }
+
     #[inline(always)]
     pub fn head<'h>(&'h self, host: &'h str, length: BodyLength) -> RequestHead<'h> {
         RequestHead {

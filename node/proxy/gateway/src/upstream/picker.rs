@@ -4,7 +4,7 @@
 //! If an upstream uses neither, only failures are recorded. Successful requests then write to no memory that workers
 //! share, except for the round-robin cursor.
 
-use crate::upstream::{context::UpstreamContext, http1::send::UpstreamError, pool::TlsKey};
+use crate::upstream::{context::UpstreamContext, http1::send::UpstreamError};
 use http::HeaderValue;
 use std::{borrow::Cow, io, net::SocketAddr, sync::Arc};
 use troop_backends::{
@@ -13,10 +13,9 @@ use troop_backends::{
 use troop_balancer::{
     ActiveRequest, BackendEntry, BackendId, BackendStats, Backends, Fault, PickInput, health::Report,
 };
-use troop_client::TrustGeneration;
 use troop_compiled::{CompiledConfig, Service, ServiceHost, compile::with_port};
 use troop_endpoints::EndpointName;
-use troop_http::{ConnectionState, ConnectionTimer, ProxyError, Refusal, host::host_name};
+use troop_http::{ConnectionState, ConnectionTimer, ProxyError, Refusal};
 use troop_stdx::clock::monotonic_ms;
 
 pub(crate) struct PickedBackend<'p> {
@@ -463,29 +462,4 @@ async fn with_timeout<T>(
     timer.wait(ConnectionState::Exchange, service.timeouts.connect);
     let resolved = timer.until_deadline(resolution).await;
     resolved.ok_or(ProxyError::NameResolution)
-}
-
-/// Returns the TLS part of the connection pool key, or `None` for a service without TLS. `host` is the value of the
-/// `Host` header, and `certified_keys` is the upstream entity's client certificate.
-///
-/// Kong: the service's client certificate takes precedence over the upstream's.
-#[inline(always)]
-pub(crate) fn tls_key(
-    service: &Service,
-    host: &str,
-    certified_keys: Option<&Arc<CertifiedKeys>>,
-) -> Option<TlsKey> {
-    let upstream_tls = service.upstream_tls.as_ref()?;
-    let name = service.tls_server_name.as_deref();
-    Some(TlsKey {
-        name: name
-            .unwrap_or_else(|| host_name(host).trim_matches(['[', ']']))
-            .into(),
-        upstream_tls: Arc::clone(upstream_tls),
-        certified_keys: certified_keys
-            .filter(|_| !upstream_tls.has_client_certificate())
-            .cloned(),
-        generation: TrustGeneration::current(),
-        tunnel: service.proxied.clone(),
-    })
 }

@@ -6,7 +6,10 @@
 
 use crate::{
     options::KeepaliveOptions,
-    upstream::http1::connection::{LivenessCheck, UpstreamConnection},
+    upstream::{
+        http1::connection::{LivenessCheck, UpstreamConnection},
+        tls_by_names,
+    },
 };
 use rustc_hash::FxHashMap;
 use rustls::ClientConfig;
@@ -40,6 +43,8 @@ pub(crate) struct ConnectionKey {
 pub(crate) struct TlsKey {
     /// The server name for the handshake.
     pub name: Arc<str>,
+    /// The names of which the certificate must have one. If the list is empty, it must have `name`.
+    pub accepted: Box<[String]>,
     pub upstream_tls: Arc<UpstreamTls>,
     /// The upstream's client certificate.
     pub certified_keys: Option<Arc<CertifiedKeys>>,
@@ -53,7 +58,11 @@ pub(crate) struct TlsKey {
 impl TlsKey {
     /// Returns the TLS configuration for a handshake that offers `protocol` through ALPN.
     pub fn config(&self, protocol: Option<&[u8]>) -> Arc<ClientConfig> {
-        self.upstream_tls.config(self.certified_keys.as_ref(), protocol)
+        let certified_keys = self.certified_keys.as_ref();
+        if self.accepted.is_empty() {
+            return self.upstream_tls.config(certified_keys, protocol);
+        }
+        tls_by_names::expecting(&self.upstream_tls, &self.accepted).config(certified_keys, protocol)
     }
 
     /// Returns the values by which keys are compared. The TLS settings and the certificate are compared by pointer. An
@@ -67,6 +76,7 @@ impl TlsKey {
 impl PartialEq for TlsKey {
     fn eq(&self, other: &Self) -> bool {
         self.identity() == other.identity()
+            && self.accepted == other.accepted
             && self.generation == other.generation
             && self.tunnel == other.tunnel
     }

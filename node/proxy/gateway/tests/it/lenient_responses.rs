@@ -82,7 +82,10 @@ async fn respond(mut stream: impl AsyncRead + AsyncWrite + Unpin, response: &str
 }
 
 async fn route(harness: &TestGateway, origin: SocketAddr, protocol: &str) {
-    let service = json!({"host": "127.0.0.1", "port": origin.port(), "protocol": protocol, "retries": 0});
+    let mut service = json!({"host": "127.0.0.1", "port": origin.port(), "protocol": protocol, "retries": 0});
+    if protocol == "https" {
+        service["tls_verify"] = false.into();
+    }
     let service = harness.insert("services", service).await;
     harness.route("/x", Some(service), json!({})).await;
 }

@@ -96,7 +96,7 @@ async fn a_plugin_can_set_timeouts_and_retries() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plugin_can_send_requests_over_tls_and_verify_the_certificate() {
     let address = tls_backend().await;
-    for (verify, status) in [(None, 200), (Some(false), 200), (Some(true), 502)] {
+    for (verify, status) in [(None, 502), (Some(false), 200), (Some(true), 502)] {
         let plugin = plugin(move |edits| {
             edits.tls = Some(true);
             edits.tls_verify = verify;

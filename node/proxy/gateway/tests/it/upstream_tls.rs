@@ -175,6 +175,16 @@ async fn service(harness: &TestGateway, backend: SocketAddr, more: Value) -> Uui
     id
 }
 
+/// Returns the status of a request with this `Host` header.
+async fn status_for(harness: &TestGateway, host: &str, path: &str) -> u16 {
+    let mut stream = TcpStream::connect(harness.address()).await.expect("a connection");
+    let request = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.expect("a request");
+    let mut start = [0; 12];
+    stream.read_exact(&mut start).await.expect("a status line");
+    String::from_utf8_lossy(&start[9..]).parse().expect("a status")
+}
+
 async fn status(harness: &TestGateway) -> u16 {
     get(harness.address(), "/x", "").await.status
 }
@@ -247,7 +257,7 @@ async fn the_certificate_chain_is_limited_by_tls_verify_depth() {
         (json!(2), 200),
         (json!(1), 502),
         (json!(3), 200),
-        (Value::Null, 502),
+        (Value::Null, 200),
     ] {
         harness
             .update("services", id, json!({"tls_verify_depth": depth}))
@@ -283,7 +293,7 @@ async fn the_client_certificate_is_that_of_the_service_or_else_of_the_upstream()
     let own = authority.sign("own.client").insert(&harness).await;
     let shared = authority.sign("shared.client").insert(&harness).await;
     let client_name = async || get(harness.address(), "/x", "").await.text();
-    let id = service(&harness, backend, json!({})).await;
+    let id = service(&harness, backend, json!({"tls_verify": false})).await;
     assert_eq!(client_name().await, "nobody");
     harness
         .update("services", id, json!({"client_certificate": {"id": own}}))
@@ -346,7 +356,7 @@ async fn the_default_client_certificate_is_that_of_the_node() {
     let harness = TestGateway::build(options, Vec::new()).await;
     let backend = backend(&authority.sign("localhost"), &[], Some(&authority)).await;
     let client_name = async || get(harness.address(), "/x", "").await.text();
-    let id = service(&harness, backend, json!({})).await;
+    let id = service(&harness, backend, json!({"tls_verify": false})).await;
     assert_eq!(client_name().await, "node");
     let shared = authority.sign("shared.client").insert(&harness).await;
     let upstream = json!({"name": "localhost", "client_certificate": {"id": shared}});
@@ -385,7 +395,7 @@ async fn a_replaced_client_certificate_of_the_node_is_used() {
     replace("new.client");
     harness.gateway.node_certificates[0].read_again();
     let backend = backend(&authority.sign("localhost"), &[], Some(&authority)).await;
-    service(&harness, backend, json!({})).await;
+    service(&harness, backend, json!({"tls_verify": false})).await;
     assert_eq!(get(harness.address(), "/x", "").await.text(), "new");
     harness.close().await;
 }
@@ -445,7 +455,7 @@ async fn version_1_certificates_are_accepted_without_verification() {
     let certificate = CertificateDer::from_pem_slice(OLD.0.as_bytes()).expect("a certificate");
     assert!(served == certificate.to_vec());
     // The other gateway is the backend. It has no route, so it responds with 404.
-    let id = service(&harness, old.address(), json!({})).await;
+    let id = service(&harness, old.address(), json!({"tls_verify": false})).await;
     assert_eq!(status(&harness).await, 404);
     harness.update("services", id, json!({"tls_verify": true})).await;
     assert_eq!(status(&harness).await, 502);
@@ -474,4 +484,73 @@ async fn a_service_can_choose_the_server_name_and_the_names_that_it_accepts() {
         assert_eq!(status(&harness).await, expected, "{fields}");
     }
     harness.close().await;
+}
+
+/// A request is served exactly if the certificate has a name that the service or the route states. The client's `Host`
+/// adds none, although all routes share the service's pooled connections and TLS sessions.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_cannot_choose_the_name_that_is_verified() {
+    let requests = [
+        ("/exact", "www.shop.test"),
+        ("/any", "www.shop.test"),
+        ("/wildcard", "www.shop.test"),
+        ("/any", "evil.test"),
+        ("/prefix", "evil.test"),
+        ("/wildcard", "evil.shop.test"),
+        ("/any", "a..test"),
+    ];
+    let authority = Authority::new("public");
+    for (shown, served) in [
+        ("localhost", &["/exact", "/any", "/wildcard", "/prefix"][..]),
+        ("www.shop.test", &["/exact"]),
+        ("*.shop.test", &["/exact", "/wildcard"]),
+        ("evil.shop.test", &[]),
+        ("evil.test", &[]),
+    ] {
+        let harness = TestGateway::plain().await;
+        let backend = backend(&authority.sign(shown), &[], None).await;
+        let trusted = json!({"ca_certificates": [authority.insert(&harness).await]});
+        let id = service(&harness, backend, trusted).await;
+        for (path, hosts) in [
+            ("/exact", json!(["www.shop.test"])),
+            ("/wildcard", json!(["*.shop.test"])),
+            ("/prefix", json!(["evil.*"])),
+            ("/any", Value::Null),
+        ] {
+            let fields = json!({"hosts": hosts, "preserve_host": true});
+            harness.route(path, Some(id), fields).await;
+        }
+        for (path, host) in requests.into_iter().chain(requests) {
+            let status = status_for(&harness, host, path).await;
+            // The gateway may refuse an invalid host itself.
+            if status != 400 {
+                let expected = if served.contains(&path) { 200 } else { 502 };
+                assert_eq!(status, expected, "{shown}: {host}{path}");
+            }
+        }
+        harness.close().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_target_may_have_any_name_that_its_upstream_states() {
+    let authority = Authority::new("right");
+    for (shown, target, host_header, expected) in [
+        ("pool.test", "127.0.0.1", None, 200),
+        ("127.0.0.1", "127.0.0.1", None, 200),
+        ("localhost", "localhost", Some("www.test"), 200),
+        ("www.test", "localhost", Some("www.test"), 200),
+        ("other.test", "localhost", Some("www.test"), 502),
+    ] {
+        let harness = TestGateway::plain().await;
+        let backend = backend(&authority.sign(shown), &[], None).await;
+        let upstream = json!({"name": "pool.test", "host_header": host_header});
+        let upstream = harness.insert("upstreams", upstream).await;
+        let target = json!({"upstream": {"id": upstream}, "target": format!("{target}:{}", backend.port())});
+        harness.insert("targets", target).await;
+        let fields = json!({"host": "pool.test", "ca_certificates": [authority.insert(&harness).await]});
+        service(&harness, backend, fields).await;
+        assert_eq!(status(&harness).await, expected, "{shown}");
+        harness.close().await;
+    }
 }

@@ -123,12 +123,12 @@ impl UserData for TcpSocket {
 }
 
 /// Implements `sslhandshake`. Its first argument, a TLS session to resume, is ignored, because troop keeps one session
-/// cache for all scripts.
+/// cache for all scripts. Unlike in nginx, only an explicit false turns verification off.
 async fn sslhandshake(
     lua: Lua,
     socket: UserDataRef<TcpSocket>,
     (_session, name, verify): (Value, Option<String>, Option<bool>),
 ) -> Result<(bool, Option<SocketError>)> {
-    let done = connect::handshake(&lua, &socket, name, verify.unwrap_or(false)).await;
+    let done = connect::handshake(&lua, &socket, name, verify).await;
     Ok((done.is_ok(), done.err()))
 }

@@ -480,6 +480,10 @@ fn a_directive_that_verifies_all_services_is_not_ignored() {
     ] {
         let loaded = load_variables(&[(variable, "on")]);
         assert!(loaded.settings.upstream_tls_verify, "{variable}");
+        assert!(
+            !load_variables(&[(variable, "off")]).settings.upstream_tls_verify,
+            "{variable}"
+        );
         assert!(loaded.warnings.is_empty(), "{:?}", loaded.warnings);
     }
 }

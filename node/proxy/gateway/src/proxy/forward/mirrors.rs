@@ -7,7 +7,10 @@ use crate::{
     protections::admission::{Holder, shares::Share},
     proxy::{
         RequestState,
-        forward::{mirror_load::MirrorLoad, request::forwarded_headers},
+        forward::{
+            mirror_load::MirrorLoad,
+            request::{forwarded_headers, sent_host},
+        },
         respond::response_body::ResponseSource,
         route::routed_request::RoutedRequest,
         worker::{ConfigHandle, Worker},
@@ -26,7 +29,7 @@ use crate::{
         pool::ClientPool,
     },
 };
-use http::{HeaderValue, Method, StatusCode};
+use http::{Method, StatusCode};
 use std::{future::poll_fn, rc::Rc, sync::Arc, time::Duration};
 use tokio::{task::spawn_local, time::timeout};
 use troop_api_types::signals::Signal;
@@ -37,6 +40,7 @@ use troop_http::{
     MemorySource, OptionalBody, ProxyError, RepeatedBody, RequestBody, RequestId, SlowBody,
 };
 use troop_plugin_api::{Edits, UpstreamEdits};
+use troop_router::RouteHosts;
 use troop_stdx::{ClientAddr, budget::Charge};
 use troop_traffic::{Cause, ErrorKind, Routing};
 
@@ -53,6 +57,8 @@ struct CopiedHead {
     headers: HeaderTable,
     edits: Edits,
     host: Option<String>,
+    /// The hosts of the route, if `host` is the client's.
+    preserved_hosts: Option<RouteHosts>,
     path: String,
     query: String,
     address: ClientAddr,
@@ -146,9 +152,7 @@ impl RequestState<'_> {
         let address = self.address.to_string();
         let original = forwarded_headers(self.client, &self.id, routed, &address, None);
         let method = edits.method.as_ref().unwrap_or(&request.method);
-        let client_host =
-            Some(routed.target.host.as_str()).filter(|host| settings.preserve_host && !host.is_empty());
-        let edited_host = edits.host.as_ref().map(HeaderValue::to_str).and_then(Result::ok);
+        let (host, preserved_hosts) = sent_host(routed, edits.host.as_ref());
         let sent_query = routed.target.query.trim_start_matches('?');
         CopiedHead {
             announces_empty_body: announces_empty_body(
@@ -160,7 +164,8 @@ impl RequestState<'_> {
             method: method.clone(),
             headers: request.headers.clone(),
             edits: edits.headers.clone(),
-            host: edited_host.or(client_host).map(str::to_owned),
+            host: host.map(str::to_owned),
+            preserved_hosts: preserved_hosts.cloned(),
             path: routed.target.path.to_string(),
             query: edits.query.as_deref().unwrap_or(sent_query).to_owned(),
             address: self.address,
@@ -282,6 +287,7 @@ impl RequestCopy {
             scan: &scan,
             forwarded: &forwarded,
             host: head.host.as_deref(),
+            preserved_hosts: head.preserved_hosts.as_ref(),
             expected: Expected {
                 head_only: head.method == Method::HEAD,
                 ..Expected::default()

@@ -22,7 +22,7 @@ use crate::{
         sent_requests::SentRequests,
     },
 };
-use http::{Method, Uri, Version};
+use http::{HeaderValue, Method, Uri, Version};
 use std::{borrow::Cow, rc::Rc};
 use troop_backends::HashInputs;
 use troop_compiled::Service;
@@ -30,6 +30,7 @@ use troop_http::{
     HeaderOverlay, HeaderScan, InterimResponses, KnownHeader, OptionalBody, ProxyError, RequestId,
 };
 use troop_plugin_api::UpstreamEdits;
+use troop_router::RouteHosts;
 use troop_telemetry::masked_target;
 
 impl<'c> RequestState<'c> {
@@ -63,16 +64,15 @@ impl<'c> RequestState<'c> {
             self.attempt_log.begins_at = None;
             Box::pin(wait_for_turn(self.client, limit, service.timeouts.connect)).await?;
         }
-        let preserve_host = routed.found.payload.settings.preserve_host;
-        let client_host = Some(routed.target.host.as_str()).filter(|host| preserve_host && !host.is_empty());
-        let edited_host = edits.host.as_ref().and_then(|host| host.to_str().ok());
+        let (host, preserved_hosts) = sent_host(routed, edits.host.as_ref());
         let request = UpstreamRequest {
             method,
             target: &target,
             headers,
             scan,
             forwarded: &forwarded,
-            host: edited_host.or(client_host),
+            host,
+            preserved_hosts,
             expected: Expected {
                 head_only: *method == Method::HEAD,
                 websocket: routed.request.version != Version::HTTP_10 && scan.wants_websocket(),
@@ -173,6 +173,22 @@ impl<'c> RequestState<'c> {
         } else {
             Cow::Owned(self.address.to_string())
         }
+    }
+}
+
+/// Returns the `Host` to send instead of the backend's name, if any, and the hosts of the route if it is the client's.
+#[inline(always)]
+pub(super) fn sent_host<'a>(
+    routed: &'a RoutedRequest<'_>,
+    edited: Option<&'a HeaderValue>,
+) -> (Option<&'a str>, Option<&'a RouteHosts>) {
+    if let Some(host) = edited.and_then(|host| host.to_str().ok()) {
+        return (Some(host), None);
+    }
+    let host = routed.target.host.as_str();
+    match &routed.found.payload.settings.preserved_hosts {
+        Some(hosts) if !host.is_empty() => (Some(host), Some(hosts)),
+        _ => (None, None),
     }
 }
 

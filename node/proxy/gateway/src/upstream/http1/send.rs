@@ -13,6 +13,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 use thiserror::Error;
+use troop_client::{Rejection, Remedies};
 use troop_http::{
     ConnectionState, ConnectionTimer, InterimResponses, Limits, ProxyError, RequestBodyError, Timeouts,
 };
@@ -21,7 +22,7 @@ use troop_traffic::{Cause, ErrorKind};
 
 #[derive(Debug, Error)]
 pub(crate) enum UpstreamError {
-    #[error("connect failed: {0}")]
+    #[error("connect failed: {}", connect_failure(.0))]
     Connect(#[source] io::Error),
     #[error("upstream connection broke: {0}")]
     Broken(#[source] io::Error),
@@ -39,6 +40,16 @@ pub(crate) enum UpstreamError {
     /// Reading the client's request body failed, so the upstream is not at fault.
     #[error(transparent)]
     Client(#[from] RequestBodyError),
+}
+
+/// Says why a connection could not be opened. For a rejected certificate, the text names the service's fields.
+fn connect_failure(error: &io::Error) -> String {
+    let remedies = Remedies {
+        authorities: Some("the service's ca_certificates"),
+        name: Some("the service's tls_server_name or tls_sans"),
+        switch: Some("tls_verify=false"),
+    };
+    Rejection::find(error, remedies).map_or_else(|| error.to_string(), |rejection| rejection.to_string())
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -275,7 +286,8 @@ impl FailedAttempt {
         let kind = ErrorKind::new(self.to_proxy_error().status().as_u16(), cause);
         Some(match &self.error {
             UpstreamError::Connect(_) if cause == Cause::ConnectionRefused => kind,
-            UpstreamError::Connect(error) | UpstreamError::Broken(error) => kind.because(&error.to_string()),
+            UpstreamError::Connect(error) => kind.because(&connect_failure(error)),
+            UpstreamError::Broken(error) => kind.because(&error.to_string()),
             UpstreamError::Head(error) => kind.because(&error.to_string()),
             _ => kind,
         })

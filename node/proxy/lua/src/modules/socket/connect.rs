@@ -93,8 +93,9 @@ pub(super) async fn handshake(
     lua: &Lua,
     socket: &TcpSocket,
     name: Option<String>,
-    verify: bool,
+    switch: Option<bool>,
 ) -> std::result::Result<(), SocketError> {
+    let verify = switch != Some(false);
     if !socket.buffer.borrow().is_empty() {
         return Err("unread data in buffer".to_owned());
     }
@@ -132,7 +133,7 @@ pub(super) async fn handshake(
             client = client.identified_by(certificate);
         }
         let connected = client.handshake(transport, &peer.name).await;
-        let stream = connected.map_err(|error| tls::error_text(&error))?;
+        let stream = connected.map_err(|error| tls::error_text(&error, switch))?;
         Ok(Stream::Tls(Box::new(stream), peer.clone()))
     };
     let handshake_result = timeout(socket.timeouts.get().connect, handshaking).await;

@@ -36,7 +36,7 @@ local function send(request, method, body, redirects)
     headers[name] = value
   end
   local response, err = client:request_uri(request.url, {
-    method = method, headers = headers, body = body, ssl_verify = request.verify == "peer",
+    method = method, headers = headers, body = body, ssl_verify = request.verify ~= "none",
   })
   if not response then
     return nil, err

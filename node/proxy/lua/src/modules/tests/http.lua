@@ -120,8 +120,9 @@ tests["the clients of LuaSocket do not hold the worker"] = function()
   local parts = {}
   check({ require("ssl.https").request({
     url = "https://127.0.0.1:" .. ports.https .. "/y", method = "PUT", source = ltn12.source.string("text"),
-    sink = ltn12.sink.table(parts),
+    sink = ltn12.sink.table(parts), verify = "none",
   }) ~= nil, cjson.decode(table.concat(parts)).body }, { true, "text" })
+  check({ require("ssl.https").request("https://127.0.0.1:" .. ports.https) }, { nil, "certificate host mismatch" })
   check({ socket_http.request("http://127.0.0.1:" .. ports.closed) }, { nil, "connection refused" })
 end
 

@@ -100,7 +100,7 @@ tests["two threads read and write one socket"] = function()
   check({ ngx.thread.wait(reader) }, { true, "from the other thread" })
 end
 
-tests["servers are verified on request"] = function()
+tests["servers are verified unless the script passes false"] = function()
   local sock = connected(ports.https)
   check({ sock:sslhandshake(nil, "localhost", true) }, { true })
   sock:setkeepalive()
@@ -109,6 +109,9 @@ tests["servers are verified on request"] = function()
   check(sock:getreusedtimes(), 1)
   check({ sock:sslhandshake(nil, "other.test", true) }, { false, "certificate host mismatch" })
   check({ connected(ports.https):sslhandshake(nil, "other.test", false) }, { true })
+  check({ connected(ports.https):sslhandshake(nil, "localhost") }, { true })
+  local ok, err = connected(ports.https):sslhandshake(nil, "other.test")
+  check({ ok, err:match("not for other.test"), err:match("ssl_verify") }, { false, "not for other.test", "ssl_verify" })
 end
 
 tests["a client certificate is given with its key"] = function()

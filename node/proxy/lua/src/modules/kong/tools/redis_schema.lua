@@ -1,8 +1,8 @@
 -- The module kong.tools.redis.schema: the fields with which a plugin is told its Redis.
 local typedefs = require "kong.db.schema.typedefs"
 
-local function switch()
-  return { type = "boolean", required = false, default = false }
+local function switch(default)
+  return { type = "boolean", required = false, default = default }
 end
 
 return {
@@ -15,8 +15,8 @@ return {
       { username = { type = "string", referenceable = true } },
       { password = { type = "string", referenceable = true, encrypted = true, len_min = 0 } },
       { database = { type = "integer", default = 0 } },
-      { ssl = switch() },
-      { ssl_verify = switch() },
+      { ssl = switch(false) },
+      { ssl_verify = switch(true) },
       { server_name = typedefs.sni({ required = false }) },
     },
   },
