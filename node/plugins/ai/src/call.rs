@@ -17,7 +17,7 @@ use std::{
     env,
     time::{Duration, Instant},
 };
-use troop_client::{HttpClient, HttpError, HttpProxy, Proxies, Trust};
+use troop_client::{HttpClient, HttpError, HttpProxy, Proxies, Remedies, Trust};
 use troop_plugin_api::{Edits, Misconfigured, Plugin, Setup, Shared};
 use troop_plugins_shared::usage::ModelCall;
 use troop_plugins_shared::{
@@ -193,10 +193,7 @@ impl TextTransformer {
     pub fn configure(setup: &Setup<'_>, plugin: &dyn Plugin) -> Result<Self, Misconfigured> {
         let config: TransformerOptions = setup.read(plugin)?;
         let proxy = |(host, port)| HttpProxy::at(host, port);
-        let trust = match config.https_verify.unwrap_or(true) {
-            true => Trust::System,
-            false => Trust::NoVerification,
-        };
+        let trust = Trust::from_switch(config.https_verify);
         let timeout = Milliseconds::or(config.http_timeout, 60_000);
         let client = HttpClient::new(trust, timeout, RESPONSE_MAX_BYTES);
         // Kong: the pattern is case-insensitive, and `^` and `$` match at every line.
@@ -207,6 +204,7 @@ impl TextTransformer {
             caller: ModelCaller::configure(&config.llm, setup)?,
             client: client
                 .map_err(|reason| wrong("https_verify", reason))?
+                .advising(Remedies::NODE.or_switch("https_verify=false"))
                 .for_provider()
                 .through(Proxies {
                     http: config.http_proxy_host.zip(config.http_proxy_port).map(proxy),

@@ -11,6 +11,7 @@ use crate::{
 use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Node, Plugin, Scripts, Setup};
+use troop_plugins_shared::config::ssl_verify_since;
 use troop_schema::{Category, Check, Descriptor, Effect, Field, PluginSchema, Shape, TrafficEffect, typedef};
 use troop_telemetry::Exposition;
 
@@ -55,7 +56,7 @@ impl Plugin for OpenTelemetry {
             .on_traffic(
                 TrafficEffect::None,
                 "traces_endpoint logs_endpoint headers resource_attributes queue batch_span_count \
-                 batch_flush_delay connect_timeout send_timeout read_timeout sampling_rate",
+                 batch_flush_delay connect_timeout send_timeout read_timeout sampling_rate ssl_verify",
             )
     }
 
@@ -69,7 +70,7 @@ impl Plugin for OpenTelemetry {
     }
 }
 
-/// The schema has the same fields and defaults as Kong's plugin.
+/// The schema has the same fields and defaults as Kong's plugin, and `ssl_verify`.
 fn schema() -> PluginSchema {
     let timeout = |default: i32, text| typedef::timeout().default(default).describe(text);
     let attribute = Field::string().required();
@@ -147,6 +148,7 @@ fn schema() -> PluginSchema {
             ),
         ),
         ("propagation", propagation_field("w3c")),
+        ("ssl_verify", ssl_verify_since(10)),
     ];
     let config = Shape::new(fields).check(Check::AtLeastOneOf(vec!["traces_endpoint", "logs_endpoint"]));
     PluginSchema::with_config("opentelemetry", config).old_name("endpoint", typedef::url(), "traces_endpoint")

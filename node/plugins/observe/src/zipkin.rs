@@ -11,6 +11,7 @@ use crate::{
 use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Node, Plugin, Setup};
+use troop_plugins_shared::config::ssl_verify_since;
 use troop_schema::{
     Category, Descriptor, Effect, Field, FieldError, Masking, PluginSchema, TrafficEffect, typedef,
 };
@@ -52,7 +53,7 @@ impl Plugin for Zipkin {
                 TrafficEffect::None,
                 "local_service_name http_endpoint sample_ratio default_service_name include_credential \
                  traceid_byte_count tags_header static_tags http_span_name connect_timeout send_timeout \
-                 read_timeout phase_duration_flavor queue",
+                 read_timeout phase_duration_flavor queue ssl_verify",
             )
     }
 
@@ -114,7 +115,7 @@ fn static_tags() -> Field {
         .describe("Tags that are added to every request span.")
 }
 
-/// The schema has the same fields and defaults as Kong's plugin.
+/// The schema has the same fields and defaults as Kong's plugin, and `ssl_verify`.
 fn schema() -> PluginSchema {
     let timeout = |default: i32, text| typedef::timeout().default(default).describe(text);
     PluginSchema::new(
@@ -213,6 +214,7 @@ fn schema() -> PluginSchema {
             ),
             ("queue", queue_field()),
             ("propagation", propagation_field("b3")),
+            ("ssl_verify", ssl_verify_since(10)),
         ],
     )
     .protocols(typedef::PROTOCOLS)

@@ -47,7 +47,7 @@ impl Plugin for AzureFunctions {
                 (
                     "https_verify",
                     Field::boolean()
-                        .default(false)
+                        .default(true)
                         .describe("Whether the function's certificate is verified."),
                 ),
                 (

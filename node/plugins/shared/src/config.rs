@@ -58,13 +58,17 @@ pub fn flag(default: bool) -> Field {
 
 /// The `ssl_verify` field, which Kong added in 3.13 to plugins that did not verify certificates before.
 pub fn ssl_verify() -> Field {
+    ssl_verify_since(4)
+}
+
+/// The `ssl_verify` field of a plugin that has it from this feature level on. Read it as an `Option<bool>`.
+///
+/// The field declares no default, so that both values are stored. An unlisted field drops its default, and nodes of 0.6
+/// do not verify unless they find a stored `true`.
+pub fn ssl_verify_since(level: u32) -> Field {
     let about = "Whether the server's certificate is verified against the CAs in the node setting \
-                 `trusted_certificates`.";
-    Field::boolean()
-        .default(false)
-        .unlisted()
-        .since(4)
-        .describe(about)
+                 `trusted_certificates`. If null, it is verified.";
+    Field::boolean().unlisted().since(level).describe(about)
 }
 
 /// The field `anonymous` of authentication plugins.

@@ -201,9 +201,10 @@ pub fn fields() -> Vec<(&'static str, Field)> {
         ),
         (
             "ssl_verify",
-            Field::boolean()
-                .default(false)
-                .describe("Whether the certificate of the Redis server is verified."),
+            Field::boolean().default(true).describe(
+                "Whether the certificate of the Redis server is verified against the CAs in the node \
+                           setting `trusted_certificates`.",
+            ),
         ),
         (
             "server_name",

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http::{Method, Request, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
-use troop_client::{HttpClient, Reuse, Trust};
+use troop_client::{HttpClient, Remedies, Reuse, Trust};
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'/')
@@ -31,15 +31,13 @@ impl Api {
             fields.text_or("protocol", "http"),
             fields.number("port").unwrap_or(8200),
         );
-        let trust = match fields.switch("ssl_verify") {
-            Some(false) => Trust::NoVerification,
-            _ => Trust::System,
-        };
+        let trust = Trust::from_switch(fields.switch("ssl_verify"));
         Ok(Api {
             origin: format!("{protocol}://{host}:{port}"),
             namespace: fields.text("namespace"),
             // The limit is doubled because the secret is wrapped in JSON, with escapes and metadata.
-            client: HttpClient::new(trust, CALL_TIMEOUT, 2 * SECRET_MAX_BYTES)?,
+            client: HttpClient::new(trust, CALL_TIMEOUT, 2 * SECRET_MAX_BYTES)?
+                .advising(Remedies::SSL_VERIFY),
         })
     }
 

@@ -26,7 +26,7 @@ struct Options {
     headers: BTreeMap<String, String>,
     timeout: Milliseconds,
     keepalive: Milliseconds,
-    ssl_verify: bool,
+    ssl_verify: Option<bool>,
 }
 
 impl Collector {
@@ -38,7 +38,7 @@ impl Collector {
             keepalive: options.keepalive.0,
         };
         let (url, method) = (&options.http_endpoint, &options.method);
-        let mut endpoint = HttpEndpoint::verifying(url, timeouts, "http_endpoint", options.ssl_verify)?;
+        let mut endpoint = HttpEndpoint::new(url, timeouts, "http_endpoint", options.ssl_verify)?;
         endpoint.method = method.parse().map_err(|_| wrong("method", "not a method"))?;
         options
             .headers

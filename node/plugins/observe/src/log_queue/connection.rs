@@ -1,5 +1,4 @@
 //! Connections to log collectors.
-//! Kong: without `ssl_verify` the connection is encrypted, but the collector is not authenticated.
 
 use futures_util::FutureExt;
 use std::{
@@ -9,7 +8,7 @@ use std::{
     time::Duration,
 };
 use tokio::{io::ReadBuf, task::yield_now, time::timeout};
-use troop_client::{Egress, Peer, ServerStream, ServerTls};
+use troop_client::{Egress, Peer, Remedies, ServerStream, ServerTls};
 use troop_export::SendError;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,7 +17,7 @@ pub(crate) struct Destination {
     pub port: u16,
     /// The SNI, if the connection uses TLS.
     pub tls: Option<String>,
-    pub verifies: bool,
+    pub ssl_verify: Option<bool>,
     pub egress: Egress,
 }
 
@@ -30,7 +29,7 @@ pub(super) async fn connect(
     let tls = destination.tls.clone();
     let tls = tls.map(|name| ServerTls {
         name,
-        verify: destination.verifies,
+        verify: destination.ssl_verify != Some(false),
     });
     let connecting = troop_client::connect(
         &destination.host,
@@ -39,7 +38,12 @@ pub(super) async fn connect(
         destination.egress,
     );
     let connected = timeout(within, connecting).await;
-    Ok(connected.map_err(|_| SendError::Timeout)??)
+    let connected = connected.map_err(|_| SendError::Timeout)?;
+    let remedies = Remedies {
+        name: Some("tls_sni"),
+        ..Remedies::SSL_VERIFY
+    };
+    Ok(connected.map_err(|error| remedies.explain(error))?)
 }
 
 /// Whether the collector has closed the connection. A write does not detect that: the operating system still

@@ -1,5 +1,5 @@
 //! Sends batches to an HTTP endpoint over a connection that is kept open.
-//! Any status below 300 counts as success. By default certificates are not verified, see `connection.rs`.
+//! Any status below 300 counts as success.
 
 use super::queue::SENDERS_MAX;
 use base64::Engine as _;
@@ -8,7 +8,7 @@ use http::{HeaderMap, Method, Request, Uri, header::AUTHORIZATION};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use troop_client::{HttpClient, Reuse, Trust};
+use troop_client::{HttpClient, Remedies, Reuse, Trust};
 use troop_export::{Destination, SendError};
 use troop_plugin_api::Misconfigured;
 use troop_plugins_shared::{
@@ -60,33 +60,25 @@ pub(crate) struct HttpEndpoint {
 
 impl HttpEndpoint {
     /// `field` names the configuration field that holds the URL, for error messages.
-    pub fn new(url: &str, timeouts: Timeouts, field: &'static str) -> Result<Self, Misconfigured> {
-        HttpEndpoint::verifying(url, timeouts, field, false)
-    }
-
-    pub fn verifying(
+    pub fn new(
         url: &str,
         timeouts: Timeouts,
         field: &'static str,
-        verifies: bool,
+        ssl_verify: Option<bool>,
     ) -> Result<Self, Misconfigured> {
-        let trust = if verifies {
-            Trust::System
-        } else {
-            Trust::NoVerification
-        };
         let invalid = || wrong(field, "not a URL of http or https");
         let url: Uri = url.parse().map_err(|_| invalid())?;
         if !["http", "https"].contains(&url.scheme_str().unwrap_or_default()) {
             return Err(invalid());
         }
-        let client = HttpClient::new(trust, timeouts.whole, RESPONSE_MAX_BYTES);
+        let client = HttpClient::new(Trust::from_switch(ssl_verify), timeouts.whole, RESPONSE_MAX_BYTES);
         let client = client.map_err(|reason| wrong(field, reason))?;
         Ok(HttpEndpoint {
             method: Method::POST,
             headers: credentials(&url).ok_or_else(invalid)?,
             url,
             client: client
+                .advising(Remedies::SSL_VERIFY)
                 .connecting_within(timeouts.connect)
                 .keeping_idle_for(timeouts.keepalive)
                 .keeping_idle_up_to(SENDERS_MAX)

@@ -24,6 +24,7 @@ pub(super) struct Options {
     pub traces_endpoint: Option<String>,
     pub logs_endpoint: Option<String>,
     pub sampling_rate: Option<f64>,
+    ssl_verify: Option<bool>,
     headers: BTreeMap<String, String>,
     resource_attributes: BTreeMap<String, String>,
 }
@@ -38,7 +39,7 @@ impl Options {
         timeouts: Timeouts,
         node_id: &Arc<OnceLock<String>>,
     ) -> Result<Collector, Misconfigured> {
-        let mut endpoint = HttpEndpoint::new(url, timeouts, field)?;
+        let mut endpoint = HttpEndpoint::new(url, timeouts, field, self.ssl_verify)?;
         endpoint.set_headers(&self.headers)?;
         let mut attributes = Vec::from_iter(self.resource_attributes.clone());
         for (name, value) in [

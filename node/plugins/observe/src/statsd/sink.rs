@@ -94,7 +94,7 @@ fn transport(options: &Options) -> Transport {
             host,
             port,
             tls: None,
-            verifies: false,
+            ssl_verify: None,
             egress: Egress::current(),
         };
         return Transport::Tcp(Lines::new(destination, TIMEOUT, KEEPALIVE));

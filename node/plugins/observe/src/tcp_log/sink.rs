@@ -16,7 +16,7 @@ struct Options {
     port: u16,
     tls: bool,
     tls_sni: Option<String>,
-    ssl_verify: bool,
+    ssl_verify: Option<bool>,
     timeout: Milliseconds,
     keepalive: Milliseconds,
 }
@@ -29,7 +29,7 @@ impl Receiver {
             host: options.host,
             port: options.port,
             tls: options.tls.then_some(name),
-            verifies: options.ssl_verify,
+            ssl_verify: options.ssl_verify,
             egress: Egress::current(),
         };
         let (timeout, keepalive) = (options.timeout.0, options.keepalive.0);

@@ -39,6 +39,7 @@ pub(super) struct Tracer {
 #[derive(Deserialize)]
 struct Options {
     http_endpoint: Option<String>,
+    ssl_verify: Option<bool>,
     sample_ratio: f64,
     traceid_byte_count: u8,
     tags_header: String,
@@ -84,7 +85,11 @@ impl Tracer {
         let mut options: Options = setup.read(plugin)?;
         options.tags_header.make_ascii_lowercase();
         let collector = match &options.http_endpoint {
-            Some(url) => Some(Collector::configure(url, setup.read(plugin)?)?),
+            Some(url) => Some(Collector::configure(
+                url,
+                setup.read(plugin)?,
+                options.ssl_verify,
+            )?),
             None => None,
         };
         let queue = queue_options(setup, plugin)?.of(setup.id);

@@ -25,8 +25,8 @@ impl Queued for SpanList {
 pub(super) struct Collector(HttpEndpoint);
 
 impl Collector {
-    pub fn configure(url: &str, timeouts: Timeouts) -> Result<Self, Misconfigured> {
-        let mut endpoint = HttpEndpoint::new(url, timeouts, "http_endpoint")?;
+    pub fn configure(url: &str, timeouts: Timeouts, ssl_verify: Option<bool>) -> Result<Self, Misconfigured> {
+        let mut endpoint = HttpEndpoint::new(url, timeouts, "http_endpoint", ssl_verify)?;
         let json = HeaderValue::from_static("application/json");
         endpoint.headers.insert(CONTENT_TYPE, json);
         Ok(Collector(endpoint))

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http::{Request, Response, Uri};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use troop_client::{HttpClient, HttpProxy, Proxies, Trust};
+use troop_client::{HttpClient, HttpProxy, Proxies, Remedies, Trust};
 use troop_plugin_api::{
     AccessResult, Action, Exchange, Handler, Misconfigured, Phases, Plugin, PluginError, Reply, ReplyBody,
     Setup,
@@ -61,7 +61,7 @@ struct Access {
     host: Option<String>,
     port: Option<u16>,
     disable_https: bool,
-    ssl_verify: bool,
+    ssl_verify: Option<bool>,
     proxy_url: Option<String>,
     timeout: Milliseconds,
     keepalive: f64,
@@ -100,11 +100,10 @@ impl Function {
             https: proxy,
         };
         let sources = sources.through(proxies.clone());
-        // Kong: without `ssl_verify`, no certificate is verified. troop does that only for a custom `host`, and always
-        // verifies AWS's certificate.
-        let trust = match access.host {
-            Some(_) if !access.ssl_verify => Trust::NoVerification,
-            _ => Trust::System,
+        // `ssl_verify` applies only to a custom `host`. AWS's certificate is always verified.
+        let (trust, remedies) = match access.host {
+            Some(_) => (Trust::from_switch(access.ssl_verify), Remedies::SSL_VERIFY),
+            None => (Trust::System, Remedies::NODE),
         };
         let client = HttpClient::new(trust, access.timeout.0, RESPONSE_MAX_BYTES);
         let client = client.map(|client| keeping_idle(client, access.keepalive));
@@ -120,6 +119,7 @@ impl Function {
             event: setup.read(plugin)?,
             client: client
                 .map_err(|reason| wrong("host", reason))?
+                .advising(remedies)
                 .for_provider()
                 .through(proxies),
         })

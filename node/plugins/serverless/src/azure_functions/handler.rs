@@ -5,7 +5,7 @@ use http::{HeaderName, HeaderValue, Request, header};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::json;
-use troop_client::{HttpClient, Trust};
+use troop_client::{HttpClient, Remedies, Trust};
 use troop_plugin_api::{
     AccessResult, Action, Exchange, Handler, Misconfigured, Phases, PluginError, Reply, ReplyBody,
 };
@@ -47,7 +47,7 @@ pub(super) struct Options {
     apikey: Option<String>,
     clientid: Option<String>,
     https: Option<bool>,
-    https_verify: bool,
+    https_verify: Option<bool>,
     timeout: Milliseconds,
     keepalive: f64,
 }
@@ -73,10 +73,7 @@ impl Function {
                 keys.push((HeaderName::from_static(name), value));
             }
         }
-        let trust = match options.https_verify {
-            true => Trust::System,
-            false => Trust::NoVerification,
-        };
+        let trust = Trust::from_switch(options.https_verify);
         let client = HttpClient::new(trust, options.timeout.0, RESPONSE_MAX_BYTES);
         let client = client.map(|client| keeping_idle(client, options.keepalive));
         Ok(Function {
@@ -87,6 +84,7 @@ impl Function {
             keys,
             client: client
                 .map_err(|reason| wrong("https_verify", reason))?
+                .advising(Remedies::NODE.or_switch("https_verify=false"))
                 .for_provider(),
         })
     }

@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use troop_client::{Egress, Peer, ServerStream, ServerTls, connect};
+use troop_client::{Egress, Peer, Remedies, ServerStream, ServerTls, connect};
 use troop_plugin_api::Misconfigured;
 use troop_schema::Record;
 
@@ -77,7 +77,7 @@ struct Redis<T> {
 #[serde(default)]
 struct LoginFields {
     ssl: bool,
-    ssl_verify: bool,
+    ssl_verify: Option<bool>,
     server_name: Option<String>,
     username: Option<String>,
     password: Option<String>,
@@ -108,7 +108,7 @@ impl RedisServer {
             login: Login {
                 egress: Egress::current(),
                 uses_tls: redis.ssl,
-                is_verified: redis.ssl && redis.ssl_verify,
+                is_verified: redis.ssl && redis.ssl_verify != Some(false),
                 server_name: text(redis.server_name),
                 username: text(redis.username),
                 password: text(redis.password),
@@ -171,7 +171,12 @@ impl Login {
             name: self.server_name.as_ref().unwrap_or(&address.host).clone(),
             verify: self.is_verified,
         });
-        let (stream, peer) = connect(&address.host, address.port, tls.as_ref(), self.egress).await?;
+        let remedies = Remedies {
+            name: Some("redis.server_name"),
+            ..Remedies::NODE.or_switch("redis.ssl_verify=false")
+        };
+        let connected = connect(&address.host, address.port, tls.as_ref(), self.egress).await;
+        let (stream, peer) = connected.map_err(|error| remedies.explain(error))?;
         let stream = LimitedStream {
             stream,
             reply_max_bytes: self.reply_max_bytes,

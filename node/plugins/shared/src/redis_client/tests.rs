@@ -252,9 +252,11 @@ async fn the_certificate_is_verified_if_that_is_configured() {
         "no",
     ];
     let _redis = Redis::start(&arguments);
-    let tls = |verify| json!({"ssl": true, "ssl_verify": verify, "server_name": "redis.test"});
+    let tls = |verify: Option<bool>| json!({"ssl": true, "ssl_verify": verify, "server_name": "redis.test"});
     // Redis opens its TLS port after its plaintext port, so the first attempts may fail.
-    assert_eq!(until_answered(&client(port, tls(false))).await, 1);
-    let refused = client(port, tls(true)).query::<i64>(&increment("a")).await;
-    assert!(refused.is_err_and(|error| error.to_string().contains("certificate")));
+    assert_eq!(until_answered(&client(port, tls(Some(false)))).await, 1);
+    for verify in [Some(true), None] {
+        let refused = client(port, tls(verify)).query::<i64>(&increment("a")).await;
+        assert!(refused.is_err_and(|error| error.to_string().contains("redis.ssl_verify")));
+    }
 }
