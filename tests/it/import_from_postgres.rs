@@ -243,13 +243,21 @@ fn a_database_that_cannot_be_imported_is_refused_with_the_reason() {
     let url = postgres.url();
     check(&url, 1, "no tables of Kong in the schema public");
     postgres.run(TABLES);
-    check(&format!("{url}?sslmode=disable"), 1, "no encryption");
-    check(&format!("{url}?sslmode=verify-full"), 3, "certificate");
+    check(&format!("{url}&sslmode=disable"), 1, "no encryption");
+    check(&format!("{url}&sslmode=verify-full"), 3, "certificate");
+    check(
+        &url.replace("?sslmode=require", ""),
+        3,
+        "skip the check with ?sslmode=require",
+    );
     check(&url.replace("word", "wrong"), 1, "authentication failed");
     check(&url.replace("%40", "@"), 2, "write @ as %40");
     postgres
         .run("CREATE ROLE reader LOGIN PASSWORD 'reader'; GRANT SELECT ON schema_meta, services TO reader");
-    let reader = format!("postgres://reader:reader@{}/kong", postgres.address());
+    let reader = format!(
+        "postgres://reader:reader@{}/kong?sslmode=require",
+        postgres.address()
+    );
     check(&reader, 1, "may not read");
     postgres.run("GRANT SELECT ON ALL TABLES IN SCHEMA public TO reader");
     new.run_command(&["import", "--from", &reader]).expecting(0);
@@ -267,6 +275,7 @@ fn settings(postgres: &Postgres) -> Vec<(&'static str, String)> {
         ("pg_port", postgres.address().port().to_string()),
         ("pg_password", PASSWORD.to_owned()),
         ("pg_ssl", "on".to_owned()),
+        ("pg_ssl_verify", "off".to_owned()),
     ]
 }
 

@@ -133,7 +133,10 @@ impl Postgres {
 
     /// With user, password and database.
     pub fn url(&self) -> String {
-        format!("postgres://{USER}:{ESCAPED}@{}/kong", self.address)
+        format!(
+            "postgres://{USER}:{ESCAPED}@{}/kong?sslmode=require",
+            self.address
+        )
     }
 
     /// Runs SQL in the database `kong`.

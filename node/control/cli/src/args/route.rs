@@ -53,6 +53,10 @@ pub(crate) struct AddArgs {
     /// check.
     #[arg(long, value_name = "PATH")]
     pub(crate) health_path: Option<String>,
+    /// Accept any certificate from the servers of --url, such as a self-signed one. Whoever can intercept the connections
+    /// can then read them.
+    #[arg(long, requires = "urls")]
+    pub(crate) no_tls_verify: bool,
     /// Route to this existing service instead of creating a service.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["urls", "health_path"])]
     pub(crate) service: Option<String>,

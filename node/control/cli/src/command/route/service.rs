@@ -45,7 +45,9 @@ pub(super) fn add(args: &AddArgs, node: &Value, batch: &mut Batch) -> Result<Pos
         let (scheme, _, path) = parts(&urls[0]);
         let mut body = json!({"name": host});
         if let Some(health_path) = &args.health_path {
-            body["healthchecks"] = json!({"active": active_checks(scheme, health_path, node)?});
+            let verifies =
+                !args.no_tls_verify && node["configuration"]["nginx_http_proxy_ssl_verify"] != "off";
+            body["healthchecks"] = json!({"active": active_checks(scheme, health_path, verifies)?});
         }
         upstream = Some(batch.create("upstreams", "/upstreams", body));
         let targets = targets_path(&host);
@@ -59,13 +61,20 @@ pub(super) fn add(args: &AddArgs, node: &Value, batch: &mut Batch) -> Result<Pos
         }
         url = format!("{scheme}://{host}{path}");
     }
+    let mut body = json!({"url": url});
+    if args.no_tls_verify {
+        if !uses_tls(parts(&urls[0]).0) {
+            let reason = "--no-tls-verify needs a --url with https://, grpcs://, wss:// or tls://";
+            return Err(CommandError::Usage(reason.to_owned()));
+        }
+        body["tls_verify"] = false.into();
+    }
     let service = match existing {
-        Some(existing) => batch.update(
-            "services",
-            target.read_again("/services", &existing)?,
-            json!({"url": url}),
-        ),
-        None => batch.create("services", "/services", json!({"name": name, "url": url})),
+        Some(existing) => batch.update("services", target.read_again("/services", &existing)?, body),
+        None => {
+            body["name"] = json!(name);
+            batch.create("services", "/services", body)
+        }
     };
     Ok(Positions { service, upstream })
 }
@@ -77,10 +86,12 @@ fn parts(url: &str) -> (&str, String, &str) {
         .split_once("://")
         .expect("invariant: the argument has a scheme");
     let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-    let port = match scheme.to_ascii_lowercase().as_str() {
-        _ if host.contains(':') && !host.ends_with(']') => "",
-        "https" | "grpcs" | "wss" | "tls" => ":443",
-        _ => ":80",
+    let port = if host.contains(':') && !host.ends_with(']') {
+        ""
+    } else if uses_tls(scheme) {
+        ":443"
+    } else {
+        ":80"
     };
     (
         scheme,
@@ -89,9 +100,16 @@ fn parts(url: &str) -> (&str, String, &str) {
     )
 }
 
+fn uses_tls(scheme: &str) -> bool {
+    matches!(
+        scheme.to_ascii_lowercase().as_str(),
+        "https" | "grpcs" | "wss" | "tls"
+    )
+}
+
 /// Builds the active health checks for `--health-path`. All thresholds are set, because with a threshold of 0 a target
 /// would never be marked unhealthy, or never recover. Each is above 1, so that a single probe never changes the state.
-fn active_checks(scheme: &str, path: &str, node: &Value) -> Result<Value, CommandError> {
+fn active_checks(scheme: &str, path: &str, verifies: bool) -> Result<Value, CommandError> {
     if !matches!(scheme, "http" | "https") {
         return Err(CommandError::Usage(
             "--health-path needs URLs with http:// or https://".to_owned(),
@@ -103,7 +121,7 @@ fn active_checks(scheme: &str, path: &str, node: &Value) -> Result<Value, Comman
         "timeout": 2,
         // Probes verify certificates exactly when proxied requests do. Otherwise they could mark a working backend as
         // unhealthy.
-        "https_verify_certificate": node["configuration"]["nginx_http_proxy_ssl_verify"] != "off",
+        "https_verify_certificate": verifies,
         "healthy": {"interval": 2, "successes": 2, "http_statuses": [200, 202, 204, 301, 302, 303, 307, 308]},
         "unhealthy": {"interval": 2, "http_failures": 2, "tcp_failures": 2, "timeouts": 3},
     }))

@@ -6,8 +6,9 @@ use tokio_postgres::{
     Config,
     config::{Host, SslMode},
 };
-use troop_client::{read_authorities, roots_of, system_roots};
+use troop_client::{Remedies, read_authorities, roots_of, system_roots};
 use troop_settings::Settings;
+use troop_stdx::PemSource;
 
 /// Kong's default Postgres port. This and the following defaults apply to the parts that a URL omits.
 const DEFAULT_PORT: u16 = 5432;
@@ -21,10 +22,11 @@ pub(crate) struct PostgresAddress {
     pub(super) schema: Option<String>,
     /// The CAs for verifying the server's certificate, or `None` if the certificate is not verified.
     pub(super) roots: Option<RootCertStore>,
+    pub(super) remedies: Remedies,
 }
 
 impl PostgresAddress {
-    /// Parses `postgres://USER:PASSWORD@HOST:PORT/DATABASE?sslmode=…`. Errors never quote any part of the URL.
+    /// Parses `postgres://USER:PASSWORD@HOST:PORT/DATABASE?sslmode=…&sslrootcert=…`. Errors never quote any part of the URL.
     pub(crate) fn from_url(url: &str) -> Result<Self, CommandError> {
         let invalid = |reason: &str| {
             CommandError::Usage(format!(
@@ -41,10 +43,17 @@ impl PostgresAddress {
             .split('&')
             .filter(|option| !option.is_empty())
             .partition(|option| option.starts_with("sslmode="));
+        let (files, options): (Vec<&str>, Vec<&str>) = options
+            .into_iter()
+            .partition(|option| option.starts_with("sslrootcert="));
+        let file = files.last().map(|file| &file["sslrootcert=".len()..]);
         let (mode, verify) = match modes.last().map(|mode| &mode["sslmode=".len()..]) {
-            None | Some("prefer" | "allow") => (SslMode::Prefer, false),
+            None if file.is_some() => (SslMode::Require, true),
+            None => (SslMode::Prefer, true),
+            Some("prefer" | "allow") => (SslMode::Prefer, false),
             Some("disable") => (SslMode::Disable, false),
-            Some("require") => (SslMode::Require, false),
+            // As in libpq, a file of CAs turns verification on.
+            Some("require") => (SslMode::Require, file.is_some()),
             Some("verify-full") => (SslMode::Require, true),
             Some(_) => return Err(invalid("sslmode is one of disable, prefer, require, verify-full")),
         };
@@ -68,7 +77,12 @@ impl PostgresAddress {
         Ok(PostgresAddress {
             config,
             schema: None,
-            roots: verify.then(system_roots),
+            roots: verify.then(|| roots_in(file)).transpose()?,
+            remedies: Remedies {
+                authorities: Some("a file, and name it with ?sslrootcert=FILE"),
+                name: None,
+                switch: Some("?sslmode=require"),
+            },
         })
     }
 
@@ -90,7 +104,10 @@ impl PostgresAddress {
         Ok(PostgresAddress {
             config,
             schema: settings.pg_schema.clone(),
-            roots: settings.pg_ssl_verify.then(|| trusted(settings)).transpose()?,
+            roots: (settings.pg_ssl && settings.pg_ssl_verify)
+                .then(|| trusted(settings))
+                .transpose()?,
+            remedies: Remedies::NODE.or_switch("pg_ssl_verify=off"),
         })
     }
 
@@ -106,6 +123,17 @@ impl PostgresAddress {
         let database = self.config.get_dbname().unwrap_or(DEFAULT_NAME);
         format!("postgres://{host}:{port}/{database}")
     }
+}
+
+/// Reads the CAs in the file that `sslrootcert` names, or the system's.
+fn roots_in(file: Option<&str>) -> Result<RootCertStore, CommandError> {
+    let Some(file) = file.filter(|file| *file != "system") else {
+        return Ok(system_roots());
+    };
+    let path = percent_encoding::percent_decode_str(file).decode_utf8_lossy();
+    let pem = read_authorities(false, &[PemSource::File(path.as_ref().into())])
+        .map_err(|error| CommandError::Usage(format!("sslrootcert: {error}")))?;
+    Ok(roots_of(&pem))
 }
 
 fn trusted(settings: &Settings) -> Result<RootCertStore, CommandError> {
@@ -136,8 +164,11 @@ mod tests {
     #[test]
     fn a_url_may_leave_out_what_kong_has_defaults_for() {
         let full = "postgres://db:5432/kong";
-        check("postgres://u:secret@db:5432/kong", full, SslMode::Prefer, false);
-        check("postgresql://u:secret%40@db", full, SslMode::Prefer, false);
+        check("postgres://u:secret@db:5432/kong", full, SslMode::Prefer, true);
+        check("postgresql://u:secret%40@db", full, SslMode::Prefer, true);
+        check("postgres://db?sslmode=prefer", full, SslMode::Prefer, false);
+        check("postgres://db?sslmode=require", full, SslMode::Require, false);
+        check("postgres://db?sslrootcert=system", full, SslMode::Require, true);
         check(
             "postgres://db/kong?sslmode=disable",
             full,
@@ -154,7 +185,7 @@ mod tests {
             "postgres://[::1]:6/a",
             "postgres://[::1]:6/a",
             SslMode::Prefer,
-            false,
+            true,
         );
     }
 

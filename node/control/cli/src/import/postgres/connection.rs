@@ -30,8 +30,8 @@ impl Connection {
     pub(super) fn open(address: &PostgresAddress, limit: Duration) -> Result<Self, CommandError> {
         let database = address.name();
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let connecting =
-            async { timeout(limit, address.config.connect(Tls::new(address.roots.clone()))).await };
+        let tls = Tls::new(address.roots.clone(), address.remedies);
+        let connecting = async { timeout(limit, address.config.connect(tls)).await };
         let (client, connection) = match runtime.block_on(connecting) {
             Ok(Ok(connected)) => connected,
             Ok(Err(error)) => return Err(error_of(&database, &error)),

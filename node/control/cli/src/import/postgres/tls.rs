@@ -10,7 +10,7 @@ use std::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream};
 use tokio_rustls::client;
-use troop_client::TlsClient;
+use troop_client::{Remedies, TlsClient};
 
 #[derive(Clone)]
 pub(super) struct Tls(TlsClient);
@@ -18,8 +18,9 @@ pub(super) struct Tls(TlsClient);
 impl Tls {
     /// Creates a TLS connector. With `roots`, the server's certificate must be issued by one of those CAs and match the
     /// host name. Without them, it is not verified.
-    pub(super) fn new(roots: Option<RootCertStore>) -> Self {
-        Tls(roots.map_or_else(|| TlsClient::of_node(false), TlsClient::trusting))
+    pub(super) fn new(roots: Option<RootCertStore>, remedies: Remedies) -> Self {
+        let client = roots.map_or_else(|| TlsClient::of_node(false), TlsClient::trusting);
+        Tls(client.advising(remedies))
     }
 }
 
