@@ -291,7 +291,7 @@ fn add_tls(
     };
     match service["protocol"].as_str() {
         Some("https" | "tls") => {}
-        // The schema allows no TLS fields on a `grpcs` service, so use the equivalent `https` with HTTP/2.
+        // Nodes of 0.6 refuse to write TLS fields of a `grpcs` service, so use the equivalent `https` with HTTP/2.
         Some("grpcs") => {
             service["protocol"] = "https".into();
             service["http2"] = true.into();

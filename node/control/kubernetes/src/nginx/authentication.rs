@@ -52,6 +52,13 @@ pub fn by_password(cx: &Context<'_, '_>, rule: &mut Rule) -> Result<(), String> 
     Ok(())
 }
 
+/// Whether the certificate of the server at `auth-url` is verified. ingress-nginx has no annotation for this. Only the
+/// object that names the URL can turn it off, so that an Ingress cannot weaken the check of its IngressClass.
+fn verifies_authorizer(annotations: Annotations<'_>) -> bool {
+    let owner = annotations.defaults.unwrap_or(annotations.object_meta);
+    owner.annotation("troop.internal/auth-ssl-verify") != Some("false")
+}
+
 pub fn by_authorizer(cx: &mut Context<'_, '_>, rule: &mut Rule) -> Result<(), String> {
     // An `auth-url` on the Ingress replaces the `auth-url` on its IngressClass, together with all related options.
     let of_ingress = Annotations::of(&cx.ingress.meta);
@@ -91,8 +98,7 @@ pub fn by_authorizer(cx: &mut Context<'_, '_>, rule: &mut Rule) -> Result<(), St
         "signin_url": annotations.text("auth-signin").map(per_request),
         "signin_redirect_param": annotations.text("auth-signin-redirect-param").unwrap_or("rd"),
         "timeout": AUTHORIZER_TIMEOUT_MS,
-        // The auth service's certificate is not verified, as in ingress-nginx, which has no annotation for a CA.
-        "ssl_verify": false,
+        "ssl_verify": verifies_authorizer(annotations),
     });
     // If the host of the URL contains a variable, the Ingress can choose the server even when the URL comes from its
     // IngressClass.

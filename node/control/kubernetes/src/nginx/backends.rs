@@ -114,15 +114,19 @@ fn protocol(cx: &mut Context<'_, '_>, rule: &Rule) -> Result<Record, String> {
     Ok(record(fields))
 }
 
-/// Returns the service fields for a TLS backend. Its certificate is verified only if `proxy-ssl-verify` is on.
+/// Returns the service fields for a TLS backend. Its certificate is verified unless `proxy-ssl-verify` is off.
 fn tls(cx: &mut Context<'_, '_>) -> Result<Value, String> {
     const NAME: &str = "proxy-ssl-secret";
     let annotations = cx.annotations;
     let mut fields = json!({ "protocol": "https" });
-    let verifies = annotations.flag("proxy-ssl-verify")?.unwrap_or(false);
-    if verifies {
-        fields["tls_verify"] = json!(true);
-        fields["tls_verify_depth"] = json!(annotations.number("proxy-ssl-verify-depth")?.unwrap_or(1).max(1));
+    let verifies = annotations.flag("proxy-ssl-verify")?;
+    if let Some(verifies) = verifies {
+        fields["tls_verify"] = json!(verifies);
+    }
+    if verifies != Some(false)
+        && let Some(depth) = annotations.number("proxy-ssl-verify-depth")?
+    {
+        fields["tls_verify_depth"] = json!(depth.max(1));
     }
     if let Some(name) = annotations.text("proxy-ssl-name") {
         fields["tls_server_name"] = json!(name);
@@ -137,7 +141,8 @@ fn tls(cx: &mut Context<'_, '_>) -> Result<Value, String> {
             .map_err(unusable)?;
         fields["client_certificate"] = json!({ "id": id });
     }
-    if verifies {
+    // A Secret that holds only a client certificate leaves the CAs to the node, unless verification was asked for.
+    if verifies.unwrap_or_else(|| secret.bytes("ca.crt").is_some()) {
         let ids = certificates::ca_certificates(
             &secret.reference(),
             secret.text("ca.crt").unwrap_or_default(),

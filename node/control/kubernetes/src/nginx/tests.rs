@@ -152,6 +152,11 @@ fn annotations_choose_how_backends_are_reached() {
         json!(true),
     );
     check(
+        json!({"backend-protocol": "HTTPS", "proxy-ssl-verify": "off"}),
+        "/service/tls_verify",
+        json!(false),
+    );
+    check(
         json!({"service-upstream": "true"}),
         "/service/host",
         json!("10.96.0.5"),
@@ -203,6 +208,7 @@ fn annotations_become_plugins() {
         "/forward-auth/url",
         json!("https://a.test/auth?h=${http_host}"),
     );
+    check(authorizer.clone(), "/forward-auth/ssl_verify", json!(true));
     check(authorizer, "/forward-auth/signin_url", json!("https://$host/in"));
     let returning = json!({"auth-url": "http://b.test", "auth-request-redirect": "$escaped_request_uri"});
     check(returning, "/forward-auth/extra_headers", json!({}));
