@@ -129,8 +129,8 @@ fn schema() -> PluginSchema {
         (
             "host",
             typedef::host().describe(
-                "Host to call instead of AWS, such as `localhost`. This host's certificate is verified only \
-                 if `ssl_verify` is true, whereas AWS's certificate is always verified.",
+                "Host to call instead of AWS, such as `localhost`. This host's certificate is verified \
+                 unless `ssl_verify` is false, whereas AWS's certificate is always verified.",
             ),
         ),
         (
