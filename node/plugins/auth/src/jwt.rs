@@ -73,8 +73,8 @@ fn schema() -> PluginSchema {
             (
                 "claims_to_verify",
                 Field::set(Field::string().one_of(["exp", "nbf"])).access(Access::Requirement).describe(
-                    "Claims that every token must have and that are verified: `exp` (expiry) and `nbf` (not \
-                     before).",
+                    "Claims that every token must have: `exp` (expiry) and `nbf` (not before). A token that has \
+                     these claims is checked against them even if they are not listed.",
                 ),
             ),
             ("anonymous", anonymous()),

@@ -105,7 +105,9 @@ fn fields() -> Vec<(&'static str, Field)> {
             Field::set(Field::string().one_of(["exp", "nbf"]))
                 .default(json!(["exp"]))
                 .access(Access::Requirement)
-                .describe("Time claims that every token must have and that are verified."),
+                .describe(
+                    "Time claims that every token must have. Claims that are present are always verified.",
+                ),
         ),
         (
             "maximum_expiration",
@@ -243,12 +245,11 @@ fn options(config: &Config) -> Result<Options, Misconfigured> {
         ..ProviderOptions::new(issuer)
     };
     let providers = config.allowed_iss.iter().map(provider).collect();
-    // As in the community plugin, only the claims in `claims_to_verify` are checked.
     let rule = |claim: &str| {
         if config.claims_to_verify.iter().any(|listed| listed == claim) {
             TimeRule::Required
         } else {
-            TimeRule::Ignored
+            TimeRule::Checked
         }
     };
     let lifetime_max_s = config

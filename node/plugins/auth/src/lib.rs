@@ -29,6 +29,7 @@ pub mod openid_connect;
 pub mod session;
 #[cfg(test)]
 mod test_caller;
+mod time_claim;
 pub mod tls_handshake_modifier;
 pub mod tls_metadata_headers;
 mod users;

@@ -9,6 +9,7 @@ use crate::{
     authentication::{AuthError, admit_cached, admit_owner, find_credential, header_value},
     claim_details::{any_of, mismatch, wrong_time},
     credential_check::{CredentialCheck, challenge},
+    time_claim::TimeClaim,
     users,
 };
 use http::{HeaderValue, header::WWW_AUTHENTICATE};
@@ -38,8 +39,8 @@ pub(super) struct TokenCheck {
     /// The claim that names the `key` of the credential.
     claim: String,
     secret_is_base64: bool,
-    checks_expiry: bool,
-    checks_start: bool,
+    requires_exp: bool,
+    requires_nbf: bool,
     lifetime_max_s: Option<f64>,
     /// The `WWW-Authenticate` values for a request without a token (`challenge`) and with an invalid token
     /// (`challenge_invalid`).
@@ -116,11 +117,11 @@ impl CredentialCheck for TokenCheck {
 
 impl TokenCheck {
     pub fn configure(config: Config, sources: TokenSources) -> Result<Self, Misconfigured> {
-        let checks = |claim: &str| config.claims_to_verify.iter().any(|listed| listed == claim);
+        let requires = |claim: &str| config.claims_to_verify.iter().any(|listed| listed == claim);
         Ok(TokenCheck {
             sources,
-            checks_expiry: checks("exp"),
-            checks_start: checks("nbf"),
+            requires_exp: requires("exp"),
+            requires_nbf: requires("nbf"),
             claim: config.key_claim_name.unwrap_or_else(|| "iss".to_owned()),
             secret_is_base64: config.secret_is_base64,
             lifetime_max_s: config.maximum_expiration.filter(|max| *max > 0.0),
@@ -166,8 +167,8 @@ impl TokenCheck {
             claim: claim.clone(),
             secret_is_base64: self.secret_is_base64,
             issuer,
-            expires_s: token.claims.get("exp").and_then(Value::as_f64),
-            starts_s: token.claims.get("nbf").and_then(Value::as_f64),
+            exp: TimeClaim::read(&token.claims, "exp"),
+            nbf: TimeClaim::read(&token.claims, "nbf"),
             identifier: header_value(&credential, "key").ok(),
             credential: Arc::downgrade(&credential),
         });
@@ -231,26 +232,17 @@ impl TokenCheck {
 
     fn check_claims(&self, token: &VerifiedToken, now_s: f64) -> Result<(), AuthError> {
         let mut errors = Map::new();
-        let mut check =
-            |claim: &str, wanted: bool, stated: Option<f64>, error: fn(f64, f64) -> Option<&'static str>| {
-                let error = match stated {
-                    _ if !wanted => None,
-                    None => Some("must be a number"),
-                    Some(at) => error(at, now_s),
-                };
-                if let Some(error) = error {
-                    errors.insert(claim.to_owned(), error.into());
-                }
-            };
-        check("exp", self.checks_expiry, token.expires_s, |exp, now| {
-            (exp <= now).then_some("token expired")
-        });
-        check("nbf", self.checks_start, token.starts_s, |nbf, now| {
-            (nbf > now).then_some("token not valid yet")
-        });
+        if let Some(error) = time_error(token.exp, self.requires_exp, |exp| exp <= now_s, "token expired") {
+            errors.insert("exp".to_owned(), error.into());
+        }
+        // `now_s` has no fraction, so a token that was issued within this second must not count as early.
+        let is_early = |nbf: f64| nbf.floor() > now_s;
+        if let Some(error) = time_error(token.nbf, self.requires_nbf, is_early, "token not valid yet") {
+            errors.insert("nbf".to_owned(), error.into());
+        }
         if errors.is_empty()
             && let Some(max) = self.lifetime_max_s
-            && token.expires_s.is_none_or(|exp| exp - now_s > max)
+            && token.exp.seconds().is_none_or(|exp| exp - now_s > max)
         {
             errors.insert("exp".to_owned(), "exceeds maximum allowed expiration".into());
         }
@@ -271,15 +263,35 @@ impl TokenCheck {
     }
 }
 
+/// Returns what the client is told about a time claim that is not accepted. `message` is for a time that `is_wrong`.
+fn time_error(
+    claim: TimeClaim,
+    is_required: bool,
+    is_wrong: impl Fn(f64) -> bool,
+    message: &'static str,
+) -> Option<&'static str> {
+    match claim {
+        TimeClaim::Absent if !is_required => None,
+        TimeClaim::Absent | TimeClaim::NotANumber => Some("must be a number"),
+        TimeClaim::At(at_s) => is_wrong(at_s).then_some(message),
+    }
+}
+
 /// Returns the refusal reason for a token whose `exp` claim (if `is_expiry`) or `nbf` claim is not accepted.
 fn wrong_times(token: &VerifiedToken, is_expiry: bool, now_s: f64) -> Refused {
     let (claim, stated) = if is_expiry {
-        ("exp", token.expires_s)
+        ("exp", token.exp)
     } else {
-        ("nbf", token.starts_s)
+        ("nbf", token.nbf)
     };
-    let Some(at_s) = stated else {
-        return Refused::because(Reason::InvalidClaim, mismatch(claim, None, "a number"));
+    let at_s = match stated {
+        TimeClaim::At(at_s) => at_s,
+        TimeClaim::Absent => {
+            return Refused::because(Reason::InvalidClaim, mismatch(claim, None, "a number"));
+        }
+        TimeClaim::NotANumber => {
+            return Refused::because(Reason::InvalidClaim, format!("the claim {claim} is not a number"));
+        }
     };
     let detail = wrong_time(claim, at_s as u64, now_s as u64);
     match (is_expiry, at_s <= now_s) {

@@ -3,6 +3,7 @@
 //! verified it, and `exp` and `nbf` are checked on every request. When the cache is full, the least used tokens are
 //! evicted.
 
+use crate::time_claim::TimeClaim;
 use http::HeaderValue;
 use quick_cache::{Weighter, unsync::Cache};
 use std::{
@@ -23,9 +24,8 @@ pub(super) struct VerifiedToken {
     pub issuer: String,
     /// The user that the claims identify. `None` if the token has no user claims and identifies only its credential.
     pub user: Option<Arc<Subject>>,
-    /// The claims `exp` and `nbf`, if they are numbers.
-    pub expires_s: Option<f64>,
-    pub starts_s: Option<f64>,
+    pub exp: TimeClaim,
+    pub nbf: TimeClaim,
     /// The `key` of the credential, or `None` if it is not a valid header value.
     pub identifier: Option<HeaderValue>,
     /// The credential that verified the token. A changed credential is loaded into a new allocation, so this pointer
@@ -104,8 +104,8 @@ mod tests {
             claim: "iss".to_owned(),
             secret_is_base64: false,
             issuer: "k".to_owned(),
-            expires_s: None,
-            starts_s: None,
+            exp: TimeClaim::Absent,
+            nbf: TimeClaim::Absent,
             identifier: None,
             credential: Weak::new(),
         }));

@@ -60,17 +60,23 @@ async fn tokens_of_all_listed_issuers_are_accepted() {
 }
 
 #[tokio::test]
-async fn only_the_listed_times_are_checked() {
+async fn stated_times_are_obeyed_and_listed_ones_are_required() {
     let provider = TestProvider::start().await;
     let (past, future) = (now_s() - 60, now_s() + 60);
     for (listed, claims, expected) in [
-        (json!(["exp"]), json!({"nbf": future, "iat": future}), None),
+        (json!(["exp"]), json!({"iat": future}), None),
+        (json!(["exp"]), json!({"nbf": future}), Some(401)),
+        (json!(["exp"]), json!({"nbf": "soon"}), Some(401)),
         (json!(["exp"]), json!({"exp": past}), Some(401)),
         (json!(["exp"]), json!({"exp": null}), Some(401)),
-        (json!(["nbf"]), json!({"nbf": past, "exp": past}), None),
+        (json!(["nbf"]), json!({"nbf": past, "exp": null}), None),
+        (json!(["nbf"]), json!({"nbf": past, "exp": past}), Some(401)),
         (json!(["nbf"]), json!({"nbf": future}), Some(401)),
         (json!(["nbf"]), json!({}), Some(401)),
-        (json!([]), json!({"exp": past}), None),
+        (json!([]), json!({"exp": past}), Some(401)),
+        (json!([]), json!({"exp": -1}), Some(401)),
+        (json!([]), json!({"exp": "1"}), Some(401)),
+        (json!([]), json!({"exp": null}), None),
     ] {
         let config =
             json!({"allowed_iss": [provider.issuer], "algorithm": "ES256", "claims_to_verify": listed});

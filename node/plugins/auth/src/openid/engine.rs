@@ -337,11 +337,19 @@ impl Engine {
         if issuer.is_some_and(|issuer| !provider.issues(metadata, issuer)) {
             return Err(invalid(&TokenError::issuer(issuer, [&*metadata.issuer])));
         }
-        let ends_s = time(&found, "exp");
-        if ends_s.is_some() {
-            let times = self.options.token_rules.check_times(&found, now_s());
-            times.map_err(|error| invalid(&error))?;
+        // The provider has confirmed the token, so what a JWT says about itself counts too.
+        let in_token = unverified_claims(token).unwrap_or_default();
+        let statements = [&found, &in_token];
+        let rules = self.options.token_rules.for_response();
+        for claims in statements {
+            rules
+                .check_times(claims, now_s())
+                .map_err(|error| invalid(&error))?;
         }
+        let ends_s = statements
+            .into_iter()
+            .filter_map(|claims| time(claims, "exp"))
+            .min();
         let tokens = Tokens {
             access: token.to_owned(),
             ends_s,

@@ -3,7 +3,10 @@
 //! separate algorithms, so a public key can never be used as an HMAC secret.
 
 use super::provider::{Provider, ProviderError};
-use crate::claim_details::{any_of, mismatch, wrong_time};
+use crate::{
+    claim_details::{any_of, mismatch, wrong_time},
+    time_claim::TimeClaim,
+};
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use serde_json::{Map, Value};
 use thiserror::Error;
@@ -154,6 +157,15 @@ impl TokenRules {
         }
     }
 
+    /// The rules for the provider's response about a token, which need not say when the token expires.
+    pub fn for_response(&self) -> Self {
+        let mut rules = self.clone();
+        if rules.times.exp == TimeRule::Required {
+            rules.times.exp = TimeRule::Checked;
+        }
+        rules
+    }
+
     /// Verifies a token from this provider and returns its claims. If the token's key is unknown, the provider's keys
     /// are fetched again.
     pub async fn verify(
@@ -278,10 +290,12 @@ impl TokenRules {
             let detail = mismatch(claim, claims.get(claim), "a number");
             TokenError::Claim(claim, Refused::because(Reason::InvalidClaim, detail))
         };
-        let find = |claim: &'static str, rule: TimeRule| match rule {
-            TimeRule::Required => time(claims, claim).map(Some).ok_or_else(|| no_time(claim)),
-            TimeRule::Checked => Ok(time(claims, claim)),
-            TimeRule::Ignored => Ok(None),
+        let find = |claim: &'static str, rule: TimeRule| match (rule, TimeClaim::read(claims, claim)) {
+            (TimeRule::Ignored, _) | (TimeRule::Checked, TimeClaim::Absent) => Ok(None),
+            (_, TimeClaim::At(at_s)) => Ok(Some(at_s as u64)),
+            // `iat` sets no limit, so a value that cannot be read hides none.
+            (TimeRule::Checked, TimeClaim::NotANumber) if claim == "iat" => Ok(None),
+            (_, TimeClaim::Absent | TimeClaim::NotANumber) => Err(no_time(claim)),
         };
         if let Some(ends) = find("exp", self.times.exp)? {
             if ends.saturating_add(self.leeway_s) <= now_s {
@@ -308,8 +322,8 @@ impl TokenRules {
 
 /// Reads a time claim, in seconds since 1970.
 pub(crate) fn time(claims: &ClaimMap, claim: &str) -> Option<u64> {
-    let number = claims.get(claim)?.as_f64().filter(|number| *number >= 0.0)?;
-    Some(number as u64)
+    // The cast turns a time before 1970 into 0.
+    TimeClaim::read(claims, claim).seconds().map(|at_s| at_s as u64)
 }
 
 /// Checks with `aud` and `azp` that an ID token was issued to this client.

@@ -231,7 +231,7 @@ fn a_public_key_is_never_used_as_a_shared_secret() {
 }
 
 #[test]
-fn claims_are_checked_if_configured() {
+fn a_refusal_names_each_wrong_time_claim() {
     let config = || json!({"claims_to_verify": ["exp", "nbf"]});
     let with = |exp: Value, nbf: Value| {
         exchange(
@@ -248,13 +248,13 @@ fn claims_are_checked_if_configured() {
         Some(json!({"exp": "token expired"})),
     );
     let both = json!({"exp": "token expired", "nbf": "token not valid yet"});
-    check(config(), &with(past.clone(), future.clone()), Some(both));
+    check(config(), &with(past.clone(), future.clone()), Some(both.clone()));
     check(
         config(),
         &with(json!("x"), past.clone()),
         Some(json!({"exp": "must be a number"})),
     );
-    check(json!({}), &with(past.clone(), future), None);
+    check(json!({}), &with(past.clone(), future), Some(both));
     let short = json!({"claims_to_verify": ["exp"], "maximum_expiration": 10});
     let too_long = json!({"exp": "exceeds maximum allowed expiration"});
     check(short, &with(json!(now + 60.0), past), Some(too_long));
@@ -288,7 +288,7 @@ fn a_token_is_found_in_query_cookie_and_header_and_counts_once() {
 
 #[test]
 fn a_verified_token_counts_only_for_its_credential_and_settings() {
-    let token = hs256("s3cret", &json!({"iss": "k", "exp": 1}));
+    let token = hs256("s3cret", &json!({"iss": "k"}));
     let known = exchange(secret(), &token);
     check(json!({}), &known, None);
     let rotated = json!({"secret": "other", "algorithm": "HS256"});
@@ -297,8 +297,8 @@ fn a_verified_token_counts_only_for_its_credential_and_settings() {
         &exchange(rotated, &token),
         message("Invalid signature"),
     );
-    let expired = Some(json!({"exp": "token expired"}));
-    check(json!({"claims_to_verify": ["exp"]}), &known, expired);
+    let no_expiry = Some(json!({"exp": "must be a number"}));
+    check(json!({"claims_to_verify": ["exp"]}), &known, no_expiry);
     let other_claim = message("No mandatory 'sub' in claims");
     check(json!({"key_claim_name": "sub"}), &known, other_claim);
 }
@@ -314,4 +314,39 @@ async fn users_of_one_credential_are_different_callers() {
     assert_eq!(ann, of(json!({"iss": "k", "sub": "ann", "iat": 1})).await);
     assert_ne!(ann, of(json!({"iss": "k", "sub": "bob"})).await);
     assert_ne!(ann, of(json!({"iss": "k", "sub": "ann", "tenant": 2})).await);
+}
+
+#[test]
+fn stated_times_are_obeyed_whichever_claims_are_required() {
+    let now_s = troop_stdx::clock::now_s();
+    // Each value comes with whether it is acceptable as `exp` and as `nbf`. Null stands for a missing claim.
+    let values = [
+        (Value::Null, true, true),
+        (json!(0), false, true),
+        (json!(-1), false, true),
+        (json!(now_s - 60), false, true),
+        (json!(now_s as f64 + 600.5), true, false),
+        (json!(1e30), true, false),
+        (json!("1"), false, false),
+        (json!([now_s + 600]), false, false),
+        (json!(true), false, false),
+    ];
+    for required in [vec![], vec!["exp"], vec!["nbf"], vec!["exp", "nbf"]] {
+        let handler = configured(&Jwt, json!({ "claims_to_verify": required }));
+        for (exp, is_exp_valid, _) in &values {
+            for (nbf, _, is_nbf_valid) in &values {
+                let claims = json!({"iss": "k", "exp": exp, "nbf": nbf});
+                let has_required = required.iter().all(|name| !claims[name].is_null());
+                let request = exchange(secret(), &hs256("s3cret", &claims));
+                // The second request finds the token in the cache of verified tokens.
+                for _ in 0..2 {
+                    assert_eq!(
+                        request.run(&*handler).refused().is_none(),
+                        *is_exp_valid && *is_nbf_valid && has_required,
+                        "{required:?} {claims}"
+                    );
+                }
+            }
+        }
+    }
 }
