@@ -202,6 +202,7 @@ impl<'r> Validator<'r, '_, '_> {
         let entity = item.entity;
         let result = match prepared {
             Ok(record) => self.registry.validated(entity, record, false).and_then(|record| {
+                self.registry.check_input(entity, &record, None)?;
                 // The conversion runs here only to find errors. Its result is discarded, because ids are not final yet.
                 if self.transform && entity.converts(&record) {
                     self.registry

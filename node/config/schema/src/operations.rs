@@ -156,6 +156,7 @@ impl Registry {
             refuse_changes(entity, &record, stored, &mut errors);
         }
         errors.into_result()?;
+        self.check_input(entity, &record, sent.before)?;
         self.transform(entity, &mut record, sent, context);
         // If no fields were sent, the record is already in its stored form.
         if !sent.fields.is_empty() {
@@ -273,7 +274,39 @@ impl Registry {
     ) -> Result<(), ValidationError> {
         let mut record = tidied(input);
         self.fill_defaults(entity, &mut record, context, InputKind::New)?;
-        self.validate(entity, &record, false)
+        self.validate(entity, &record, false)?;
+        self.check_input(entity, &record, None)
+    }
+
+    /// Runs the [input check](crate::PluginSchema::input_check) on a valid record that a user has written.
+    ///
+    /// # Errors
+    /// Returns the errors of that check, unless `stored`, the version that the record replaces, has the same errors.
+    pub fn check_input(
+        &self,
+        entity: &Entity,
+        record: &Record,
+        stored: Option<&Record>,
+    ) -> Result<(), ValidationError> {
+        match self.input_errors(entity, record) {
+            Some(errors)
+                if stored
+                    .and_then(|stored| self.input_errors(entity, stored))
+                    .as_ref()
+                    != Some(&errors) =>
+            {
+                Err(errors.into())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn input_errors(&self, entity: &Entity, record: &Record) -> Option<FieldErrors> {
+        let name = value_at(record, "name")
+            .as_str()
+            .filter(|_| entity.name() == "plugins")?;
+        let check = self.plugin(name)?.input_check?;
+        check(value_at(record, "config")).err()
     }
 
     /// Validates a record that is already in its stored form. If a plugin converts it for storage, that form need not fit

@@ -49,6 +49,7 @@ pub struct PluginSchema {
     is_scripted: bool,
     descriptor: Option<Descriptor>,
     pub(crate) last_check: Option<Function<Value, Result<(), FieldErrors>>>,
+    pub(crate) input_check: Option<fn(&Value) -> Result<(), FieldErrors>>,
 }
 
 impl Descriptors {
@@ -90,6 +91,7 @@ impl PluginSchema {
             is_scripted: false,
             descriptor: None,
             last_check: None,
+            input_check: None,
         }
     }
 
@@ -217,6 +219,14 @@ impl PluginSchema {
         check: impl Fn(&Value) -> Result<(), FieldErrors> + Send + Sync + 'static,
     ) -> Self {
         self.last_check = Some(Function::new(check));
+        self
+    }
+
+    /// Sets a check of a `config` that a user writes. It does not apply to a stored instance, which a snapshot or a
+    /// rollback may bring back, so the plugin must still run safely with a `config` that fails it. The paths of its
+    /// errors start at the root of the record.
+    pub fn input_check(mut self, check: fn(&Value) -> Result<(), FieldErrors>) -> Self {
+        self.input_check = Some(check);
         self
     }
 

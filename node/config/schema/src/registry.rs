@@ -111,14 +111,17 @@ impl Registry {
         self.entities[self.by_name["plugins"]].descriptors()
     }
 
-    /// Returns a copy of this registry without the plugins' final checks. Like release 0.2.0, it accepts an instance
+    /// Returns a copy of this registry without the plugins' final and input checks. Like release 0.2.0, it accepts an instance
     /// whose configuration the plugin cannot load.
     ///
     /// # Errors
     /// Fails in the same cases as [`Registry::with_plugins`].
     pub fn without_last_checks(&self) -> Result<Self, RegistryError> {
         let mut plugins: Vec<PluginSchema> = self.plugins().cloned().collect();
-        plugins.iter_mut().for_each(|plugin| plugin.last_check = None);
+        for plugin in &mut plugins {
+            plugin.last_check = None;
+            plugin.input_check = None;
+        }
         self.with_plugins(plugins)
     }
 

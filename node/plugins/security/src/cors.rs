@@ -3,13 +3,14 @@
 mod handler;
 mod origin;
 
+use origin::Origins;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::{config::flag, pattern};
 use troop_schema::{
-    Access, Category, Code, Descriptor, Effect, Entries, Field, FieldError, InstanceLint, Masking, Meaning,
-    PluginSchema, Record, TrafficEffect, values_at,
+    Access, Category, Code, Descriptor, Effect, Entries, Field, FieldError, FieldErrors, InstanceLint,
+    Masking, Meaning, PluginSchema, Record, TrafficEffect,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Transforms)
@@ -55,10 +56,38 @@ const METHODS: [&str; 9] = [
     "GET", "HEAD", "PUT", "PATCH", "POST", "DELETE", "OPTIONS", "TRACE", "CONNECT",
 ];
 
+const NEEDS_ORIGINS: &str = "must be set if `credentials` is true; list the origins that may act as the user";
+
+fn origins_of(config: &Record) -> Option<Origins> {
+    let entries = config
+        .get("origins")
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten();
+    let entries = entries.filter_map(Value::as_str).map(str::to_owned);
+    Origins::read(Some(entries.collect())).ok()
+}
+
+fn has_credentials(config: &Record) -> bool {
+    config.get("credentials").is_some_and(|is_on| is_on == true)
+}
+
 fn shares_credentials_with_all(config: &Record) -> bool {
-    let origins = config.get("origins").and_then(Value::as_array);
-    let allows_all = origins.is_none_or(|origins| origins.is_empty() || origins.iter().any(|one| one == "*"));
-    allows_all && config.get("credentials").is_some_and(|is_on| is_on == true)
+    has_credentials(config)
+        && origins_of(config).is_some_and(|origins| origins.are_stated() && origins.include_all())
+}
+
+fn has_credentials_without_origins(config: &Record) -> bool {
+    has_credentials(config) && origins_of(config).is_some_and(|origins| !origins.are_stated())
+}
+
+fn refuse_credentials_without_origins(config: &Value) -> Result<(), FieldErrors> {
+    let mut errors = FieldErrors::new();
+    if config.as_object().is_some_and(has_credentials_without_origins) {
+        errors.set_path("config.origins", NEEDS_ORIGINS);
+        return Err(errors);
+    }
+    Ok(())
 }
 
 /// The schema has the same fields and defaults as Kong's plugin.
@@ -70,7 +99,7 @@ fn schema() -> PluginSchema {
                 "origins",
                 Field::array(Field::string().custom(is_origin)).access(Access::Alternatives(Entries::Origins)).describe(
                     "Allowed origins, each a literal origin or a regular expression. If null, all origins \
-                     are allowed.",
+                     are allowed, but without credentials.",
                 ),
             ),
             (
@@ -100,7 +129,7 @@ fn schema() -> PluginSchema {
             ),
             (
                 "credentials",
-                flag(false).access(Access::Exposes(shares_credentials_with_all, "let the pages of every origin send requests with cookies")).describe("Whether browsers may send credentials such as cookies."),
+                flag(false).access(Access::Exposes(shares_credentials_with_all, "let the pages of every origin send requests with cookies")).describe("Whether browsers may send credentials such as cookies. It requires `origins`."),
             ),
             (
                 "private_network",
@@ -115,6 +144,7 @@ fn schema() -> PluginSchema {
             ),
         ],
     )
+    .input_check(refuse_credentials_without_origins)
     .without_consumer()
 }
 
@@ -146,9 +176,12 @@ fn repeats_a_repetition(pattern: &str) -> bool {
 }
 
 fn lint(instance: &Value) -> InstanceLint {
-    let origins = values_at(instance, "config.origins");
-    let takes_all = origins.is_empty() || origins.iter().any(|origin| *origin == "*");
-    let is_open = takes_all && instance["config"]["credentials"] == true;
+    let config = instance["config"].as_object();
+    if config.is_some_and(has_credentials_without_origins) {
+        let message = "allows credentials to no origin, because `origins` is not set";
+        return InstanceLint::warning_if(true, Code::NoEffect, "config.credentials", message);
+    }
+    let is_open = config.is_some_and(shares_credentials_with_all);
     let message = "lets every website act as the user, because all origins are allowed";
     InstanceLint::warning_if(is_open, Code::AnyOrigin, "config.credentials", message)
 }

@@ -78,6 +78,8 @@ fn complete(
     }
     let validated = registry.validated(entity, record, false);
     let mut record = validated.map_err(|error| error.to_string())?;
+    let checked = registry.check_input(entity, &record, stored);
+    checked.map_err(|error| error.to_string())?;
     registry.derive(entity, &mut record, context);
     registry.hash_secret(entity, &mut record, stored, context);
     if entity.converts(&record) {

@@ -51,9 +51,10 @@ struct Preflight {
 
 impl CorsHandler {
     pub fn configure(config: Options) -> Result<Self, Misconfigured> {
+        let origins = Origins::read(config.origins)?;
         Ok(CorsHandler {
-            origins: Origins::read(config.origins)?,
-            credentials: config.credentials,
+            credentials: config.credentials && origins.are_stated(),
+            origins,
             exposed: joined(&config.exposed_headers, "exposed_headers")?,
             preflight: Preflight {
                 pass_on: config.preflight_continue,
@@ -68,7 +69,7 @@ impl CorsHandler {
     /// Sets the headers that allow an origin to read the response.
     fn allow_origin(&self, request: &dyn Head, headers: &mut Edits) -> Result<(), PluginError> {
         match &self.origins {
-            Origins::Any => {
+            Origins::Unstated | Origins::Any => {
                 // `*` is not allowed together with credentials, so the request's origin is echoed instead.
                 let named = if self.credentials {
                     request.first("origin")
@@ -99,13 +100,8 @@ impl CorsHandler {
     /// Whether the request's origin is allowed explicitly, and not just by an entry that allows every host.
     #[cold]
     fn lists_origin(&self, request: &dyn Head) -> bool {
-        request.first("origin").is_some_and(|origin| match &self.origins {
-            Origins::Any => false,
-            Origins::Fixed(fixed) => fixed.as_bytes().eq_ignore_ascii_case(origin),
-            Origins::Listed(list) => {
-                let has = |origin: &[u8]| allowed(list, origin).is_some();
-                has(origin) && !has(b"http://any.invalid") && !has(b"https://any.invalid")
-            }
+        request.first("origin").is_some_and(|origin| {
+            self.origins.include(&String::from_utf8_lossy(origin)) && !self.origins.include_all()
         })
     }
 

@@ -7,7 +7,13 @@ use troop_plugins_shared::{
     pattern::{HEADER_STEPS_MAX, Pattern},
 };
 
+/// Origins that nobody can own. A list that allows one of them was not written for particular sites.
+const STRANGERS: [&str; 2] = ["http://any.invalid", "https://any.invalid"];
+
 pub(super) enum Origins {
+    /// The field is null or empty. Every origin may read responses, but none may send credentials.
+    Unstated,
+    /// The list has the entry `*`.
     Any,
     /// Kong: a single plain origin is sent in every response, whatever the origin of the request.
     Fixed(HeaderValue),
@@ -36,7 +42,7 @@ impl Origins {
     pub fn read(list: Option<Vec<String>>) -> Result<Self, Misconfigured> {
         let list = list.unwrap_or_default();
         match list.as_slice() {
-            [] => Ok(Origins::Any),
+            [] => Ok(Origins::Unstated),
             // Kong: `*` allows all origins, even if the list has other entries too.
             all if all.iter().any(|entry| entry == "*") => Ok(Origins::Any),
             [only] if is_plain(only) => {
@@ -49,6 +55,26 @@ impl Origins {
                     .map(|text| Entry::read(text))
                     .collect::<Result<_, _>>()?,
             )),
+        }
+    }
+
+    pub fn are_stated(&self) -> bool {
+        !matches!(self, Origins::Unstated)
+    }
+
+    /// Whether any website is allowed, as with `*`, `.*` or `https://.+`.
+    pub fn include_all(&self) -> bool {
+        STRANGERS.iter().any(|origin| self.include(origin))
+    }
+
+    pub fn include(&self, origin: &str) -> bool {
+        match self {
+            Origins::Unstated | Origins::Any => true,
+            Origins::Fixed(fixed) => fixed.as_bytes().eq_ignore_ascii_case(origin.as_bytes()),
+            Origins::Listed(list) => {
+                let requested = RequestOrigin::read(origin);
+                list.iter().any(|entry| entry.matches(&requested))
+            }
         }
     }
 }

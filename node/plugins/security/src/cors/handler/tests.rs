@@ -2,7 +2,9 @@
 
 use crate::cors::Cors;
 use serde_json::{Value, json};
+use troop_plugin_api::Plugin as _;
 use troop_plugins_testing::{TestExchange, TestResult, configured};
+use troop_schema::{Code, Registry, Sent, WriteContext};
 
 fn preflight() -> TestExchange {
     TestExchange {
@@ -105,11 +107,17 @@ fn a_response_names_the_origin_that_may_read_it() {
     let two = || json!({"origins": ["http://a.test", "http://b.test"], "credentials": true});
     check(json!({}), None, &[(ORIGIN, "*")]);
     check(json!({"credentials": true}), None, &[(ORIGIN, "*")]);
-    check(
-        json!({"credentials": true}),
-        Some("http://a.test"),
-        &[(ORIGIN, "http://a.test"), VARY, CREDENTIALS],
-    );
+    for origins in [Value::Null, json!([])] {
+        let stored = json!({"credentials": true, "origins": origins});
+        check(stored, Some("http://a.test"), &[(ORIGIN, "*")]);
+    }
+    for all in ["*", ".*"] {
+        check(
+            json!({"credentials": true, "origins": [all]}),
+            Some("http://a.test"),
+            &[(ORIGIN, "http://a.test"), VARY, CREDENTIALS],
+        );
+    }
     check(
         json!({"origins": ["http://a.test"]}),
         Some("http://z.test"),
@@ -126,4 +134,40 @@ fn a_response_names_the_origin_that_may_read_it() {
         None,
         &[(ORIGIN, "*"), ("access-control-expose-headers", "x,y")],
     );
+}
+
+#[test]
+fn credentials_without_origins_are_refused_when_written_and_valid_when_stored() {
+    let registry = Registry::new(vec![Cors.schema()]).expect("a registry");
+    let plugins = registry.entity("plugins").expect("an entity");
+    let mut random = || [7; 16];
+    let mut context = WriteContext::new(1_000, &mut random);
+    for origins in [Value::Null, json!([])] {
+        let sent = json!({"name": "cors", "config": {"credentials": true, "origins": origins}});
+        let sent = sent.as_object().expect("an object");
+        let record = registry.new_record(plugins, sent.clone(), &mut context);
+        let record = record.expect("a record");
+        let written =
+            registry.validated_as_sent(plugins, record.clone(), &Sent::whole(sent), false, &mut context);
+        let error = written.expect_err("a refusal").to_string();
+        assert!(error.contains("origins"), "{error}");
+        assert!(registry.check_input(plugins, &record, Some(&record)).is_ok());
+        assert!(registry.check_stored(plugins, &record).is_ok());
+        assert!(registry.validated(plugins, record, false).is_ok());
+    }
+}
+
+#[test]
+fn the_lint_finds_every_way_to_write_all_origins() {
+    for (origins, expected) in [
+        (json!(["*"]), Some(Code::AnyOrigin)),
+        (json!([".*"]), Some(Code::AnyOrigin)),
+        (json!(["https://a.test", "https://.+"]), Some(Code::AnyOrigin)),
+        (json!([r".*\.a\.test"]), None),
+        (json!(["https://a.test"]), None),
+        (Value::Null, Some(Code::NoEffect)),
+    ] {
+        let lint = crate::cors::lint(&json!({"config": {"credentials": true, "origins": origins}}));
+        assert_eq!(lint.warning.map(|(code, ..)| code), expected, "{origins}");
+    }
 }
