@@ -83,6 +83,8 @@ pub(crate) type RecordOrigins = HashMap<(&'static str, Uuid), RecordOrigin>;
 pub(crate) struct RecordOrigin {
     /// The fields that the document did not give, and that got a generated value.
     pub(crate) auto_filled: Vec<&'static str>,
+    /// The same for nested fields, by their paths.
+    pub(crate) generated: Box<[String]>,
     /// Whether a plugin converts the entity before it is stored.
     pub(crate) is_converted: bool,
     /// Whether the record is a copy of the cluster's entity, and so has that entity's time of update.
@@ -549,6 +551,7 @@ fn finished(
         records.put_packed(one.entity.name(), one.id, one.record);
         let origin = RecordOrigin {
             auto_filled: one.auto_filled,
+            generated: one.generated,
             is_converted: one.is_converted,
             is_stored: one.is_stored,
             nested_at: one.path.nested_at(),

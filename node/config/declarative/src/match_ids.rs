@@ -346,6 +346,7 @@ fn keep_auto_filled(entity: &Entity, record: &mut Record, origin: &RecordOrigin,
             record.insert((*field).to_owned(), value.clone());
         }
     }
+    entity.keep_generated(record, &origin.generated, stored);
     if record != stored {
         record.extend(now);
     }

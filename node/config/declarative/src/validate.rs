@@ -39,6 +39,8 @@ pub(crate) struct Validated<'r> {
     pub(crate) has_stable_id: bool,
     /// The fields that the document did not give, and that got a generated value.
     pub(crate) auto_filled: Vec<&'static str>,
+    /// The same for nested fields, by their paths.
+    pub(crate) generated: Box<[String]>,
     pub(crate) is_converted: bool,
     pub(crate) dangling: Vec<Dangling>,
 }
@@ -154,6 +156,7 @@ impl<'r> Validator<'r, '_, '_> {
             given: PackedRecord::new(&item.given),
             has_stable_id: matches!(item.id, Id::Stable(_)),
             auto_filled,
+            generated: entity.generated_paths(&record, &item.given).into(),
             is_converted: entity.converts(&record),
             dangling,
         })

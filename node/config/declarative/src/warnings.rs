@@ -78,13 +78,6 @@ impl ValidDocument<'_> {
                     IS_OUTSIDE,
                 );
             }
-            if one.entity.name() == "plugins" && one.given.json().contains("session") {
-                let given = serde_json::Value::Object(one.given.unpack());
-                if given["name"] == "session" && given["config"]["secret"].is_null() {
-                    let text = "has no `secret`, so sessions end whenever an import generates a new one";
-                    diagnostic::warn(warnings, &one.path, Code::RandomSecret, text);
-                }
-            }
             if transform && one.entity.hashes() && one.entity.holds_hash(&one.record.unpack()) {
                 diagnostic::warn(warnings, &one.path, Code::HashedTwice, HASHED_AGAIN);
             }

@@ -31,6 +31,7 @@ pub mod feature_level;
 mod field;
 mod field_errors;
 mod function;
+mod generated_values;
 mod hazard;
 mod infer;
 pub mod json_schema;

@@ -8,6 +8,7 @@ mod dialect;
 mod errors;
 mod expiry;
 mod fixture;
+mod generated_values;
 mod ids;
 mod loading;
 mod openapi;
