@@ -2,6 +2,7 @@
 //! The fields are those of the community plugin with this name.
 
 use crate::openid::{
+    audience::{AudienceRules, Recipients},
     claims::{Requirement, realm_roles},
     config::{http_client, texts},
     cookie_keys::CookieKeys,
@@ -16,21 +17,25 @@ use crate::openid::{
     subject::{ConsumerField, ConsumerRules, SubjectRules},
 };
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::{
     config::{anonymous, flag, named_header, run_on_preflight, wrong},
     named_file,
 };
-use troop_schema::{Access, Category, Descriptor, Effect, Entries, Field, Masking, Meaning, PluginSchema};
+use troop_schema::{
+    Access, Category, Code, Descriptor, Effect, Entries, Field, InstanceLint, Masking, Meaning, PluginSchema,
+    values_at,
+};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .extra_kib(12)
     .summary("Clients send a token of Keycloak.")
     .level(3)
     .fields(&[("cafile", Meaning::File)])
-    .essential("allowed_iss algorithm scope roles");
+    .essential("allowed_iss audience_required algorithm scope roles")
+    .lint(lint);
 
 /// The timeout for requests to the identity provider, so that a slow provider cannot hold up client requests for
 /// longer.
@@ -91,6 +96,13 @@ fn fields() -> Vec<(&'static str, Field)> {
                 .access(Access::TrustList(Entries::Names))
                 .masked(Masking::Url)
                 .describe("Issuers whose tokens are accepted, such as `https://idp.example/realms/shop`."),
+        ),
+        (
+            "audience_required",
+            texts().unlisted().since(10).access(Access::Alternatives(Entries::Names)).describe(
+                "The claim `aud` or `azp` of a token must name one of these Keycloak clients. If null, the \
+                 tokens of all clients in the realms of `allowed_iss` are accepted.",
+            ),
         ),
         (
             "algorithm",
@@ -215,6 +227,7 @@ fn fields() -> Vec<(&'static str, Field)> {
 #[derive(Deserialize)]
 struct Config {
     allowed_iss: Vec<String>,
+    audience_required: Vec<String>,
     algorithm: Option<String>,
     claims_to_verify: Vec<String>,
     maximum_expiration: Option<f64>,
@@ -258,7 +271,14 @@ fn options(config: &Config) -> Result<Options, Misconfigured> {
         .map(|max| max as u64);
     let options = Options::new(providers, Vec::new(), "kong");
     let failed = ErrorResponse::new(403, "Unable to get public key for issuer");
+    // The plugin is no client of Keycloak, so it has no id of its own that a token could name.
+    let recipients = if config.audience_required.is_empty() {
+        Recipients::Any
+    } else {
+        Recipients::Clients(config.audience_required.clone())
+    };
     Ok(Options {
+        audience: AudienceRules::new(recipients, "audience_required"),
         places: CredentialPlaces {
             bearer: Places {
                 header: true,
@@ -340,6 +360,26 @@ fn consumer(config: &Config) -> ConsumerRules {
         name: None,
         by: vec![by],
         is_optional: config.consumer_match_ignore_not_found,
+    }
+}
+
+fn lint(instance: &Value) -> InstanceLint {
+    let config = &instance["config"];
+    let has = |field: &str| !values_at(config, field).is_empty();
+    let takes_any_audience = !has("audience_required");
+    let is_narrowed = ["scope", "roles", "realm_roles", "client_roles"]
+        .into_iter()
+        .any(has)
+        || config["consumer_match"] == true;
+    let message = "also accepts tokens that the provider has issued for other applications";
+    InstanceLint {
+        takes_any_audience,
+        ..InstanceLint::warning_if(
+            takes_any_audience && !is_narrowed,
+            Code::AnyAudience,
+            "config",
+            message,
+        )
     }
 }
 

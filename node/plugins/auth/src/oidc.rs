@@ -227,9 +227,21 @@ fn tokens() -> Fields {
         (
             "bearer_jwt_auth_allowed_auds",
             texts().access(Access::Selects).describe(
-                "If `bearer_jwt_auth_enable` is on, a bearer JWT must have one of these audiences. If null, \
-                 the audience must be `client_id`.",
+                "A bearer token must have one of these audiences. If null, its claim `aud` or `azp` must name \
+                 `client_id`. With `bearer_jwt_auth_enable`, only the claim `aud` of a JWT counts.",
             ),
+        ),
+        (
+            "verify_audience",
+            switch(
+                "yes",
+                "Whether `use_jwks` and introspection check a token's audience. With `no`, they accept the \
+                 tokens of all applications.",
+            )
+            .nullable()
+            .unlisted()
+            .since(10)
+            .access(Access::Strictness(&["yes", "no"])),
         ),
         (
             "bearer_jwt_auth_signing_algs",
@@ -242,11 +254,7 @@ fn tokens() -> Fields {
         ),
         (
             "use_jwks",
-            switch(
-                "no",
-                "Whether bearer JWTs are verified with the provider's public keys. Unless \
-                 `bearer_jwt_auth_enable` is also on, tokens with any audience are accepted.",
-            )
+            switch("no", "Whether bearer JWTs are verified with the provider's public keys.")
             .access(Access::Selects),
         ),
         (
@@ -429,23 +437,19 @@ fn headers() -> Fields {
 
 fn lint(instance: &Value) -> InstanceLint {
     let config = &instance["config"];
-    let verifies_any = config["use_jwks"] == "yes" && config["bearer_jwt_auth_enable"] != "yes";
-    // `bearer_jwt_auth_allowed_auds` applies only to tokens that are verified locally, so introspection accepts any
-    // audience.
-    let introspects = config["introspection_endpoint"].is_string();
+    let is_unchecked = config["verify_audience"] == "no";
+    let verifies_any =
+        is_unchecked && config["use_jwks"] == "yes" && config["bearer_jwt_auth_enable"] != "yes";
+    let introspects_any = is_unchecked && config["introspection_endpoint"].is_string();
     let mut scopes = config["scope"].as_str().unwrap_or_default().split_whitespace();
     let needs_custom_scope = config["validate_scope"] == "yes"
         && scopes.any(|scope| !matches!(scope, "openid" | "profile" | "email"));
-    let field = if verifies_any {
-        Some("config.use_jwks")
-    } else {
-        (introspects && !needs_custom_scope).then_some("config.introspection_endpoint")
-    };
+    let warns = verifies_any || (introspects_any && !needs_custom_scope);
     let message = "also accepts tokens that the provider has issued for other applications";
     let logs_in = config["unauth_action"] == "auth" && config["bearer_only"] == "no";
     InstanceLint {
-        warning: field.map(|field| (Code::AnyAudience, field, message)),
-        takes_any_audience: verifies_any || introspects,
+        warning: warns.then_some((Code::AnyAudience, "config.verify_audience", message)),
+        takes_any_audience: verifies_any || introspects_any,
         ..InstanceLint::of_login(instance, logs_in)
     }
 }

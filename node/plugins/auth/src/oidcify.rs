@@ -2,6 +2,7 @@
 //! The fields are those of the community plugin with this name.
 
 use crate::openid::{
+    audience::{AudienceRules, Recipients},
     client_authentication::Client,
     config::{http_client, texts},
     cookie_keys::{self, CookieKeys},
@@ -312,7 +313,7 @@ struct Config {
 }
 
 fn options(config: &Config) -> Result<Options, Misconfigured> {
-    let audiences = Some(config.bearer_jwt_allowed_auds.clone()).filter(|list| !list.is_empty());
+    let audiences = config.bearer_jwt_allowed_auds.clone();
     let lifetime_s = config.session_lifetime_seconds;
     let client = Client {
         redirect_uri: config.redirect_uri.clone(),
@@ -322,7 +323,7 @@ fn options(config: &Config) -> Result<Options, Misconfigured> {
     Ok(Options {
         methods: Methods {
             session: true,
-            bearer: audiences.is_some(),
+            bearer: !audiences.is_empty(),
             login: config.redirect_unauthenticated,
             ..Methods::default()
         },
@@ -330,7 +331,7 @@ fn options(config: &Config) -> Result<Options, Misconfigured> {
             algorithms: config.bearer_jwt_allowed_algs.clone(),
             ..TokenRules::default()
         },
-        audiences,
+        audience: AudienceRules::new(Recipients::Audiences(audiences), "bearer_jwt_allowed_auds"),
         accepts_id_tokens: true,
         user_info: UserInfoUse::required_if(config.use_userinfo),
         scopes: config.scopes.clone(),

@@ -3,6 +3,7 @@
 //!
 //! Calls to a provider run in background tasks, so that one call serves all requests that wait for it.
 
+pub(crate) mod audience;
 mod bound_tokens;
 mod browser_login;
 mod browser_session;

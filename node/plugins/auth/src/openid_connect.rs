@@ -212,22 +212,29 @@ fn lint(instance: &Value) -> InstanceLint {
             .into_iter()
             .any(|one| one == method)
     };
+    let methods = values_at(instance, "config.auth_methods");
+    let methods = Vec::from_iter(methods.into_iter().filter_map(Value::as_str));
+    let takes_tokens = uses("bearer") || uses("introspection") || uses("userinfo");
+    let has_no_audience = takes_tokens && !has("audience_required");
+    let takes_any_audience = has_no_audience
+        && (instance["config"]["verify_audience"] == false || options::chooses_user_info(&methods));
     let narrowing = [
-        "audience_required",
         "scopes_required",
         "roles_required",
         "groups_required",
         "consumer_claim",
     ];
-    let message = "also accepts tokens that the provider has issued for other applications";
-    let takes_tokens = uses("bearer") || uses("introspection");
+    let warning = if takes_any_audience {
+        let message = "also accepts tokens that the provider has issued for other applications";
+        (!narrowing.into_iter().any(has)).then_some((Code::AnyAudience, "config", message))
+    } else {
+        let message =
+            "refuses the provider's tokens, because neither `audience_required` nor `client_id` is set";
+        (has_no_audience && !has("client_id")).then_some((Code::AlwaysFails, "config", message))
+    };
     InstanceLint {
-        warning: (takes_tokens && !narrowing.into_iter().any(has)).then_some((
-            Code::AnyAudience,
-            "config",
-            message,
-        )),
-        takes_any_audience: !has("audience_required") && takes_tokens,
+        warning,
+        takes_any_audience,
         ..InstanceLint::of_login(instance, uses("authorization_code"))
     }
 }

@@ -95,7 +95,7 @@ async fn check_correction(plugins: &Value, code: &str, wrong: &str, right: &str)
 
 #[tokio::test]
 async fn a_value_that_does_not_do_what_it_seems_to_is_named_and_not_its_correction() {
-    let asking = json!({"client_id": "a", "client_secret": "b", "bearer_only": "yes", "bearer_jwt_auth_enable": "yes", "introspection_endpoint": "http://a.test/i"});
+    let asking = json!({"client_id": "a", "client_secret": "b", "bearer_only": "yes", "bearer_jwt_auth_enable": "yes", "verify_audience": "no", "introspection_endpoint": "http://a.test/i"});
     let listed = "https://a.test, https://b.test";
     for (plugins, code, wrong, right) in [
         (
@@ -105,7 +105,7 @@ async fn a_value_that_does_not_do_what_it_seems_to_is_named_and_not_its_correcti
             "discovery",
         ),
         (
-            json!({"openid-connect": {"issuer": "http://a.test/", "client_id": ["a"], "client_secret": ["b"], "auth_methods": ["introspection"]}}),
+            json!({"openid-connect": {"issuer": "http://a.test/", "client_id": ["a"], "client_secret": ["b"], "auth_methods": ["introspection"], "verify_audience": false}}),
             "any-audience",
             "\"auth_methods",
             "\"audience_required\":[\"a\"],\"auth_methods",
@@ -154,7 +154,7 @@ async fn a_value_that_does_not_do_what_it_seems_to_is_named_and_not_its_correcti
 #[tokio::test]
 async fn the_rules_of_bundled_plugins_name_a_mistake_and_not_its_correction() {
     let login = json!({"issuer": "http://a.test/", "auth_methods": ["bearer"]});
-    let scoped = json!({"issuer": "http://a.test/", "auth_methods": ["bearer"], "scopes_required": ["a"]});
+    let scoped = json!({"issuer": "http://a.test/", "auth_methods": ["bearer"], "scopes_required": ["a"], "verify_audience": false});
     let tools =
         json!({"mode": "conversion-listener", "tools": [{"name": "a", "description": "a", "method": "GET"}]});
     let budget =
@@ -164,7 +164,7 @@ async fn the_rules_of_bundled_plugins_name_a_mistake_and_not_its_correction() {
     let browsers = json!({"issuer": "http://a.test/", "client_id": "a", "client_secret": "b", "consumer_name": "a", "redirect_uri": "http://a.test/cb"});
     let ldap = json!({"ldap_host": "a.test", "base_dn": "a", "attribute": "a"});
     let forwarded = json!({"add": {"headers": ["X-Forwarded-Proto:https"]}});
-    let signed = json!({"client_id": "a", "client_secret": "b", "bearer_only": "yes", "use_jwks": "yes"});
+    let signed = json!({"client_id": "a", "client_secret": "b", "bearer_only": "yes", "use_jwks": "yes", "verify_audience": "no"});
     for (plugins, code, wrong, right) in [
         (
             json!({"oidc": signed}),
@@ -174,9 +174,9 @@ async fn the_rules_of_bundled_plugins_name_a_mistake_and_not_its_correction() {
         ),
         (
             json!({"openid-connect": login}),
-            "any-audience",
-            "bearer",
-            "userinfo",
+            "always-fails",
+            "\"auth_methods",
+            "\"audience_required\":[\"a\"],\"auth_methods",
         ),
         (
             json!({"openid-connect": scoped, "ai-mcp-proxy": tools}),

@@ -1,6 +1,7 @@
 //! Converts the configuration of the `oidc` plugin into the options of the OpenID Connect engine.
 
 use crate::openid::{
+    audience::{AudienceRules, Recipients},
     claims::Requirement,
     client_authentication::{Client, ClientAuthentication},
     config::claim_headers,
@@ -40,6 +41,7 @@ pub(super) struct Config {
     bearer_jwt_auth_allowed_auds: Option<Vec<String>>,
     bearer_jwt_auth_signing_algs: Vec<String>,
     use_jwks: Switch,
+    verify_audience: Option<String>,
     validate_scope: Switch,
     introspection_cache_ignore: Switch,
     skip_already_auth_requests: Switch,
@@ -78,7 +80,6 @@ impl From<Option<String>> for Switch {
 }
 
 pub(super) fn read(config: &Config) -> Result<Options, Misconfigured> {
-    let id = config.client_id.clone();
     let mut provider = ProviderOptions::new(&config.discovery);
     provider.endpoints.introspection = config.introspection_endpoint.clone();
     // The plugin has no field for the issuer, so the issuer in the discovery document is trusted.
@@ -88,14 +89,13 @@ pub(super) fn read(config: &Config) -> Result<Options, Misconfigured> {
         authentication: method(config.token_endpoint_auth_method.as_deref()),
         introspection: method(config.introspection_endpoint_auth_method.as_deref()),
         redirect_uri: config.redirect_uri.clone(),
-        ..Client::new(id.clone(), config.client_secret.clone())
+        ..Client::new(config.client_id.clone(), config.client_secret.clone())
     };
     let (verifies, introspects) = (
         config.bearer_jwt_auth_enable.0 || config.use_jwks.0,
         provider.endpoints.introspection.is_some(),
     );
     let redirects = !config.bearer_only.0 && config.unauth_action.as_deref() != Some("deny");
-    let audiences = config.bearer_jwt_auth_allowed_auds.clone();
     let options = Options::new(
         vec![provider],
         vec![client],
@@ -117,10 +117,7 @@ pub(super) fn read(config: &Config) -> Result<Options, Misconfigured> {
             leeway_s: LEEWAY_S,
             ..TokenRules::default()
         },
-        audiences: config
-            .bearer_jwt_auth_enable
-            .0
-            .then(|| audiences.unwrap_or_else(|| vec![id])),
+        audience: audience_rules(config),
         accepts_id_tokens: true,
         user_info: if config.disable_userinfo_header.0 {
             UserInfoUse::Never
@@ -155,6 +152,21 @@ pub(super) fn read(config: &Config) -> Result<Options, Misconfigured> {
         },
         ..options
     })
+}
+
+fn audience_rules(config: &Config) -> AudienceRules {
+    let listed = config.bearer_jwt_auth_allowed_auds.clone();
+    let client = vec![config.client_id.clone()];
+    let recipients = match listed.clone().filter(|listed| !listed.is_empty()) {
+        _ if config.verify_audience.as_deref() == Some("no") => Recipients::Any,
+        Some(listed) => Recipients::Audiences(listed),
+        None => Recipients::Clients(client.clone()),
+    };
+    let mut rules = AudienceRules::new(recipients, "bearer_jwt_auth_allowed_auds");
+    if config.bearer_jwt_auth_enable.0 {
+        rules.signed = Recipients::Audiences(listed.unwrap_or(client));
+    }
+    rules
 }
 
 fn subject(config: &Config) -> Result<SubjectRules, Misconfigured> {

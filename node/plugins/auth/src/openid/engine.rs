@@ -18,7 +18,6 @@ use super::{
     subject::Subject,
     token_kind::TokenKind,
 };
-use crate::claim_details::{any_of, mismatch};
 use serde_json::Value;
 use std::{
     sync::{Arc, atomic::AtomicU64},
@@ -101,6 +100,13 @@ enum ProviderQuery {
     Password { name: String, password: String },
     ClientCredentials,
     Refresh(String),
+}
+
+/// The endpoint at which the provider has confirmed a token.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Endpoint {
+    Introspection,
+    UserInfo,
 }
 
 impl Engine {
@@ -275,17 +281,11 @@ impl Engine {
         let grant: Form<'_> = match &query {
             ProviderQuery::Introspection(token) => {
                 let found = calls.introspect(token, self.options.checks_active).await;
-                return self.opaque(&provider, &metadata, token, found, |claims| Claims {
-                    access: claims,
-                    ..Claims::default()
-                });
+                return self.opaque(&provider, &metadata, token, found, Endpoint::Introspection);
             }
             ProviderQuery::UserInfo(token) => {
                 let found = calls.user_info(token).await;
-                return self.opaque(&provider, &metadata, token, found, |claims| Claims {
-                    user: claims,
-                    ..Claims::default()
-                });
+                return self.opaque(&provider, &metadata, token, found, Endpoint::UserInfo);
             }
             ProviderQuery::Password { name, password } => vec![
                 ("grant_type", "password"),
@@ -327,7 +327,7 @@ impl Engine {
         metadata: &ProviderMetadata,
         token: &str,
         found: Result<ClaimMap, CallError>,
-        sort: impl FnOnce(ClaimMap) -> Claims,
+        endpoint: Endpoint,
     ) -> Result<Subject, Refusal> {
         let found = found.map_err(refusal)?;
         // Providers also report their ID tokens and refresh tokens as active, so the kind of token has to be checked.
@@ -346,6 +346,11 @@ impl Engine {
                 .check_times(claims, now_s())
                 .map_err(|error| invalid(&error))?;
         }
+        let audience = self
+            .options
+            .audience
+            .check_confirmed(&statements, endpoint == Endpoint::UserInfo);
+        audience.map_err(|error| invalid(&error))?;
         let ends_s = statements
             .into_iter()
             .filter_map(|claims| time(claims, "exp"))
@@ -355,7 +360,12 @@ impl Engine {
             ends_s,
             ..Tokens::default()
         };
-        Ok(self.subject(provider, sort(found), tokens))
+        let mut claims = Claims::default();
+        match endpoint {
+            Endpoint::Introspection => claims.access = found,
+            Endpoint::UserInfo => claims.user = found,
+        }
+        Ok(self.subject(provider, claims, tokens))
     }
 
     /// Verifies a signed token locally and returns its subject.
@@ -373,22 +383,12 @@ impl Engine {
         let claims = rules.verify(token, provider, &self.secrets()).await;
         let claims = claims.map_err(|error| invalid(&error))?;
         self.check_kind(TokenKind::of_token(token))?;
+        let audience = self.options.audience.check_signed(&claims);
+        audience.map_err(|error| invalid(&error))?;
         let claims = Claims {
             access: claims,
             ..Claims::default()
         };
-        if let Some(audiences) = &self.options.audiences
-            && !claims
-                .words(&["aud".to_owned()])
-                .iter()
-                .any(|audience| audiences.iter().any(|one| one == audience))
-        {
-            let expected = any_of(audiences.iter().map(String::as_str));
-            return Err(invalid(&TokenError::claim(
-                "aud",
-                mismatch("aud", claims.access.get("aud"), &expected),
-            )));
-        }
         let tokens = Tokens {
             access: token.to_owned(),
             ends_s: time(&claims.access, "exp"),

@@ -2,6 +2,7 @@
 //! them into these options.
 
 use super::{
+    audience::{AudienceRules, Recipients},
     client_authentication::Client,
     login::LoginOptions,
     logout::LogoutOptions,
@@ -76,8 +77,7 @@ pub(crate) struct Options {
     pub methods: Methods,
     pub places: CredentialPlaces,
     pub token_rules: TokenRules,
-    /// Access tokens must name one of these audiences.
-    pub audiences: Option<Vec<String>>,
+    pub audience: AudienceRules,
     /// Whether an ID token is accepted in place of an access token.
     pub accepts_id_tokens: bool,
     pub possession: PossessionOptions,
@@ -101,8 +101,10 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Returns the defaults that most plugins share, in which only signed bearer tokens are accepted.
+    /// Returns the defaults that most plugins share, in which only signed bearer tokens for `clients` are accepted.
     pub fn new(providers: Vec<ProviderOptions>, clients: Vec<Client>, realm: &str) -> Self {
+        let ids = clients.iter().map(|client| client.id.clone());
+        let recipients = Recipients::Clients(ids.collect());
         Options {
             providers,
             clients,
@@ -113,7 +115,7 @@ impl Options {
             },
             places: CredentialPlaces::in_header(),
             token_rules: TokenRules::default(),
-            audiences: None,
+            audience: AudienceRules::new(recipients, "audience_required"),
             accepts_id_tokens: false,
             possession: PossessionOptions::default(),
             checks_active: true,

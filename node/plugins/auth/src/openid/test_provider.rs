@@ -195,7 +195,8 @@ impl State {
         let header = merged(json!({"alg": "ES256", "typ": "at+jwt", "kid": key.id}), header);
         let now_s = now_s();
         let claims = json!({
-            "iss": issuer, "sub": "ann", "aud": "api", "scope": "read", "iat": now_s, "exp": now_s + 300,
+            "iss": issuer, "sub": "ann", "aud": "api", "client_id": "shop", "scope": "read",
+            "iat": now_s, "exp": now_s + 300,
         });
         key.sign(&header, &merged(claims, changes))
     }
@@ -225,10 +226,7 @@ impl State {
                 (200, json!({ "keys": keys.collect::<Vec<_>>() }))
             }
             "/token" => self.grant(&issuer, request, &form),
-            "/introspect" if form["token"] == "opaque" => (
-                200,
-                json!({"active": true, "sub": "ann", "scope": "read", "exp": now_s() + 300}),
-            ),
+            "/introspect" if form["token"].starts_with("opaque") => (200, introspected(&form["token"])),
             "/introspect" => (200, json!({"active": false})),
             "/me" => (200, json!({"sub": "ann", "email": "ann@a.test"})),
             "/revoke" => (200, json!({})),
@@ -296,6 +294,20 @@ impl State {
         }
         (200, merged(document, &self.tokens))
     }
+}
+
+/// The introspection response for a token that is `opaque`, followed by any overrides for the response in Base64.
+fn introspected(token: &str) -> Value {
+    let changes = URL_SAFE_NO_PAD.decode(&token["opaque".len()..]).expect("Base64");
+    let changes = serde_json::from_slice(&changes).unwrap_or_else(|_| json!({}));
+    let usual =
+        json!({"active": true, "sub": "ann", "client_id": "shop", "scope": "read", "exp": now_s() + 300});
+    merged(usual, &changes)
+}
+
+/// Returns an opaque token whose introspection response has these overrides.
+pub(crate) fn opaque_token(changes: &Value) -> String {
+    format!("opaque{}", URL_SAFE_NO_PAD.encode(changes.to_string()))
 }
 
 fn document(issuer: &str) -> Value {

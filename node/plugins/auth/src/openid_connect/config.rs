@@ -38,6 +38,7 @@ pub(super) struct Config {
     pub client_credentials_param_type: Places,
     pub verify_signature: bool,
     pub verify_claims: bool,
+    pub verify_audience: Option<bool>,
     pub enable_hs_signatures: bool,
     pub leeway: Seconds,
     pub introspect_jwt_tokens: bool,

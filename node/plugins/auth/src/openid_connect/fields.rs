@@ -296,9 +296,16 @@ fn authorization() -> Fields {
         ),
         (
             "audience_required",
-            texts().access(Access::Alternatives(Entries::Names)).describe(
-                "The token must have at least one of these audiences. If null, tokens that the provider \
-                 issued for any audience are accepted.",
+            texts().access(Access::Selects).describe(
+                "The token must have at least one of these audiences. If null, the claim `aud` or `azp` of a \
+                 token that a client sends must name `client_id`.",
+            ),
+        ),
+        (
+            "verify_audience",
+            Field::boolean().default(true).unlisted().since(10).access(Access::CHECKS).describe(
+                "Applies only if `audience_required` is null. If false, tokens that the provider has issued \
+                 for any application are accepted.",
             ),
         ),
         (

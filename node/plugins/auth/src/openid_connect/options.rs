@@ -1,7 +1,8 @@
 //! Converts the configuration of the `openid-connect` plugin into the options of the OpenID Connect engine.
 
-use super::{clients, config::Config};
+use super::{clients, config::Config, fields::METHODS};
 use crate::openid::{
+    audience::{AudienceRules, Recipients},
     claims::{ClaimPath, Requirement},
     config::{claim_headers, http_client},
     cookies::{CookieOptions, SameSite},
@@ -36,12 +37,6 @@ pub(super) fn read(
     let mut clients = clients::read(config, client_keys)?;
     let methods = methods(config, !clients.is_empty());
     let subject = config.subject()?;
-    if methods.bearer && config.audience_required.is_empty() && !tasks.is_for_validation() {
-        tracing::warn!(
-            issuer = &*troop_stdx::masked_url(issuer),
-            "openid-connect accepts tokens for any service; set audience_required"
-        );
-    }
     let is_verified = config.ssl_verify;
     let http = config.http(is_verified, tasks)?;
     if is_verified && !config.tls_client_auth_ssl_verify {
@@ -67,6 +62,7 @@ pub(super) fn read(
             leeway_s: config.leeway.0,
             ..TokenRules::default()
         },
+        audience: config.audience_rules(),
         possession: config.possession(),
         checks_active: config.introspection_check_active,
         user_info: UserInfoUse::required_if(
@@ -103,6 +99,12 @@ fn methods(config: &Config, has_client: bool) -> Methods {
         client_credentials: has("client_credentials") && has_client,
         login: has("authorization_code") && has_client,
     }
+}
+
+/// Whether somebody has chosen the method `userinfo`, as opposed to leaving the default, which has all methods.
+pub(super) fn chooses_user_info(methods: &[impl AsRef<str>]) -> bool {
+    let has = |name: &str| methods.iter().any(|listed| listed.as_ref() == name);
+    has("userinfo") && !METHODS.into_iter().all(has)
 }
 
 /// Converts a list of names into a claim path, or `None` if the list is empty.
@@ -190,6 +192,19 @@ impl Config {
             interval: Duration::from_secs(self.rediscovery_lifetime.0),
             ..ProviderOptions::new(issuer)
         })
+    }
+
+    fn audience_rules(&self) -> AudienceRules {
+        // `audience_required` is checked with the other required claims, and so also for sessions and grants.
+        let recipients = if self.verify_audience == Some(false) || !self.audience_required.is_empty() {
+            Recipients::Any
+        } else {
+            Recipients::Clients(self.client_id.clone())
+        };
+        AudienceRules {
+            trusts_user_info: chooses_user_info(&self.auth_methods),
+            ..AudienceRules::new(recipients, "audience_required")
+        }
     }
 
     fn possession(&self) -> PossessionOptions {

@@ -1,6 +1,7 @@
 //! Tests of `openid-connect` for clients that send tokens or other credentials. They use a mock provider over real
 //! sockets.
 
+mod audiences;
 mod browsers;
 mod clients;
 mod hidden_cookies;
@@ -39,7 +40,9 @@ pub(super) fn node(
     plugin: &OpenIdConnect,
     tasks: &TestTasks,
 ) -> Arc<dyn Handler> {
-    let mut config = json!({"issuer": provider.issuer, "auth_methods": ["bearer"], "session_secret": "s"});
+    let mut config = json!({
+        "issuer": provider.issuer, "client_id": ["shop"], "auth_methods": ["bearer"], "session_secret": "s",
+    });
     let config_members = config.as_object_mut().expect("an object");
     config_members.extend(changes.as_object().cloned().expect("an object"));
     configured_with(plugin, config, tasks)
