@@ -2,10 +2,10 @@
 
 mod handler;
 
-use crate::credential_check::CredentialCheck as _;
+use crate::{credential_check::CredentialCheck as _, hidden_credentials};
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_plugins_shared::config::{anonymous, hide_credentials, realm};
+use troop_plugins_shared::config::{anonymous, realm};
 use troop_schema::{Category, Descriptor, Effect, PluginSchema, TrafficEffect};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
@@ -39,13 +39,13 @@ impl Plugin for BasicAuth {
     }
 }
 
-/// The schema has the same fields and defaults as Kong's plugin.
+/// The schema has the same fields as Kong's plugin.
 fn schema() -> PluginSchema {
     PluginSchema::new(
         "basic-auth",
         vec![
             ("anonymous", anonymous()),
-            ("hide_credentials", hide_credentials()),
+            ("hide_credentials", hidden_credentials::field()),
             ("realm", realm().required().default("service")),
         ],
     )

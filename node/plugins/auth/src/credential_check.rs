@@ -27,6 +27,12 @@ pub(crate) trait CredentialCheck: Send + Sync + Sized + 'static {
         false
     }
 
+    /// Hides the credential of a request that is not checked, because it is a preflight or another plugin has admitted
+    /// the client. A browser with a session still sends its password, for example.
+    fn hide_unchecked<'a>(&'a self, _exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        AccessResult::CONTINUE
+    }
+
     /// The names of the query arguments and headers that hold credentials, for [`Handler::secrets`].
     fn secrets(&self) -> Vec<String> {
         Vec::new()
@@ -107,7 +113,10 @@ impl<C: CredentialCheck> Handler for Authenticator<C> {
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
         let anonymous = self.config.anonymous.as_deref();
         let is_exempt = self.config.run_on_preflight == Some(false) && exchange.request.method() == "OPTIONS";
-        if is_exempt || is_satisfied(exchange, anonymous) || self.check.admit_cached(exchange) {
+        if is_exempt || is_satisfied(exchange, anonymous) {
+            return self.check.hide_unchecked(exchange);
+        }
+        if self.check.admit_cached(exchange) {
             return AccessResult::CONTINUE;
         }
         AccessResult::later(async move {

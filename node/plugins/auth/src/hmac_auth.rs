@@ -3,12 +3,12 @@
 mod handler;
 mod signature;
 
-use crate::credential_check::CredentialCheck as _;
+use crate::{credential_check::CredentialCheck as _, hidden_credentials};
 use handler::ALGORITHMS;
 use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_plugins_shared::config::{anonymous, flag, hide_credentials, realm};
+use troop_plugins_shared::config::{anonymous, flag, realm};
 use troop_schema::{
     Access, Category, Descriptor, Effect, Field, Masking, PluginSchema, Property, TrafficEffect,
 };
@@ -45,12 +45,12 @@ impl Plugin for HmacAuth {
     }
 }
 
-/// The schema has the same fields and defaults as Kong's plugin.
+/// The schema has the same fields as Kong's plugin.
 fn schema() -> PluginSchema {
     PluginSchema::new(
         "hmac-auth",
         vec![
-            ("hide_credentials", hide_credentials()),
+            ("hide_credentials", hidden_credentials::field()),
             (
                 "clock_skew",
                 Field::number()

@@ -4,10 +4,11 @@ mod crypt;
 mod handler;
 mod users;
 
+use crate::hidden_credentials;
 use std::sync::{Arc, OnceLock};
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_plugins_shared::{
-    config::{anonymous, hide_credentials, realm, refuse_foreign},
+    config::{anonymous, realm, refuse_foreign},
     secret_cache::{SecretCache, SecretTable},
 };
 use troop_schema::{Category, Descriptor, Effect, Field, Message, PluginSchema, TrafficEffect};
@@ -50,7 +51,7 @@ impl Plugin for HtpasswdAuth {
         let fields = vec![
             ("htpasswd", file),
             ("realm", realm().required().default("service")),
-            ("hide_credentials", hide_credentials()),
+            ("hide_credentials", hidden_credentials::field()),
             ("anonymous", anonymous()),
         ];
         PluginSchema::new(self.name(), fields)

@@ -2,11 +2,11 @@
 
 mod handler;
 
-use crate::credential_check::CredentialCheck as _;
+use crate::{credential_check::CredentialCheck as _, hidden_credentials};
 use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_plugins_shared::config::{anonymous, flag, hide_credentials, realm, run_on_preflight};
+use troop_plugins_shared::config::{anonymous, flag, realm, run_on_preflight};
 use troop_schema::{Access, Category, Descriptor, Effect, Field, PluginSchema, TrafficEffect, typedef};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
@@ -40,7 +40,7 @@ impl Plugin for KeyAuth {
     }
 }
 
-/// The schema has the same fields and defaults as Kong's plugin, plus `key_in_bearer`.
+/// The schema has the same fields as Kong's plugin, plus `key_in_bearer`.
 fn schema() -> PluginSchema {
     PluginSchema::new(
         "key-auth",
@@ -52,7 +52,7 @@ fn schema() -> PluginSchema {
                     .default(json!(["apikey"]))
                     .access(Access::Accepts).describe("Names of the header, query argument or body field that holds the key."),
             ),
-            ("hide_credentials", hide_credentials()),
+            ("hide_credentials", hidden_credentials::field()),
             ("anonymous", anonymous()),
             (
                 "key_in_header",

@@ -4,12 +4,12 @@ mod bind;
 mod handler;
 mod result_cache;
 
-use crate::credential_check::CredentialCheck as _;
+use crate::{credential_check::CredentialCheck as _, hidden_credentials};
 use result_cache::ResultCache;
 use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_plugins_shared::config::{anonymous, flag, hide_credentials, realm};
+use troop_plugins_shared::config::{anonymous, flag, realm};
 use troop_schema::{
     Access, Bound, Category, Check, Code, Descriptor, Effect, Field, InstanceLint, Match, PluginSchema,
     Shape, TrafficEffect, typedef,
@@ -56,7 +56,7 @@ impl Plugin for LdapAuth {
     }
 }
 
-/// The schema has the same fields, defaults and validation rules as Kong's plugin.
+/// The schema has the same fields and validation rules as Kong's plugin.
 fn schema() -> PluginSchema {
     let shape = Shape::new(vec![
         (
@@ -114,7 +114,7 @@ fn schema() -> PluginSchema {
                 .access(Access::MAXIMUM)
                 .describe("How long the LDAP server's response is cached, in seconds."),
         ),
-        ("hide_credentials", hide_credentials()),
+        ("hide_credentials", hidden_credentials::field()),
         (
             "timeout",
             Field::number()

@@ -10,6 +10,7 @@ mod claim_details;
 mod claimed_groups;
 mod credential_check;
 pub mod forward_auth;
+mod hidden_credentials;
 pub mod hmac_auth;
 pub mod htpasswd_auth;
 pub mod jwt;

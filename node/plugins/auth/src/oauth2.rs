@@ -12,10 +12,11 @@ mod reply;
 mod settings;
 mod tokens;
 
+use crate::hidden_credentials;
 use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_plugins_shared::config::{anonymous, flag, hide_credentials, realm};
+use troop_plugins_shared::config::{anonymous, flag, realm};
 use troop_schema::{
     Access, Auto, Category, Check, Descriptor, Effect, Field, FieldError, Match, Meaning, PluginSchema,
     Shape, TrafficEffect,
@@ -72,7 +73,7 @@ fn has_grant(config: &Value) -> Result<(), FieldError> {
     }
 }
 
-/// The schema has the same fields, defaults and validation rules as Kong's plugin.
+/// The schema has the same fields and validation rules as Kong's plugin.
 fn schema() -> PluginSchema {
     let shape = Shape::new(vec![
         (
@@ -132,7 +133,7 @@ fn schema() -> PluginSchema {
                 .access(Access::Accepts)
                 .describe("Whether applications can get tokens for a user whose password they know."),
         ),
-        ("hide_credentials", hide_credentials()),
+        ("hide_credentials", hidden_credentials::field()),
         (
             "accept_http_if_already_terminated",
             flag(false).access(Access::Accepts).describe(

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
 use troop_schema::{
     Access, Auto, Category, Descriptor, Effect, Field, InstanceLint, Masking, PluginSchema, Property, Record,
-    Shorthand, typedef,
+    Shorthand, TrafficEffect, typedef,
 };
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Transforms)
@@ -32,10 +32,13 @@ impl Plugin for SessionPlugin {
     }
 
     fn schema(&self) -> PluginSchema {
-        schema().described(DESCRIPTOR).neutral_to_access(
-            "cookie_path cookie_domain cookie_same_site cookie_http_only cookie_secure response_headers \
+        schema()
+            .described(DESCRIPTOR)
+            .neutral_to_access(
+                "cookie_path cookie_domain cookie_same_site cookie_http_only cookie_secure response_headers \
              request_headers read_body_for_logout logout_methods logout_query_arg logout_post_arg",
-        )
+            )
+            .on_traffic(TrafficEffect::EditsRequests, "hide_credentials")
     }
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
@@ -66,7 +69,7 @@ fn option(default: bool, about: &'static str) -> Field {
     Field::boolean().default(default).describe(about)
 }
 
-/// The schema has the same fields and defaults as Kong's plugin.
+/// The schema has the same fields and defaults as Kong's plugin, plus `hide_credentials`.
 fn schema() -> PluginSchema {
     let schema =
         PluginSchema::new(
@@ -227,6 +230,12 @@ fn schema() -> PluginSchema {
             (
                 "logout_post_arg",
                 text("session_logout", "Body field that marks a request as a logout."),
+            ),
+            (
+                "hide_credentials",
+                Field::boolean().default(true).unlisted().since(10).access(Access::Neutral).describe(
+                    "Whether the session's cookies are removed from the request to the service.",
+                ),
             ),
         ],
         )

@@ -79,13 +79,6 @@ pub fn anonymous() -> Field {
     )
 }
 
-/// The field `hide_credentials` of authentication plugins.
-pub fn hide_credentials() -> Field {
-    flag(false)
-        .access(Access::Neutral)
-        .describe("Whether the credential is removed from the request to the service.")
-}
-
 /// The field `realm` of authentication plugins.
 pub fn realm() -> Field {
     Field::string()

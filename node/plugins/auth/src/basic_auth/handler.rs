@@ -5,6 +5,7 @@
 use crate::{
     authentication::{AuthError, admit_owner, find_credential, header_value},
     credential_check::{CredentialCheck, missing_or_invalid, name_and_password, refused},
+    hidden_credentials::{self, hide_authorization, hide_header},
 };
 use http::{
     HeaderName,
@@ -12,7 +13,7 @@ use http::{
 };
 use serde::Deserialize;
 use subtle::ConstantTimeEq as _;
-use troop_plugin_api::{Credential, Exchange};
+use troop_plugin_api::{AccessResult, Credential, Exchange};
 use troop_schema::password;
 
 const CREDENTIALS: &str = "basicauth_credentials";
@@ -27,10 +28,17 @@ impl CredentialCheck for PasswordCheck {
         Some("Basic")
     }
 
+    fn hide_unchecked<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        if self.hide_credentials {
+            hide_authorization(exchange, |value| read(value).is_some());
+        }
+        AccessResult::CONTINUE
+    }
+
     /// Kong: `Proxy-Authorization` is tried first. `Authorization` is used if that header does not name a known user.
     async fn authenticate(&self, exchange: &mut Exchange<'_>) -> Result<(), AuthError> {
         for field in [PROXY_AUTHORIZATION, AUTHORIZATION] {
-            let Some((username, given)) = self.take(exchange, field) else {
+            let Some((username, given)) = self.take(exchange, &field) else {
                 continue;
             };
             let Some(credential) = find_credential(exchange, CREDENTIALS, "username", &username).await?
@@ -51,10 +59,10 @@ impl CredentialCheck for PasswordCheck {
 }
 
 impl PasswordCheck {
-    fn take(&self, exchange: &mut Exchange<'_>, field: HeaderName) -> Option<(String, String)> {
-        let credentials = read(&exchange.request.header(field.as_str())?)?;
+    fn take(&self, exchange: &mut Exchange<'_>, field: &HeaderName) -> Option<(String, String)> {
+        let credentials = read(&hidden_credentials::header(exchange, field.as_str())?)?;
         if self.hide_credentials {
-            exchange.request.remove_header(field);
+            hide_header(exchange, field);
         }
         Some(credentials)
     }

@@ -4,6 +4,7 @@ use super::signature::Credentials;
 use crate::{
     authentication::{AuthError, admit_owner, find_credential, header_value},
     credential_check::{CredentialCheck, refused},
+    hidden_credentials::{self, hide_authorization, hide_header},
 };
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
@@ -11,7 +12,7 @@ use http::header::{AUTHORIZATION, PROXY_AUTHORIZATION};
 use serde::Deserialize;
 use std::time::SystemTime;
 use subtle::ConstantTimeEq as _;
-use troop_plugin_api::{Exchange, Reason, Refused};
+use troop_plugin_api::{AccessResult, Exchange, Reason, Refused};
 use troop_plugins_shared::{base64_engines::BASE64, body, stop::Stop};
 
 pub(super) const ALGORITHMS: [&str; 4] = ["hmac-sha1", "hmac-sha256", "hmac-sha384", "hmac-sha512"];
@@ -38,9 +39,16 @@ impl CredentialCheck for SignatureCheck {
         Some("hmac")
     }
 
+    fn hide_unchecked<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        if self.hide_credentials {
+            hide_authorization(exchange, |value| Credentials::read(value).is_some());
+        }
+        AccessResult::CONTINUE
+    }
+
     async fn authenticate(&self, exchange: &mut Exchange<'_>) -> Result<(), AuthError> {
-        let request = &exchange.request;
-        if !request.has_header("authorization") && !request.has_header("proxy-authorization") {
+        let is_missing = |name| hidden_credentials::header(exchange, name).is_none();
+        if is_missing("authorization") && is_missing("proxy-authorization") {
             return Err(refused(UNAUTHORIZED, Reason::MissingCredential));
         }
         if !self.is_recent(exchange, troop_stdx::clock::now()) {
@@ -68,7 +76,12 @@ impl CredentialCheck for SignatureCheck {
             .text("secret")
             .filter(|secret| !secret.trim().is_empty());
         let secret = secret.ok_or_else(|| refused(NOT_VERIFIABLE, Reason::InvalidCredential))?;
-        if !credentials.matches(secret, &exchange.request.edited(), exchange.info.version) {
+        if !credentials.matches(
+            secret,
+            &exchange.request.edited(),
+            exchange.request.arrived(),
+            exchange.info.version,
+        ) {
             return Err(refused(NO_MATCH, Reason::InvalidSignature));
         }
         if self.validate_request_body && !matches_digest(exchange).await? {
@@ -100,12 +113,12 @@ impl SignatureCheck {
     /// Kong: `Proxy-Authorization` is used if it holds a signature, and `Authorization` otherwise.
     fn take(&self, exchange: &mut Exchange<'_>) -> Option<Credentials> {
         for field in [PROXY_AUTHORIZATION, AUTHORIZATION] {
-            let value = exchange.request.header(field.as_str());
+            let value = hidden_credentials::header(exchange, field.as_str());
             let Some(credentials) = value.and_then(|value| Credentials::read(&value)) else {
                 continue;
             };
             if self.hide_credentials {
-                exchange.request.remove_header(field);
+                hide_header(exchange, &field);
             }
             return Some(credentials);
         }

@@ -46,8 +46,9 @@ impl Credentials {
         })
     }
 
-    /// Verifies the signature in constant time.
-    pub fn matches(&self, secret: &str, request: &dyn Head, version: Version) -> bool {
+    /// Verifies the signature in constant time. `arrived` supplies the headers that `request` has lost, such as an API key
+    /// that `key-auth` has hidden.
+    pub fn matches(&self, secret: &str, request: &dyn Head, arrived: &dyn Head, version: Version) -> bool {
         let Some(algorithm) = algorithm(&self.algorithm) else {
             return false;
         };
@@ -55,16 +56,19 @@ impl Credentials {
             return false;
         };
         let key = hmac::Key::new(algorithm, secret.as_bytes());
-        hmac::verify(&key, &self.signed(request, version), &signature).is_ok()
+        hmac::verify(&key, &self.signed(request, arrived, version), &signature).is_ok()
     }
 
-    fn signed(&self, request: &dyn Head, version: Version) -> Vec<u8> {
+    fn signed(&self, request: &dyn Head, arrived: &dyn Head, version: Version) -> Vec<u8> {
         let lines: Vec<Vec<u8>> = self
             .fields
             .iter()
-            .map(|field| match request.first(&field.to_ascii_lowercase()) {
-                Some(value) => [field.as_bytes(), b": ", value].concat(),
-                None => line_without_field(field, request, version).into_bytes(),
+            .map(|field| {
+                let name = field.to_ascii_lowercase();
+                match request.first(&name).or_else(|| arrived.first(&name)) {
+                    Some(value) => [field.as_bytes(), b": ", value].concat(),
+                    None => line_without_field(field, request, version).into_bytes(),
+                }
             })
             .collect();
         lines.join(&b'\n')
@@ -122,7 +126,7 @@ mod tests {
             ("@request-target", "@request-target: get /x?q=1"),
             ("x-none date", "x-none:\ndate: today"),
         ] {
-            let text = credentials(fields).signed(&request, Version::HTTP_11);
+            let text = credentials(fields).signed(&request, &request, Version::HTTP_11);
             assert_eq!(String::from_utf8_lossy(&text), signed);
         }
     }

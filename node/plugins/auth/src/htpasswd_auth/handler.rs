@@ -6,6 +6,7 @@ use super::users::{User, Users};
 use crate::{
     authentication::{AuthError, finish, is_satisfied},
     credential_check::{challenge, missing_or_invalid},
+    hidden_credentials,
     users::admit_user,
 };
 use base64::Engine as _;
@@ -71,13 +72,7 @@ impl FileCheck {
     }
 
     async fn run(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
-        let given = exchange
-            .request
-            .header(AUTHORIZATION.as_str())
-            .and_then(|value| credentials(&value));
-        if self.hide && given.is_some() {
-            exchange.request.remove_header(AUTHORIZATION);
-        }
+        let given = self.take(exchange);
         let mut outcome = Err(AuthError::refusal(
             Reply::error(401, "Unauthorized").with_header(WWW_AUTHENTICATE, self.challenge.clone()),
             missing_or_invalid(exchange),
@@ -101,6 +96,15 @@ impl FileCheck {
             }
         }
         finish(exchange, outcome, self.anonymous.as_deref()).await
+    }
+
+    /// Returns the user name and the password, and hides them from the service if that is configured.
+    fn take(&self, exchange: &mut Exchange<'_>) -> Option<(String, Vec<u8>)> {
+        let given = credentials(&hidden_credentials::header(exchange, AUTHORIZATION.as_str())?)?;
+        if self.hide {
+            hidden_credentials::hide_header(exchange, &AUTHORIZATION);
+        }
+        Some(given)
     }
 
     /// Returns whether the password is correct, or `None` if no hashing thread became free in time.
@@ -162,6 +166,8 @@ impl Handler for FileCheck {
 
     fn access<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
         if is_satisfied(exchange, self.anonymous.as_deref()) {
+            // A browser with a session still sends its password.
+            self.take(exchange);
             return AccessResult::CONTINUE;
         }
         AccessResult::later(self.run(exchange))

@@ -1,20 +1,23 @@
 //! Finds the API key and its owner.
 //! Each configured name is tried in turn: header, then query, then body. A bearer token comes last. The first value
-//! found decides. With `hide_credentials` the key is removed from the request.
+//! found decides. With `hide_credentials` the key is removed from every place in which the plugin looks for it.
 
 use crate::{
     authentication::{AuthError, admit_cached, admit_owner, find_credential},
     credential_check::{CredentialCheck, refused},
+    hidden_credentials::{self, has_jwt, hide_header},
 };
 use http::{
     HeaderName,
     header::{AUTHORIZATION, InvalidHeaderName},
 };
 use serde::Deserialize;
-use troop_plugin_api::{Exchange, Reason, Refused, keys};
+use troop_plugin_api::{AccessResult, Action, Exchange, Reason, Refused, keys};
 use troop_plugins_shared::{
+    body::Unreadable,
     form::{Field, FormBody},
     header_names::hyphenated,
+    stop,
 };
 use troop_web::{Arguments, query};
 
@@ -58,7 +61,7 @@ impl CredentialCheck for KeyCheck {
     /// The fast path: admits the client if it sent a key under the first configured name, and that key's credential is
     /// cached.
     fn admit_cached(&self, exchange: &mut Exchange<'_>) -> bool {
-        let (Some(name), false) = (self.key_names.first(), self.key_in_body || self.hide_credentials) else {
+        let (Some(name), false) = (self.key_names.first(), self.key_in_body) else {
             return false;
         };
         let (lookup, mut values, mut credential) = (exchange.lookup(), 0, None);
@@ -79,11 +82,37 @@ impl CredentialCheck for KeyCheck {
         {
             look_up(&key);
         }
-        values <= 1 && credential.is_some_and(|credential| admit_cached(exchange, credential, None))
+        let Some(credential) = credential.filter(|_| values <= 1) else {
+            return false;
+        };
+        if self.hide_credentials && self.may_have_copy(exchange) {
+            return false;
+        }
+        let is_admitted = admit_cached(exchange, credential, None);
+        if is_admitted && self.hide_credentials {
+            name.hide(exchange);
+        }
+        is_admitted
+    }
+
+    fn hide_unchecked<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        if !self.hide_credentials {
+            return AccessResult::CONTINUE;
+        }
+        AccessResult::later(async move {
+            let form = match self.read_form(exchange).await {
+                Ok(form) => form,
+                Err(reason) => return stop::finish(Err(reason.into()), exchange),
+            };
+            // The request is admitted already, so it does not matter whether it has a key.
+            _ = self.take_key(exchange, form);
+            Ok(Action::Continue)
+        })
     }
 
     async fn authenticate(&self, exchange: &mut Exchange<'_>) -> Result<(), AuthError> {
-        let key = self.take_key(exchange).await?;
+        let form = self.read_form(exchange).await.map_err(AuthError::Body)?;
+        let key = self.take_key(exchange, form)?;
         let Some(credential) = find_credential(exchange, CREDENTIALS, "key", &key).await? else {
             let Some(consumer) = exchange.lookup().owner_of_expired(CREDENTIALS, "key", &key) else {
                 return Err(refused("Unauthorized", Reason::InvalidCredential));
@@ -101,40 +130,53 @@ impl CredentialCheck for KeyCheck {
 }
 
 impl KeyCheck {
-    /// Returns the API key of the request, and removes it from the request if `hide_credentials` is set.
-    async fn take_key(&self, exchange: &mut Exchange<'_>) -> Result<String, AuthError> {
-        let form = if self.key_in_body {
-            // Kong: a body that cannot be parsed is treated as having no key, so the client gets the "No API key found"
-            // message.
-            FormBody::of_request(exchange).await.map_err(AuthError::Body)?
+    /// Kong: a body that cannot be parsed is treated as having no key, so the client gets the "No API key found" message.
+    async fn read_form(&self, exchange: &mut Exchange<'_>) -> Result<Option<FormBody>, Unreadable> {
+        if self.key_in_body {
+            FormBody::of_request(exchange).await
         } else {
-            None
-        };
-        for name in &self.key_names {
-            match self.find_key(name, exchange, form.as_ref()) {
-                Field::Absent => {}
-                Field::Several => return Err(several_keys()),
-                Field::Text(key) => {
-                    if self.hide_credentials {
-                        self.hide(name, exchange, form);
-                    }
-                    return if key.is_empty() { Err(no_key()) } else { Ok(key) };
-                }
-            }
+            Ok(None)
         }
-        let header = match self.key_in_bearer {
-            Some(true) => in_header(exchange, "authorization"),
-            _ => Field::Absent,
+    }
+
+    /// Returns the API key of the request, and removes it from the request if `hide_credentials` is set.
+    fn take_key(&self, exchange: &mut Exchange<'_>, form: Option<FormBody>) -> Result<String, AuthError> {
+        let found = self.key_names.iter().find_map(|name| {
+            let key = self.find_key(name, exchange, form.as_ref());
+            (key != Field::Absent).then_some((name, key))
+        });
+        let (name, key) = match found {
+            Some((name, key)) => (Some(name), key),
+            None => (None, self.find_bearer(exchange)),
         };
-        let key = match &header {
-            Field::Absent => None,
-            Field::Several => return Err(several_keys()),
-            Field::Text(value) => bearer_token(value),
-        };
-        if key.is_some() && self.hide_credentials {
-            exchange.request.remove_header(AUTHORIZATION);
+        if self.hide_credentials && key != Field::Absent {
+            // Also a request with several keys may reach the service, as that of the anonymous consumer.
+            self.hide(name, &key, exchange, form);
         }
-        key.map(str::to_owned).ok_or_else(no_key)
+        match key {
+            Field::Text(key) if !key.is_empty() => Ok(key),
+            Field::Several => Err(several_keys()),
+            Field::Text(_) | Field::Absent => Err(no_key()),
+        }
+    }
+
+    fn find_bearer(&self, exchange: &Exchange<'_>) -> Field {
+        if self.key_in_bearer != Some(true) {
+            return Field::Absent;
+        }
+        if in_header(exchange, "authorization") == Field::Several {
+            return Field::Several;
+        }
+        let header = hidden_credentials::header(exchange, "authorization").unwrap_or_default();
+        let header = String::from_utf8_lossy(&header);
+        bearer_token(&header).map_or(Field::Absent, |key| Field::Text(key.to_owned()))
+    }
+
+    /// Whether the key under the first name may also be somewhere else in the head of the request.
+    fn may_have_copy(&self, exchange: &Exchange<'_>) -> bool {
+        let is_sent = |name: &KeyName| self.find_key(name, exchange, None) != Field::Absent;
+        self.key_names.iter().skip(1).any(is_sent)
+            || (self.key_in_bearer == Some(true) && exchange.request.has_header("authorization"))
     }
 
     fn find_key(&self, name: &KeyName, exchange: &Exchange<'_>, form: Option<&FormBody>) -> Field {
@@ -151,24 +193,35 @@ impl KeyCheck {
         }
     }
 
-    /// Removes the key from header, query and body.
-    fn hide(&self, name: &KeyName, exchange: &mut Exchange<'_>, form: Option<FormBody>) {
-        exchange.request.remove_header(name.header.clone());
-        if let Some(hyphenated) = &name.hyphenated {
-            exchange.request.remove_header(hyphenated);
+    /// Removes all that was sent under the name `used`, and any copy of `key` under another name or as a bearer token.
+    fn hide(
+        &self,
+        used: Option<&KeyName>,
+        key: &Field,
+        exchange: &mut Exchange<'_>,
+        mut form: Option<FormBody>,
+    ) {
+        if self.find_bearer(exchange) == *key && !has_jwt(exchange) {
+            hide_header(exchange, &AUTHORIZATION);
         }
-        let query = exchange.request.query();
-        if in_query(query, &name.text) != Field::Absent {
-            let mut arguments = Arguments::read(query.as_bytes());
-            arguments.remove(&name.text);
-            exchange
-                .request
-                .set_query(without_needless_escapes(&arguments.write_query()));
-        }
-        if let Some(form) = form
-            && form.field(&name.text) != Field::Absent
-        {
-            exchange.request.body().replace(form.without(&name.text));
+        for name in &self.key_names {
+            let in_body = form.as_ref().map_or(Field::Absent, |form| form.field(&name.text));
+            let has_key = used.is_some_and(|used| used.text == name.text)
+                || in_header(exchange, name.header_in(exchange)) == *key
+                || in_query(exchange.request.query(), &name.text) == *key
+                || in_body == *key;
+            if !has_key {
+                continue;
+            }
+            // Later authentication plugins may still need the header, for example if its name is `Authorization`.
+            hide_header(exchange, &name.header);
+            name.hide(exchange);
+            if let Some(sent) = form.take_if(|_| in_body != Field::Absent) {
+                let body = sent.without(&name.text);
+                let content_type = exchange.request.header("content-type").unwrap_or_default();
+                form = FormBody::read(&String::from_utf8_lossy(&content_type), &body);
+                exchange.request.body().replace(body);
+            }
         }
     }
 }
@@ -200,6 +253,22 @@ impl KeyName {
         match &self.hyphenated {
             Some(other) if !exchange.request.has_header(self.header.as_str()) => other.as_str(),
             _ => self.header.as_str(),
+        }
+    }
+
+    /// Removes the header and the query argument with this name.
+    fn hide(&self, exchange: &mut Exchange<'_>) {
+        exchange.request.remove_header(&self.header);
+        if let Some(hyphenated) = &self.hyphenated {
+            exchange.request.remove_header(hyphenated);
+        }
+        let query = exchange.request.query();
+        if !query.is_empty() && in_query(query, &self.text) != Field::Absent {
+            let mut arguments = Arguments::read(query.as_bytes());
+            arguments.remove(&self.text);
+            exchange
+                .request
+                .set_query(without_needless_escapes(&arguments.write_query()));
         }
     }
 }

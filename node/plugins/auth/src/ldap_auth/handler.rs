@@ -8,6 +8,7 @@ use super::{
 use crate::{
     authentication::AuthError,
     credential_check::{CredentialCheck, missing_or_invalid, name_and_password, refused},
+    hidden_credentials::{self, hide_authorization, hide_header},
     users::admit_user,
 };
 use http::{
@@ -21,7 +22,7 @@ use std::{
 };
 use tokio::time::timeout;
 use troop_client::Egress;
-use troop_plugin_api::{Exchange, Misconfigured, PluginError};
+use troop_plugin_api::{AccessResult, Exchange, Misconfigured, PluginError};
 use troop_plugins_shared::config::{Milliseconds, wrong};
 use troop_telemetry::Attempts;
 
@@ -58,10 +59,17 @@ impl CredentialCheck for PasswordCheck {
         Some(if is_default { "LDAP" } else { self.scheme.as_str() })
     }
 
+    fn hide_unchecked<'a>(&'a self, exchange: &'a mut Exchange<'_>) -> AccessResult<'a> {
+        if self.config.hide_credentials {
+            hide_authorization(exchange, |value| self.read(value).is_some());
+        }
+        AccessResult::CONTINUE
+    }
+
     /// Kong: `Proxy-Authorization` is tried before `Authorization`.
     async fn authenticate(&self, exchange: &mut Exchange<'_>) -> Result<(), AuthError> {
         for name in [PROXY_AUTHORIZATION, AUTHORIZATION] {
-            let Some((username, password)) = self.read(exchange, &name) else {
+            let Some((username, password)) = self.take(exchange, &name) else {
                 continue;
             };
             let is_valid = self.is_valid(&username, &password).await;
@@ -104,9 +112,16 @@ impl PasswordCheck {
         })
     }
 
-    fn read(&self, exchange: &Exchange<'_>, name: &HeaderName) -> Option<(String, String)> {
-        let value = exchange.request.header(name.as_str())?;
-        let text = std::str::from_utf8(&value).ok()?.trim();
+    fn take(&self, exchange: &mut Exchange<'_>, name: &HeaderName) -> Option<(String, String)> {
+        let credentials = self.read(&hidden_credentials::header(exchange, name.as_str())?)?;
+        if self.config.hide_credentials {
+            hide_header(exchange, name);
+        }
+        Some(credentials)
+    }
+
+    fn read(&self, value: &[u8]) -> Option<(String, String)> {
+        let text = std::str::from_utf8(value).ok()?.trim();
         let (scheme, coded) = text.split_once(char::is_whitespace)?;
         if !scheme.eq_ignore_ascii_case(&self.scheme) {
             return None;
@@ -138,10 +153,6 @@ impl PasswordCheck {
     }
 
     fn admit(&self, exchange: &mut Exchange<'_>, username: &str) {
-        if self.config.hide_credentials {
-            exchange.request.remove_header(AUTHORIZATION);
-            exchange.request.remove_header(PROXY_AUTHORIZATION);
-        }
         let id = format!(
             "ldap://{}/{}#{username}",
             self.directory.host, self.config.base_dn

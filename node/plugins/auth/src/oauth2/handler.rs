@@ -14,6 +14,7 @@ use crate::{
     authentication::{
         AuthError, admit_consumer, consumer_headers_and, find_credential, finish, header_value, is_satisfied,
     },
+    hidden_credentials,
     openid::request_facts::forwarded_https,
 };
 use http::{HeaderName, HeaderValue};
@@ -149,11 +150,7 @@ impl OAuth2Handler {
 
     /// Authenticates the client if its token, application and consumer are all cached, and returns `false` otherwise.
     fn admit_cached(&self, exchange: &mut Exchange<'_>) -> bool {
-        let Some(value) = exchange
-            .request
-            .header(self.settings.header.as_str())
-            .filter(|_| !self.settings.hide_credentials)
-        else {
+        let Some(value) = exchange.request.header(self.settings.header.as_str()) else {
             return false;
         };
         let (lookup, service) = (exchange.lookup(), service(exchange));
@@ -175,7 +172,11 @@ impl OAuth2Handler {
         let Some(consumer) = lookup.consumer(application.consumer).cached() else {
             return false;
         };
-        admit(exchange, &token, application, consumer).is_ok()
+        let is_admitted = admit(exchange, &token, application, consumer).is_ok();
+        if is_admitted && self.settings.hide_credentials {
+            self.hide_in_header(exchange);
+        }
+        is_admitted
     }
 
     async fn run(&self, exchange: &mut Exchange<'_>) -> Result<Action, PluginError> {
@@ -256,21 +257,51 @@ impl OAuth2Handler {
     async fn hide(&self, place: Place, exchange: &mut Exchange<'_>) -> Result<(), Unreadable> {
         match place {
             Place::Header => {
-                exchange.request.remove_header(self.settings.header.clone());
+                self.hide_in_header(exchange);
                 return Ok(());
             }
             Place::OtherScheme => return Ok(()),
             Place::Parameters => {}
         }
-        let mut arguments = Arguments::read(exchange.request.query().as_bytes());
-        arguments.remove(ACCESS_TOKEN);
-        exchange.request.set_query(arguments.write_query());
+        hide_in_query(exchange);
         if let Some(form) = read_form(exchange).await?
             && form.field(ACCESS_TOKEN) != Field::Absent
         {
             exchange.request.body().replace(form.without(ACCESS_TOKEN));
         }
         Ok(())
+    }
+
+    /// Removes the header with the token, and a copy of the token from the query. The body is not searched for a copy,
+    /// because the body of every request would have to be buffered.
+    fn hide_in_header(&self, exchange: &mut Exchange<'_>) {
+        let value = hidden_credentials::header(exchange, self.settings.header.as_str());
+        let (token, _) = in_header(&value.unwrap_or_default());
+        hidden_credentials::hide_header(exchange, &self.settings.header);
+        let is_copy = |argument: query::Argument| {
+            argument.name == ACCESS_TOKEN && argument.value.as_ref() == Some(&token)
+        };
+        if query::arguments(exchange.request.query()).any(is_copy) {
+            hide_in_query(exchange);
+        }
+    }
+
+    /// Hides the token of a request that another plugin has admitted, for example by its session.
+    fn hide_unchecked(&self, exchange: &mut Exchange<'_>) {
+        let value = exchange.request.header(self.settings.header.as_str());
+        let is_token = value.is_some_and(|value| in_header(&value).1 == Place::Header);
+        if is_token && !hidden_credentials::has_jwt(exchange) {
+            hidden_credentials::hide_header(exchange, &self.settings.header);
+        }
+        hide_in_query(exchange);
+    }
+}
+
+fn hide_in_query(exchange: &mut Exchange<'_>) {
+    let mut arguments = Arguments::read(exchange.request.query().as_bytes());
+    if arguments.has(ACCESS_TOKEN) {
+        arguments.remove(ACCESS_TOKEN);
+        exchange.request.set_query(arguments.write_query());
     }
 }
 
@@ -302,7 +333,7 @@ async fn read_token(
     settings: &Settings,
     exchange: &mut Exchange<'_>,
 ) -> Result<Option<(String, Place)>, Unreadable> {
-    if let Some(value) = exchange.request.header(settings.header.as_str()) {
+    if let Some(value) = hidden_credentials::header(exchange, settings.header.as_str()) {
         return Ok(Some(in_header(&value)).filter(|(token, _)| !token.is_empty()));
     }
     let mut in_query =
@@ -368,7 +399,13 @@ impl Handler for OAuth2Handler {
         if let Some(endpoint) = Endpoint::of(exchange.request.raw_path()) {
             return AccessResult::later(self.respond(endpoint, exchange));
         }
-        if is_satisfied(exchange, self.settings.anonymous.as_deref()) || self.admit_cached(exchange) {
+        if is_satisfied(exchange, self.settings.anonymous.as_deref()) {
+            if self.settings.hide_credentials {
+                self.hide_unchecked(exchange);
+            }
+            return AccessResult::CONTINUE;
+        }
+        if self.admit_cached(exchange) {
             return AccessResult::CONTINUE;
         }
         AccessResult::later(self.run(exchange))

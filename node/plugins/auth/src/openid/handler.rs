@@ -6,6 +6,7 @@ use super::{
     engine::{Engine, Outcome},
     logout::LogoutOptions,
     oauth2_tokens,
+    options::Hiding,
     presented::{Presented, SECRETS},
     refusal::Refusal,
     request_facts::{is_https, is_page_load},
@@ -99,7 +100,7 @@ impl OpenId {
         if is_browser
             || may_have_several
             || options.logout.as_ref().is_some_and(may_log_out)
-            || options.hides_credentials
+            || options.hiding == Hiding::All
             || options.possession.is_needed()
             || !options.methods.accepted().tokens
             || !options.places.bearer.header
@@ -175,11 +176,13 @@ impl OpenId {
             }
             // Credentials that were exchanged for new tokens are removed before `admit` sets headers, so the service
             // gets the new tokens. A token that the client sent is removed afterwards, so the service never gets it.
-            if options.hides_credentials && !is_token {
-                options.places.hide(exchange).await;
+            match options.hiding {
+                Hiding::All if !is_token => options.places.hide(exchange).await,
+                Hiding::Exchanged if !is_token => options.places.hide_exchanged(exchange).await,
+                _ => {}
             }
             let action = admit(&subject, rules, exchange).await?;
-            if options.hides_credentials && is_token {
+            if options.hiding == Hiding::All && is_token {
                 options.places.hide(exchange).await;
             }
             return Ok(action);

@@ -68,6 +68,15 @@ impl UserInfoUse {
     }
 }
 
+/// Which of the credentials that clients send are removed from the request to the service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Hiding {
+    Nothing,
+    /// Passwords, client secrets and refresh tokens. An access token stays, because it was issued for the service.
+    Exchanged,
+    All,
+}
+
 pub(crate) struct Options {
     pub providers: Vec<ProviderOptions>,
     /// The OAuth clients. At least one is needed for any method other than `bearer`.
@@ -92,7 +101,7 @@ pub(crate) struct Options {
     pub refusals: RefusalOptions,
     pub anonymous: Option<String>,
     pub on_preflight: bool,
-    pub hides_credentials: bool,
+    pub hiding: Hiding,
     /// Whether requests that another plugin has already authenticated are skipped.
     pub skips_authenticated: bool,
     /// Paths that need no authentication.
@@ -128,7 +137,7 @@ impl Options {
             refusals: RefusalOptions::new(realm),
             anonymous: None,
             on_preflight: true,
-            hides_credentials: false,
+            hiding: Hiding::Exchanged,
             skips_authenticated: false,
             open_paths: RegexSet::empty(),
             cache_lifetime: Duration::from_secs(3_600),

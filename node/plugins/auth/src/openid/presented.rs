@@ -1,7 +1,7 @@
 //! Finds credentials in a request: in headers, in the query, in the body and in cookies.
 
 use super::cookies;
-use crate::credential_check::name_and_password;
+use crate::{credential_check::name_and_password, hidden_credentials};
 use http::HeaderName;
 use serde::Deserialize;
 use troop_plugin_api::Exchange;
@@ -106,7 +106,8 @@ impl CredentialPlaces {
 
     /// Returns the access token from the configured headers, which is where nearly all requests have it.
     pub fn token_in_header(&self, exchange: &Exchange<'_>) -> Option<String> {
-        let text = |name: &HeaderName| String::from_utf8(exchange.request.header(name.as_str())?).ok();
+        let text =
+            |name: &HeaderName| String::from_utf8(hidden_credentials::header(exchange, name.as_str())?).ok();
         let bearer = self.bearer_headers.iter().find_map(|name| {
             let text = text(name)?;
             let bound = || after_word(&text, DPOP).filter(|_| self.accepts_dpop);
@@ -209,6 +210,21 @@ impl CredentialPlaces {
 
     /// Removes all credentials from the request to the service.
     pub async fn hide(&self, exchange: &mut Exchange<'_>) {
+        self.hide_headers(exchange);
+        self.hide_arguments(exchange).await;
+    }
+
+    /// Like `hide`, after a password, a client secret or a refresh token was exchanged for tokens. If those are accepted
+    /// only in headers, arguments such as `username` belong to the service.
+    pub async fn hide_exchanged(&self, exchange: &mut Exchange<'_>) {
+        self.hide_headers(exchange);
+        let places = [self.refresh, self.password, self.client_credentials];
+        if places.iter().any(|places| places.query || places.body) {
+            self.hide_arguments(exchange).await;
+        }
+    }
+
+    fn hide_headers(&self, exchange: &mut Exchange<'_>) {
         let headers = self.bearer_headers.iter().chain(&self.token_headers).cloned();
         let headers = headers.chain(REFRESH_HEADERS.map(HeaderName::from_static));
         let headers: Vec<_> = headers
@@ -223,6 +239,9 @@ impl CredentialPlaces {
             let has_token = |cookie_name: &str| self.bearer_cookies.iter().any(|name| name == cookie_name);
             cookies::hide(exchange, has_token);
         }
+    }
+
+    async fn hide_arguments(&self, exchange: &mut Exchange<'_>) {
         let mut names = vec![REFRESH_TOKEN, PASSWORD[0], PASSWORD[1], CLIENT[0], CLIENT[1]];
         names.extend(self.bearer_arguments.iter().map(String::as_str));
         let mut arguments = Arguments::read(exchange.request.query().as_bytes());
@@ -260,7 +279,7 @@ pub(crate) async fn read_form(exchange: &mut Exchange<'_>) -> Option<FormBody> {
 }
 
 fn basic(exchange: &Exchange<'_>) -> Option<(String, String)> {
-    let header = String::from_utf8(exchange.request.header("authorization")?).ok()?;
+    let header = String::from_utf8(hidden_credentials::header(exchange, "authorization")?).ok()?;
     name_and_password(&after_word(&header, "Basic")?)
 }
 

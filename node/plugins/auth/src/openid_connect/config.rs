@@ -44,7 +44,7 @@ pub(super) struct Config {
     pub introspect_jwt_tokens: bool,
     pub introspection_check_active: bool,
     pub search_user_info: bool,
-    pub hide_credentials: bool,
+    pub hide_credentials: Option<bool>,
     pub run_on_preflight: bool,
     pub anonymous: Option<String>,
     pub scopes_required: Vec<String>,

@@ -4,7 +4,7 @@
 
 use crate::openid::config::{texts, trusted_certificate};
 use serde_json::{Value, json};
-use troop_plugins_shared::config::{anonymous, flag, hide_credentials, is_header_name, run_on_preflight};
+use troop_plugins_shared::config::{anonymous, flag, is_header_name, run_on_preflight};
 use troop_schema::{Access, Entries, Field, Masking, typedef};
 
 pub(super) type Fields = Vec<(&'static str, Field)>;
@@ -274,7 +274,13 @@ fn credentials() -> Fields {
                 "Whether claims are read from the provider's user info endpoint as well as from tokens.",
             ),
         ),
-        ("hide_credentials", hide_credentials()),
+        (
+            "hide_credentials",
+            Field::boolean().access(Access::Neutral).describe(
+                "Whether the client's credential is removed from the request to the service. If null, a \
+                 password, a client secret or a refresh token is removed, and an access token stays.",
+            ),
+        ),
         ("run_on_preflight", run_on_preflight()),
         ("anonymous", anonymous()),
     ]

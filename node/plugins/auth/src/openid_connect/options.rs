@@ -9,7 +9,7 @@ use crate::openid::{
     generated_keys::GeneratedKeys,
     login::{LoginOptions, LoginResult},
     logout::{LogoutOptions, LogoutPath},
-    options::{Methods, Options, UserInfoUse},
+    options::{Hiding, Methods, Options, UserInfoUse},
     possession::{PossessionOptions, ProofRequirement},
     presented::{ACCESS_TOKEN, CredentialPlaces, Places},
     provider::{Endpoints, ProviderOptions},
@@ -76,7 +76,11 @@ pub(super) fn read(
         refusals: config.refusals(issuer)?,
         anonymous: config.anonymous.clone(),
         on_preflight: config.run_on_preflight,
-        hides_credentials: config.hide_credentials,
+        hiding: match config.hide_credentials {
+            Some(true) => Hiding::All,
+            Some(false) => Hiding::Nothing,
+            None => Hiding::Exchanged,
+        },
         cache_lifetime: Duration::from_secs(config.cache_ttl.0),
         ..Options::new(vec![provider], clients, "kong")
     };

@@ -76,6 +76,7 @@ struct Config {
     logout_query_arg: Option<String>,
     logout_post_arg: Option<String>,
     read_body_for_logout: bool,
+    hide_credentials: Option<bool>,
 }
 
 pub(super) struct SessionHandler {
@@ -93,6 +94,7 @@ pub(super) struct SessionHandler {
     response_headers: Vec<String>,
     request_headers: Vec<String>,
     identity_headers: Vec<HeaderName>,
+    hides_cookies: bool,
 }
 
 struct SessionStore {
@@ -158,6 +160,7 @@ impl SessionHandler {
             response_headers: config.response_headers,
             identity_headers: consumer_headers_and(session_headers.chain([GROUPS_HEADER])),
             request_headers,
+            hides_cookies: config.hide_credentials != Some(false),
         })
     }
 
@@ -204,6 +207,13 @@ impl SessionHandler {
         is_new: bool,
         now_s: u64,
     ) -> Result<Action, PluginError> {
+        // Only cookies with a ticket are removed, because the application may have a cookie of the same name.
+        if self.hides_cookies {
+            let remembered = self.remembering.as_ref().map(|(cookie, _)| cookie.name.as_str());
+            cookies::hide(exchange, |name| {
+                name == self.cookie.name || Some(name) == remembered
+            });
+        }
         let Some((mut login, is_store_behind)) = self.login(exchange, &ticket, now_s).await? else {
             return Ok(Action::Continue);
         };

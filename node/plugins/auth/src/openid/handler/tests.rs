@@ -573,3 +573,25 @@ async fn a_token_that_names_too_many_consumer_groups_is_refused() {
         check(&request.run_waiting(&*handler).await, refused);
     }
 }
+
+#[tokio::test]
+async fn by_default_the_service_gets_the_access_token_and_no_password() {
+    let provider = TestProvider::start().await;
+    let config = json!({
+        "auth_methods": ["bearer", "password"], "client_secret": ["secret"], "upstream_access_token_header": "x-token",
+    });
+    let handler = plugin(&provider, config);
+    let request = TestExchange {
+        target: "/x?username=of-the-service",
+        ..with_pair("ann:right")
+    };
+    let result = request.run_waiting(&*handler).await;
+    check(&result, None);
+    assert_eq!(
+        (result.edit("authorization"), result.query.as_deref()),
+        (Some(None), None)
+    );
+    let result = with_token(provider.token(json!({}))).run_waiting(&*handler).await;
+    check(&result, None);
+    assert_eq!(result.edit("authorization"), None);
+}

@@ -110,6 +110,22 @@ async fn a_client_stays_logged_in_with_its_cookie() {
 }
 
 #[tokio::test]
+async fn the_service_gets_every_cookie_but_that_of_the_session() {
+    let tasks = TestTasks::default();
+    let hiding = handler(json!({}), &tasks);
+    let showing = handler(json!({"hide_credentials": false}), &tasks);
+    let cookies = format!("a=1; {}; b=2", log_in(&*hiding, &tasks).await);
+    for (handler, sent, edit) in [
+        (&hiding, cookies.as_str(), Some(Some("a=1; b=2"))),
+        (&hiding, "session=of-the-application", None),
+        (&showing, cookies.as_str(), None),
+    ] {
+        let result = run(&**handler, ("GET", "/x"), sent, None, &tasks).await;
+        assert_eq!(result.edit("cookie"), edit);
+    }
+}
+
+#[tokio::test]
 async fn the_cookie_of_a_session_is_not_logged() {
     let tasks = TestTasks::default();
     let handler = handler(json!({}), &tasks);
