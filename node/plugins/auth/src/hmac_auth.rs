@@ -1,5 +1,6 @@
 //! `hmac-auth`: authentication with a signature over parts of the request.
 
+mod body_digest;
 mod handler;
 mod signature;
 
@@ -68,7 +69,7 @@ fn schema() -> PluginSchema {
                 "validate_request_body",
                 flag(false)
                     .access(Access::CHECKS)
-                    .describe("Whether the body must match the header `Digest`."),
+                    .describe("Whether a request with a body must have the header `Digest`. A signed digest is always verified."),
             ),
             (
                 "enforce_headers",

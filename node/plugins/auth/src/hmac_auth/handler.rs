@@ -1,6 +1,6 @@
-//! Checks the date, the signature and, if configured, the digest of the body.
+//! Checks the date, the signature and the digests of the body.
 
-use super::signature::Credentials;
+use super::{body_digest, signature::Credentials};
 use crate::{
     authentication::{AuthError, admit_owner, find_credential, header_value},
     credential_check::{CredentialCheck, refused},
@@ -51,7 +51,8 @@ impl CredentialCheck for SignatureCheck {
         if is_missing("authorization") && is_missing("proxy-authorization") {
             return Err(refused(UNAUTHORIZED, Reason::MissingCredential));
         }
-        if !self.is_recent(exchange, troop_stdx::clock::now()) {
+        let now = troop_stdx::clock::now();
+        if !dates(exchange).any(|(_, date)| self.is_recent(date, now)) {
             let reason = Refused::because(
                 Reason::Expired,
                 "the date of the request is missing or beyond clock_skew",
@@ -84,6 +85,11 @@ impl CredentialCheck for SignatureCheck {
         ) {
             return Err(refused(NO_MATCH, Reason::InvalidSignature));
         }
+        if self.has_stale_signed_date(&credentials, exchange, now) {
+            let reason = Refused::because(Reason::Expired, "the signed date is beyond clock_skew");
+            return Err(refused(NO_DATE, reason));
+        }
+        check_signed_digests(&credentials, exchange).await?;
         if self.validate_request_body && !matches_digest(exchange).await? {
             let reason = Refused::because(Reason::InvalidSignature, "the body does not match its digest");
             return Err(refused(NO_MATCH, reason));
@@ -98,16 +104,22 @@ impl CredentialCheck for SignatureCheck {
 }
 
 impl SignatureCheck {
-    /// Kong: it is enough if either `X-Date` or `Date` is within `clock_skew` of the current time.
-    fn is_recent(&self, exchange: &Exchange<'_>, now: SystemTime) -> bool {
-        ["x-date", "date"].into_iter().any(|field| {
-            let value = exchange.request.header(field).unwrap_or_default();
-            let date = std::str::from_utf8(&value).ok().and_then(read_date);
-            date.is_some_and(|date| {
-                let apart = now.duration_since(date).unwrap_or_else(|error| error.duration());
-                apart.as_secs_f64() <= self.clock_skew.unwrap_or(300.0)
-            })
-        })
+    fn is_recent(&self, date: SystemTime, now: SystemTime) -> bool {
+        let apart = now.duration_since(date).unwrap_or_else(|error| error.duration());
+        apart.as_secs_f64() <= self.clock_skew.unwrap_or(300.0)
+    }
+
+    /// Whether the signature covers a date, but no recent one. Anybody can add a recent date to a recorded request.
+    fn has_stale_signed_date(
+        &self,
+        credentials: &Credentials,
+        exchange: &Exchange<'_>,
+        now: SystemTime,
+    ) -> bool {
+        let mut signed = dates(exchange)
+            .filter(|(name, _)| credentials.covers(name))
+            .peekable();
+        signed.peek().is_some() && !signed.any(|(_, date)| self.is_recent(date, now))
     }
 
     /// Kong: `Proxy-Authorization` is used if it holds a signature, and `Authorization` otherwise.
@@ -126,18 +138,21 @@ impl SignatureCheck {
     }
 
     fn is_acceptable(&self, credentials: &Credentials) -> bool {
-        let covered = |required: &String| {
-            credentials
-                .fields
-                .iter()
-                .any(|f| f.eq_ignore_ascii_case(required))
-        };
+        let covered = |required: &String| credentials.covers(required);
         let is_allowed = match &self.algorithms {
             Some(listed) => listed.contains(&credentials.algorithm),
             None => ALGORITHMS.contains(&credentials.algorithm.as_str()),
         };
         is_allowed && self.enforce_headers.iter().all(covered)
     }
+}
+
+/// Returns the dates of a request, each with the name of its header. Kong: it is enough if one of them is recent.
+fn dates(exchange: &Exchange<'_>) -> impl Iterator<Item = (&'static str, SystemTime)> {
+    ["x-date", "date"].into_iter().filter_map(|name| {
+        let value = exchange.request.first_header(name)?;
+        Some((name, read_date(std::str::from_utf8(value).ok()?)?))
+    })
 }
 
 /// Parses the date of a request. Kong: the time zone at the end is ignored. Many clients write `UTC` or `-0000` there,
@@ -151,6 +166,34 @@ fn read_date(text: &str) -> Option<SystemTime> {
         return None;
     };
     httpdate::parse_http_date(&format!("{weekday} {day:0>2} {month} {year} {time} GMT")).ok()
+}
+
+/// Checks the body against each digest that the signature covers. Only then is the body read.
+async fn check_signed_digests(
+    credentials: &Credentials,
+    exchange: &mut Exchange<'_>,
+) -> Result<(), AuthError> {
+    for name in body_digest::HEADERS
+        .into_iter()
+        .filter(|name| credentials.covers(name))
+    {
+        let request = &exchange.request;
+        let Some(value) = request
+            .first_header(name)
+            .or_else(|| request.arrived().first(name))
+        else {
+            continue;
+        };
+        let value = String::from_utf8_lossy(value).into_owned();
+        let body = body::signed(exchange).await.map_err(Stop::from)?;
+        body_digest::verify(name, &value, &body).map_err(|error| {
+            refused(
+                NO_MATCH,
+                Refused::because(Reason::InvalidSignature, error.to_string()),
+            )
+        })?;
+    }
+    Ok(())
 }
 
 /// Whether the body matches the `Digest` header. Without the header the body must be empty.

@@ -46,6 +46,10 @@ impl Credentials {
         })
     }
 
+    pub fn covers(&self, header: &str) -> bool {
+        self.fields.iter().any(|field| field.eq_ignore_ascii_case(header))
+    }
+
     /// Verifies the signature in constant time. `arrived` supplies the headers that `request` has lost, such as an API key
     /// that `key-auth` has hidden.
     pub fn matches(&self, secret: &str, request: &dyn Head, arrived: &dyn Head, version: Version) -> bool {

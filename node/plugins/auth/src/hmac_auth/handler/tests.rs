@@ -169,3 +169,64 @@ fn a_hidden_signature_does_not_reach_the_upstream() {
     );
     assert_eq!(result.edit("authorization"), Some(None));
 }
+
+#[test]
+fn a_signed_digest_admits_only_its_own_body() {
+    // The digests are the output of `echo -n hello | openssl dgst -ALGORITHM -binary | base64`.
+    let sha256 = "LPJNul+wow4m6DsqxbninhsWHlwfp0JecwQzYpOLmCQ=";
+    let sha1 = "qvTGHdzF6KLavt4PO0gs2a6pQ00=";
+    let md5 = "XUFAKrxLKna5cZ2REBfFkg==";
+    let date = leak(now());
+    for (name, value, is_of_hello) in [
+        ("digest", format!("SHA-256={sha256}"), true),
+        (
+            "digest",
+            format!("crc32c=AAAA, sha-256={sha256},SHA={sha1}"),
+            true,
+        ),
+        ("digest", format!("SHA-256={sha256}, MD5={sha1}"), false),
+        ("digest", format!("SHA-512={sha256}"), false),
+        ("digest", "crc32c=AAAA".to_owned(), false),
+        ("digest", "SHA-256=!".to_owned(), false),
+        (
+            "content-digest",
+            format!("sha-256=:{sha256}:;a=1, md5=:{md5}:"),
+            true,
+        ),
+        ("content-md5", md5.to_owned(), true),
+    ] {
+        let value = leak(value);
+        let signed = format!("date: {date}\n{name}: {value}");
+        let signature = authorization("h", "s3", &format!("date {name}"), &signed);
+        for body in ["hello", "other", ""] {
+            let headers = vec![("date", date), (name, value), ("authorization", signature)];
+            let is_admitted = is_of_hello && body == "hello";
+            check(
+                json!({}),
+                headers,
+                body,
+                (!is_admitted).then_some(super::NO_MATCH),
+            );
+        }
+    }
+}
+
+#[test]
+fn a_body_without_a_signed_digest_is_not_read() {
+    let date = leak(now());
+    let value = authorization("h", "s3", "date", &format!("date: {date}"));
+    let headers = vec![
+        ("date", date),
+        ("digest", "SHA-256=AAAA"),
+        ("authorization", value),
+    ];
+    check(json!({}), headers, TOO_LARGE, None);
+}
+
+#[test]
+fn an_unsigned_date_does_not_renew_a_signed_one() {
+    let old = "Thu, 06 Oct 2016 14:51:50 GMT";
+    let value = authorization("h", "s3", "date", &format!("date: {old}"));
+    let headers = vec![("date", old), ("x-date", leak(now())), ("authorization", value)];
+    check(json!({}), headers, "", Some(super::NO_DATE));
+}
