@@ -3,7 +3,7 @@
 use crate::openid::config::http_client;
 use serde::Deserialize;
 use std::sync::Arc;
-use troop_client::HttpClient;
+use troop_client::{HttpClient, Remedies};
 use troop_plugin_api::{Misconfigured, Plugin, Setup};
 use troop_plugins_shared::{
     client_certificate::ClientCertificate,
@@ -66,7 +66,10 @@ pub(crate) fn configure(setup: &Setup<'_>, plugin: &dyn Plugin) -> Result<HttpCl
     let authorities = config.ssl_trusted_certificate.as_deref();
     let timeout = Milliseconds::or(config.timeout, TIMEOUT_MS.into());
     let client = http_client(authorities, config.ssl_verify, timeout, "ssl_trusted_certificate")?;
-    let client = client.keeping_idle_up_to(IDLE_MAX);
+    let client = client.keeping_idle_up_to(IDLE_MAX).advising(Remedies {
+        authorities: Some("ssl_trusted_certificate"),
+        ..Remedies::SSL_VERIFY
+    });
     Ok(match &config.client_certificate_id {
         None => client,
         Some(id) => client.identified_by(ClientCertificate {

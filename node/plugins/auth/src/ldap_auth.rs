@@ -88,9 +88,10 @@ fn schema() -> PluginSchema {
         ),
         (
             "verify_ldap_host",
-            flag(false)
-                .access(Access::CHECKS)
-                .describe("Whether the certificate of the LDAP server is verified."),
+            flag(true).access(Access::CHECKS).describe(
+                "Whether the certificate of the LDAP server is verified against the CAs in the node setting \
+                 `trusted_certificates`.",
+            ),
         ),
         (
             "base_dn",

@@ -14,7 +14,9 @@ use std::{
 use thiserror::Error;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_util::codec::{Decoder as _, Encoder as _};
-use troop_client::{Egress, Peer, PoolSilence, ServerStream, ServerTls, TrustGeneration, connect, secure};
+use troop_client::{
+    Egress, Peer, PoolSilence, Remedies, ServerStream, ServerTls, TrustGeneration, connect, secure,
+};
 
 /// The size limit for an LDAP response. A bind response contains only a result code and a short text.
 const RESPONSE_MAX_BYTES: usize = 32 * 1024;
@@ -36,6 +38,11 @@ pub(super) enum LdapError {
     Timeout(Duration),
     #[error("the LDAP server cannot answer now: {0:?}")]
     Unavailable(LdapResultCode),
+}
+
+/// Names the fields that help if the server's certificate was rejected.
+fn explained(error: io::Error) -> io::Error {
+    Remedies::NODE.or_switch("verify_ldap_host=false").explain(error)
 }
 
 /// How connections are encrypted.
@@ -134,7 +141,9 @@ impl Directory {
         };
         let from_start = (self.encryption == Encryption::Ldaps).then_some(&tls);
         let generation = TrustGeneration::current();
-        let (stream, peer) = connect(&self.host, self.port, from_start, self.egress).await?;
+        let (stream, peer) = connect(&self.host, self.port, from_start, self.egress)
+            .await
+            .map_err(explained)?;
         let mut connection = Connection {
             generation,
             stream,
@@ -165,7 +174,7 @@ impl Connection {
         if !self.received.is_empty() {
             return Err(io::Error::other("the server sends data before the TLS handshake"));
         }
-        self.stream = secure(self.stream, tls).await?;
+        self.stream = secure(self.stream, tls).await.map_err(explained)?;
         Ok(self)
     }
 

@@ -15,7 +15,7 @@ use http::{Request, StatusCode, header::CONTENT_TYPE, request::Builder};
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
 use tokio::task::spawn_blocking;
-use troop_client::{HttpClient, HttpProxy, Proxies, Reuse, Trust};
+use troop_client::{HttpClient, HttpProxy, Proxies, Remedies, Reuse, Trust};
 use troop_plugin_api::{BackgroundTasks, Misconfigured};
 use troop_plugins_shared::{
     config::wrong,
@@ -136,7 +136,12 @@ impl Revocation {
         let client = |max_bytes| {
             let client =
                 HttpClient::new(trust, timeout, max_bytes).map_err(|reason| wrong("ssl_verify", reason));
-            client.map(|client| client.for_provider().through(proxies.clone()))
+            client.map(|client| {
+                client
+                    .for_provider()
+                    .advising(Remedies::SSL_VERIFY)
+                    .through(proxies.clone())
+            })
         };
         let configured_lists = config.crl.as_deref().map(RevocationList::all_of_pem).transpose();
         Ok(Arc::new(Revocation {

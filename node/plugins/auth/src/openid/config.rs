@@ -4,7 +4,7 @@ use super::{presented::Places, subject::HeaderSource};
 use http::HeaderName;
 use serde::Deserialize;
 use std::time::Duration;
-use troop_client::{HttpClient, Trust};
+use troop_client::{HttpClient, Remedies, Trust};
 use troop_plugin_api::Misconfigured;
 use troop_plugins_shared::config::{named_header, wrong};
 use troop_schema::Field;
@@ -49,7 +49,12 @@ pub(crate) fn http_client(
         Some(pem) => Trust::CustomCas(pem),
         None => Trust::System,
     };
-    HttpClient::new(trust, timeout, RESPONSE_MAX_BYTES).map_err(|reason| wrong(field, reason))
+    let client =
+        HttpClient::new(trust, timeout, RESPONSE_MAX_BYTES).map_err(|reason| wrong(field, reason))?;
+    Ok(client.advising(Remedies {
+        authorities: Some(field),
+        ..Remedies::NODE
+    }))
 }
 
 impl From<Vec<String>> for Places {

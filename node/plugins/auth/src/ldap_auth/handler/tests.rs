@@ -180,26 +180,30 @@ async fn answers_are_used_again_and_failures_are_not() {
 async fn passwords_can_be_sent_over_tls() {
     let directory = TestDirectory::start();
     for (port, changes, works) in [
-        (directory.tls_port, json!({"ldaps": true}), true),
-        (directory.port, json!({"start_tls": true}), true),
         (
             directory.tls_port,
-            json!({"ldaps": true, "verify_ldap_host": true}),
-            false,
+            json!({"ldaps": true, "verify_ldap_host": false}),
+            true,
         ),
         (
             directory.port,
-            json!({"start_tls": true, "verify_ldap_host": true}),
+            json!({"start_tls": true, "verify_ldap_host": false}),
+            true,
+        ),
+        (directory.tls_port, json!({"ldaps": true}), false),
+        (directory.port, json!({"start_tls": true}), false),
+        (
+            directory.port,
+            json!({"ldaps": true, "verify_ldap_host": false}),
             false,
         ),
-        (directory.port, json!({"ldaps": true}), false),
     ] {
         let handler = handler(&LdapAuth::default(), port, changes.clone());
-        assert_eq!(
-            log_in(&*handler, "anna:secret").await.action.is_ok(),
-            works,
-            "{changes}"
-        );
+        let failure = log_in(&*handler, "anna:secret").await.action.err();
+        assert_eq!(failure.is_none(), works, "{changes}");
+        let cause = failure.as_ref().and_then(std::error::Error::source);
+        let names_field = cause.is_some_and(|cause| cause.to_string().contains("verify_ldap_host"));
+        assert_eq!(names_field, changes["verify_ldap_host"].is_null(), "{changes}");
     }
 }
 
