@@ -93,7 +93,10 @@ pub use field_errors::{ENTITY, FieldError, FieldErrors};
 pub use function::Function;
 pub use hazard::{Admission, EntityRisks, Hazard, Risk};
 pub use level_requirement::Conditions;
-pub use masking::{HiddenPart, MessageMask, has_mask, hidden_parts, traced_route_secrets};
+pub use masking::{
+    HiddenPart, MessageMask, has_mask, header_secrets, hidden_parts, is_searched_in_logs,
+    traced_route_secrets,
+};
 pub use masking_rule::{MASK, Masking};
 pub use message::Message;
 pub use named_services::{backend_services, mirror_services, route_filters};
@@ -104,7 +107,7 @@ pub use plugin_scope::Scope;
 pub use record::{Record, tidy, values_at};
 pub use registry::{Registry, RegistryError};
 pub use rule::{Custom, Pattern, Rule};
-pub use secret_texts::names_a_secret;
+pub use secret_texts::{names_a_credential, names_a_secret};
 pub use similar_plugins::hint_among;
 pub use traffic::{Bound, Span, TrafficEffect, TrafficRule};
 pub use traffic_differences::{FieldDifference, differences};

@@ -15,4 +15,4 @@ pub(crate) use kept::keep_secrets;
 pub use messages::MessageMask;
 pub(crate) use messages::masked_errors;
 pub use parts::{HiddenPart, hidden_parts};
-pub use traced::traced_route_secrets;
+pub use traced::{header_secrets, is_searched_in_logs, traced_route_secrets};

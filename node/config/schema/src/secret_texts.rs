@@ -121,7 +121,7 @@ pub fn names_a_secret(name: &str) -> bool {
 }
 
 /// Returns whether the name of a header, query argument or body field suggests that its value is a credential.
-pub(crate) fn names_a_credential(name: &str) -> bool {
+pub fn names_a_credential(name: &str) -> bool {
     let lower = name.to_ascii_lowercase().replace('_', "-");
     names_a_secret(name) || lower == "sig" || CREDENTIAL_ENDINGS.iter().any(|end| lower.ends_with(end))
 }

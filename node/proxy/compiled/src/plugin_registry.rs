@@ -18,7 +18,9 @@ use troop_entities::{PluginRecord, Pool};
 use troop_expression::Flavor;
 use troop_model::{Protocols, Traffic};
 use troop_plugin_api::{BackgroundTasks, Handler, Plugin, Scope, Setup};
-use troop_schema::{MessageMask, PluginSchema, Record, managed::EXTERNAL_ONLY_TAG, mentions_vault};
+use troop_schema::{
+    MessageMask, PluginSchema, Record, is_searched_in_logs, managed::EXTERNAL_ONLY_TAG, mentions_vault,
+};
 use troop_vault::Secrets;
 
 /// The plugins of this node, and the other inputs of compilation, such as the TLS provider and the router flavor.
@@ -40,8 +42,12 @@ pub struct PluginRegistry {
 
 type PluginWithSchema = (Arc<dyn Plugin>, Arc<PluginSchema>);
 
-/// A handler, and the values of the vault references in its configuration.
-type Configured = (Arc<dyn Handler>, Box<[String]>);
+/// A handler with the secrets in its configuration. See [`ConfiguredPlugin`] for the fields.
+struct Configured {
+    handler: Arc<dyn Handler>,
+    vault_values: Box<[String]>,
+    log_secrets: Option<Arc<Vec<String>>>,
+}
 
 impl PluginRegistry {
     pub fn new(plugins: Vec<Arc<dyn Plugin>>, background_tasks: Arc<dyn BackgroundTasks>) -> Self {
@@ -195,7 +201,7 @@ impl PluginRegistry {
                 Err("this node does not have the plugin; see the setting `plugins`".to_owned()),
             ),
         };
-        let ((handler, vault_values), unusable) = match configured {
+        let (configured, unusable) = match configured {
             Ok(configured) => (configured, None),
             Err(reason) => {
                 let only_observes = found.is_some_and(|(plugin, _)| plugin.only_observes());
@@ -206,11 +212,19 @@ impl PluginRegistry {
                 });
                 let unusable = UnusableInstance::new(record, &reason, only_observes, part.is_some());
                 let unusable = Arc::new(unusable);
-                let configured =
-                    part.unwrap_or_else(|| (Arc::clone(&unusable) as Arc<dyn Handler>, Box::default()));
+                let configured = part.unwrap_or_else(|| Configured {
+                    handler: Arc::clone(&unusable) as Arc<dyn Handler>,
+                    vault_values: Box::default(),
+                    log_secrets: None,
+                });
                 (configured, Some(unusable))
             }
         };
+        let Configured {
+            handler,
+            vault_values,
+            log_secrets,
+        } = configured;
         let tags = handler.offer().and_then(|_| record.tags.clone());
         ConfiguredPlugin {
             skips_envelopes: unusable.is_none()
@@ -224,6 +238,7 @@ impl PluginRegistry {
             unusable,
             schema: found.map(|(_, schema)| Arc::clone(schema)),
             vault_values,
+            log_secrets,
             shared_by: None,
             retired: Arc::downgrade(&self.retired),
         }
@@ -268,11 +283,11 @@ impl PluginRegistry {
             None => plugin.configure(&setup),
         });
         let (references, values): (Vec<String>, Vec<String>) = resolved.into_iter().unzip();
+        let mut secrets = schema.traced_secrets(config);
         let handler = configured.map_err(|error| {
             let hide = |reason: String, value: &String| reason.replace(value.trim(), "******");
             let reason = values.iter().fold(error.reason, hide);
             // The error may also quote part of a resolved value, or a secret written directly in the configuration.
-            let secrets = schema.traced_secrets(config.clone());
             let mask = MessageMask::new(secrets.iter().map(String::as_str)).without_plain_words();
             let reason = format!("config.{}: {}", error.field, mask.apply(&reason));
             if references.is_empty() {
@@ -281,7 +296,12 @@ impl PluginRegistry {
                 format!("{reason} (with {})", references.join(", "))
             }
         })?;
-        Ok((handler, values.into()))
+        secrets.retain(|secret| is_searched_in_logs(secret));
+        Ok(Configured {
+            handler,
+            vault_values: values.into(),
+            log_secrets: (!secrets.is_empty()).then(|| Arc::new(secrets)),
+        })
     }
 }
 

@@ -90,6 +90,8 @@ pub struct ConfiguredPlugin {
     pub schema: Option<Arc<PluginSchema>>,
     /// The values that the vault references had when the handler was configured. Traces mask them.
     pub vault_values: Box<[String]>,
+    /// The secret values of the configuration that log records must not show, if there are any.
+    pub log_secrets: Option<Arc<Vec<String>>>,
     /// The first of the equal instances that share this value, or `None` if it is not shared.
     pub(crate) shared_by: Option<Box<PluginRecord>>,
     pub(crate) retired: Weak<Retired>,
@@ -126,6 +128,8 @@ pub struct PluginEntry {
     pub position: Position,
     pub phases: Phases,
     pub handler: Arc<dyn Handler>,
+    /// See [`ConfiguredPlugin::log_secrets`].
+    pub log_secrets: Option<Arc<Vec<String>>>,
 }
 
 /// Returns an epoch that is unique within the process, so that a rebuilt configuration is not mistaken for an older
@@ -156,6 +160,7 @@ impl ConfiguredPlugin {
             skips_envelopes: false,
             schema: None,
             vault_values: Box::default(),
+            log_secrets: None,
             shared_by: None,
             retired: Weak::new(),
         }
@@ -373,6 +378,7 @@ impl PluginInstances {
                 position: instance.position,
                 phases: instance.handler.phases(),
                 handler: self.handler_of(instance),
+                log_secrets: instance.log_secrets.clone(),
             };
             if instance.fails_requests() && !may_be_replaced(scopes) {
                 // Also put the failing instance first in the chain. Otherwise an earlier plugin could send a response
@@ -434,6 +440,7 @@ impl PluginInstances {
                     problem,
                     fails_requests: true,
                 }),
+                log_secrets: None,
             });
             Vec::new()
         });

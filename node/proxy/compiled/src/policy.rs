@@ -49,6 +49,15 @@ impl Policy {
         self.filters.iter().rev().find_map(|filters| part(filters))
     }
 
+    /// Returns the header values that the filters set and that log records must not show.
+    pub fn secrets(&self) -> Vec<String> {
+        let of_headers = self
+            .filters
+            .iter()
+            .flat_map(|filters| [&filters.request_headers, &filters.response_headers]);
+        of_headers.flatten().flat_map(|filter| filter.secrets()).collect()
+    }
+
     pub fn new_path(&self) -> Option<&NewPath> {
         self.last(|filters| filters.rewrite.as_ref()?.path.as_ref())
     }

@@ -96,6 +96,11 @@ pub const SENT_REQUESTS: Key<Vec<SentRequest>> = Key::new("sent requests");
 /// The names of the headers and query arguments that hold credentials, which the gateway stores for
 /// [`LogRecord::client_secrets`](crate::LogRecord::client_secrets).
 pub const CLIENT_SECRETS: Key<Vec<String>> = Key::new("client secrets");
+/// The secret values in the configurations of a request's plugins, which the gateway stores for
+/// [`LogMask`](crate::LogMask).
+pub const CONFIGURED_SECRETS: Key<Vec<String>> = Key::new("configured secrets");
+/// The same for the values that the filters of a request's route set in headers.
+pub const FILTER_SECRETS: Key<Vec<String>> = Key::new("filter secrets");
 /// The headers of the upstream's error response, available in `fail_over`.
 pub const FAILED_HEADERS: Key<HeaderMap> = Key::new("failed response headers");
 /// A handler sets this if the destination that it has chosen is an outside provider. The gateway then reaches that host

@@ -1,4 +1,4 @@
-//! Finds the secrets in a configuration that the trace of a test request must not show.
+//! Finds the secrets in a configuration that the trace of a test request and log records must not show.
 //!
 //! A trace exists to show what was added to a request, so it masks less than other output does. A short value stays
 //! readable unless its header, argument or body field is named like a credential. The values of standard headers that
@@ -45,6 +45,19 @@ impl PluginSchema {
 pub fn traced_route_secrets(route: Record) -> Vec<String> {
     static ROUTES: LazyLock<Entity> = LazyLock::new(|| routes::table(Flavor::Expressions));
     secrets(ROUTES.layers(&route), "", route)
+}
+
+/// Returns the secrets that log records must not show in a header that a route's filter sets.
+pub fn header_secrets(name: &str, value: &str) -> Vec<String> {
+    let mut secrets = credentials(name, value);
+    secrets.retain(|secret| is_searched_in_logs(secret));
+    secrets
+}
+
+/// Whether log records are searched for this secret. A short text would match other values by chance, and a text of several
+/// lines, such as a script or a private key, fits into no header.
+pub fn is_searched_in_logs(secret: &str) -> bool {
+    secret.len() >= CREDENTIAL_MIN_BYTES && !secret.contains('\n')
 }
 
 fn secrets(layers: Layers<'_>, path: &str, mut record: Record) -> Vec<String> {

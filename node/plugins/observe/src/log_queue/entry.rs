@@ -6,24 +6,12 @@ use super::custom;
 use serde_json::{Map, Value, json};
 use std::sync::LazyLock;
 use troop_export::Queued;
-use troop_plugin_api::{Attempt, ClientTls, Edits, Head, LogField, LogRecord, SessionRecord, Source};
+use troop_plugin_api::{
+    Attempt, ClientTls, Edits, Head, LogField, LogMask, LogRecord, SessionRecord, Source,
+};
 use troop_plugins_shared::form::query_object;
 use troop_schema::{Flavor, Registry};
-use troop_telemetry::{holds_url, masked_target};
 use uuid::Uuid;
-
-/// Headers whose values are never logged. Kong: the same two headers are redacted.
-const SECRET: [&str; 9] = [
-    "authorization",
-    "proxy-authorization",
-    "api-key",
-    "apikey",
-    "private-token",
-    "x-amz-security-token",
-    "x-api-key",
-    "x-auth-token",
-    "x-goog-api-key",
-];
 
 /// The workspace id in log records. Kong has workspaces, but troop has only a single default workspace.
 const WORKSPACE: Uuid = Uuid::nil();
@@ -177,21 +165,19 @@ fn document(record: &LogRecord<'_>) -> Map<String, Value> {
     let statuses: Vec<String> = statuses.map(|status| status.to_string()).collect();
     let mut document = Map::new();
     let mut put = |name: &str, value: Value| _ = document.insert(name.to_owned(), value);
-    put("request", request(record));
+    let mask = LogMask::new(record);
+    put("request", request(record, &mask));
     put(
         "response",
         json!({
             "status": record.status,
-            "headers": response_headers(record.response, &[record.shared.hidden(), record.client_secrets()]),
+            "headers": response_headers(record.response, &mask),
             "size": record.response_body_bytes + head_bytes(record.response) as u64,
         }),
     );
     put("upstream_status", statuses.join(", ").into());
     let upstream_target = record.upstream_target.unwrap_or_default();
-    put(
-        "upstream_uri",
-        masked_target(upstream_target, record.client_secrets()).into(),
-    );
+    put("upstream_uri", mask.target(upstream_target).into());
     put(
         "latencies",
         json!({
@@ -227,10 +213,10 @@ fn document(record: &LogRecord<'_>) -> Map<String, Value> {
 }
 
 /// Describes the request with the client's credentials masked. Kong logs an API key as the client sent it.
-fn request(record: &LogRecord<'_>) -> Value {
-    let (head, secrets) = (record.request, record.client_secrets());
-    let target = masked_target(head.target(), secrets);
-    let query = masked_target(&format!("?{}", record.query()), secrets).split_off(1);
+fn request(record: &LogRecord<'_>, mask: &LogMask) -> Value {
+    let head = record.request;
+    let target = mask.target(head.target());
+    let query = mask.query(&record.query());
     let host = head
         .first("host")
         .map(String::from_utf8_lossy)
@@ -247,7 +233,7 @@ fn request(record: &LogRecord<'_>) -> Value {
         "url": format!("{}://{host}:{}{target}", record.scheme.as_str(), record.port),
         "querystring": query_object(&query),
         "method": record.method(),
-        "headers": headers(head, record.request_edits, &[record.shared.hidden(), secrets]),
+        "headers": headers(head, record.request_edits, mask),
         "size": record.request_body_bytes + (head_bytes(head) + first_line) as u64,
     });
     if let Some(tls) = record.tls {
@@ -260,18 +246,11 @@ fn tls_json(tls: &ClientTls<'_>) -> Value {
     json!({ "version": tls.protocol, "cipher": tls.cipher, "client_verify": tls.client_verify() })
 }
 
-/// Converts headers to a JSON object. The values of `SECRET` headers and of the headers named in `hidden` are redacted.
-fn headers(head: &dyn Head, edits: &Edits, hidden: &[&[String]]) -> Map<String, Value> {
+/// Converts headers to a JSON object. Secret values are redacted.
+fn headers(head: &dyn Head, edits: &Edits, mask: &LogMask) -> Map<String, Value> {
     let mut object: Map<String, Value> = Map::new();
     edits.each(head, &mut |name, value| {
-        let mut names = hidden.iter().copied().flatten();
-        let text = if SECRET.contains(&name) || names.any(|other| other.eq_ignore_ascii_case(name)) {
-            Value::from("REDACTED")
-        } else if holds_url(name) {
-            masked_target(&String::from_utf8_lossy(value), &hidden.concat()).into()
-        } else {
-            String::from_utf8_lossy(value).into()
-        };
+        let text = Value::from(String::from_utf8_lossy(&mask.header(name, value)));
         match object.get_mut(name) {
             None => _ = object.insert(name.to_owned(), text),
             Some(Value::Array(list)) => list.push(text),
@@ -283,8 +262,8 @@ fn headers(head: &dyn Head, edits: &Edits, hidden: &[&[String]]) -> Map<String, 
 
 /// Kong: when the record is made, nginx has already marked the connection as closed, so `connection` is
 /// always `close`.
-fn response_headers(head: &dyn Head, hidden: &[&[String]]) -> Map<String, Value> {
-    let mut headers = headers(head, &Edits::new(), hidden);
+fn response_headers(head: &dyn Head, mask: &LogMask) -> Map<String, Value> {
+    let mut headers = headers(head, &Edits::new(), mask);
     if let Some(connection) = headers.get_mut("connection") {
         *connection = "close".into();
     }

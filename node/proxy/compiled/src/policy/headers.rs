@@ -3,6 +3,7 @@
 use http::{HeaderName, HeaderValue, header};
 use troop_entities::{HeaderEditsRecord, HeaderRecord};
 use troop_plugin_api::{Edits, RequestEdits};
+use troop_schema::header_secrets;
 
 /// The headers that the gateway sets on upstream requests, unless an edit overrides their value.
 const FORWARDED: [&str; 6] = [
@@ -34,6 +35,14 @@ impl HeaderFilter {
             remove: names.collect::<Result<_, _>>()?,
             set: record.set.iter().flatten().map(line).collect::<Result<_, _>>()?,
             add: record.add.iter().flatten().map(line).collect::<Result<_, _>>()?,
+        })
+    }
+
+    /// Returns the values of the filter that log records must not show.
+    pub fn secrets(&self) -> impl Iterator<Item = String> {
+        let lines = self.set.iter().chain(&self.add);
+        lines.flat_map(|(name, value)| {
+            header_secrets(name.as_str(), &String::from_utf8_lossy(value.as_bytes()))
         })
     }
 

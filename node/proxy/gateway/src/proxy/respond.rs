@@ -682,6 +682,10 @@ impl RequestState<'_> {
             self.shared
                 .set_arc(keys::CLIENT_SECRETS, Arc::clone(&self.chain.secrets));
         }
+        if self.chain.logs_details && !self.chain.configured_secrets.is_empty() {
+            let secrets = Arc::clone(&self.chain.configured_secrets);
+            self.shared.set_arc(keys::CONFIGURED_SECRETS, secrets);
+        }
         Some(Box::new(ExchangeLog {
             id: self.id,
             started: self.started,

@@ -83,25 +83,29 @@ local function apply(record, path, value, mode)
   end
 end
 
-local function redacted(headers)
-  for _, name in ipairs({ "authorization", "proxy-authorization" }) do
-    if rawget(headers, name) then
-      headers[name] = "REDACTED"
-    end
+--- The filters of a route may set secrets in headers, and Kong's routes have neither of these fields.
+local function without_filters(route)
+  if not route or not (route.filters or route.backends) then
+    return route
   end
-  return headers
+  local copy = {}
+  for name, value in pairs(route) do
+    copy[name] = value
+  end
+  copy.filters, copy.backends = nil, nil
+  return copy
 end
 
 function functions.serialize()
   local fields = log.record()
   local request = kong.request
-  local uri = request.get_path_with_query()
+  local uri = fields.uri
   local consumer, credential = native.consumer_record(), kong.client.get_credential()
   local record = {
     request = {
       id = fields.request_id, uri = uri, method = request.get_method(), querystring = ngx.decode_args(fields.query),
       url = request.get_scheme() .. "://" .. fields.host .. ":" .. fields.port .. uri,
-      headers = redacted(fields.request_headers), size = fields.request_size, tls = fields.tls,
+      headers = fields.request_headers, size = fields.request_size, tls = fields.tls,
     },
     response = { status = fields.status, headers = fields.response_headers, size = fields.response_size },
     latencies = {
@@ -109,7 +113,7 @@ function functions.serialize()
     },
     tries = fields.tries, upstream_uri = fields.upstream_uri, upstream_status = fields.upstream_status,
     client_ip = fields.client_ip, started_at = fields.started_at, consumer = consumer,
-    route = kong.router.get_route(), service = kong.router.get_service(),
+    route = without_filters(kong.router.get_route()), service = kong.router.get_service(),
     source = kong.response.get_source() == "service" and "upstream" or "kong",
     workspace = "00000000-0000-0000-0000-000000000000", workspace_name = "default",
     authenticated_entity = credential and { id = credential.id } or nil,

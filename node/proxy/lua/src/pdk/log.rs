@@ -10,6 +10,7 @@ use crate::{
 };
 use mlua::{Error, Lua, MultiValue, Result, Table, Value};
 use tracing::Level;
+use troop_plugin_api::LogMask;
 
 /// The length at which log messages are truncated, the same as in OpenResty.
 const MESSAGE_MAX_BYTES: usize = 4_096;
@@ -109,6 +110,7 @@ fn record(lua: &Lua, (): ()) -> Result<Table> {
         fields.raw_set("request_id", facts.request_id.as_str())?;
         fields.raw_set("host", facts.host.as_str())?;
         fields.raw_set("port", facts.port)?;
+        let mask = on_record(stage, |record| Ok(LogMask::new(record)))?;
         on_record(stage, |record| {
             fields.raw_set("request_size", record.request_body_bytes + size(record.request))?;
             fields.raw_set(
@@ -122,11 +124,15 @@ fn record(lua: &Lua, (): ()) -> Result<Table> {
                 connection.raw_set("client_verify", tls.client_verify())?;
                 fields.raw_set("tls", connection)?;
             }
-            fields.raw_set("query", &*record.query())?;
+            fields.raw_set("uri", mask.target(record.request.target()))?;
+            fields.raw_set("query", mask.query(&record.query()))?;
             fields.raw_set("status", record.status)?;
             fields.raw_set("client_ip", record.client.to_string())?;
             fields.raw_set("started_at", record.started_at_ms)?;
-            fields.raw_set("upstream_uri", record.upstream_target.unwrap_or_default())?;
+            fields.raw_set(
+                "upstream_uri",
+                mask.target(record.upstream_target.unwrap_or_default()),
+            )?;
             fields.raw_set("request_ms", record.timing.request_ms)?;
             fields.raw_set("kong_ms", record.timing.gateway_ms)?;
             fields.raw_set("receive_ms", record.timing.receive_ms)?;
@@ -137,15 +143,12 @@ fn record(lua: &Lua, (): ()) -> Result<Table> {
             fields.raw_set("upstream_status", statuses.join(", "))?;
             fields.raw_set("tries", tries(lua, record.attempts)?)
         })?;
-        let request = headers::table(lua, usize::MAX, |visit| headers::each_request(stage, visit))?;
-        let response = headers::table(lua, usize::MAX, |visit| headers::each_response(stage, visit))?;
-        for name in stage.shared().hidden() {
-            for table in [&request, &response] {
-                if table.contains_key(name.as_str())? {
-                    table.raw_set(name.as_str(), "REDACTED")?;
-                }
-            }
-        }
+        let request = headers::table(lua, usize::MAX, |visit| {
+            headers::each_request(stage, &mut |name, value| visit(name, &mask.header(name, value)))
+        })?;
+        let response = headers::table(lua, usize::MAX, |visit| {
+            headers::each_response(stage, &mut |name, value| visit(name, &mask.header(name, value)))
+        })?;
         fields.raw_set("request_headers", request)?;
         fields.raw_set("response_headers", response)
     })?;

@@ -48,6 +48,8 @@ pub(crate) struct PluginChain {
     phases: Phases,
     /// Names of query arguments and headers whose values are not logged.
     pub secrets: Arc<Vec<String>>,
+    /// The secret values in the plugins' configurations, which are not logged under any name.
+    pub configured_secrets: Arc<Vec<String>>,
     pub identity_headers: IdentityHeaders,
     /// Whether members of some consumer group get a different chain on this route. A consumer's groups are looked up
     /// only if so.
@@ -69,6 +71,8 @@ impl PluginChain {
         let phases = entries.iter().fold(Phases::NONE, |all, entry| all | entry.phases);
         let secrets = entries.iter().flat_map(|entry| entry.handler.secrets());
         let secrets: Vec<String> = secrets.cloned().collect();
+        let configured = entries.iter().filter_map(|entry| entry.log_secrets.as_deref());
+        let configured_secrets = Arc::new(configured.flatten().cloned().collect());
         let reroutes_late = entries
             .iter()
             .filter(|entry| entry.phases.has(Phases::ACCESS))
@@ -84,6 +88,7 @@ impl PluginChain {
                 .any(|entry| entry.phases.has(Phases::LOG) && entry.handler.logs_details()),
             exports_spans: entries.iter().any(|entry| entry.handler.exports_spans()),
             secrets: Arc::new(secrets),
+            configured_secrets,
             entries,
             phases,
             depends_on_groups: false,
@@ -601,6 +606,7 @@ mod tests {
             position: position(*number),
             phases: Phases::LOG,
             handler: Arc::new(TestPlugin(Phases::LOG)),
+            log_secrets: None,
         };
         PluginChain::new(numbers.iter().map(entry).collect(), NO_ROUTE, false)
     }

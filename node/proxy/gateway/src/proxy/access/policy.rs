@@ -42,6 +42,9 @@ impl RequestState<'_> {
         } else if has_plugins {
             admitted = boxed(|| self.access(routed, &mut body)).await;
         }
+        if self.chain.logs_details {
+            self.shared.set(keys::FILTER_SECRETS, policy.secrets());
+        }
         let id = self.id;
         let variables = Variables {
             routed,

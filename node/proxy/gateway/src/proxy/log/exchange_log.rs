@@ -222,10 +222,16 @@ impl ExchangeLog {
     fn logged_header(&self, name: &str) -> Option<&[u8]> {
         let is_secret =
             || name.ends_with("authorization") || self.hidden.iter().any(|hidden_name| hidden_name == name);
-        if self.request_edits.touches(name) && !is_secret() {
-            self.request_edits.first(&self.request, name)
-        } else {
+        if !self.request_edits.touches(name) || is_secret() {
+            return self.request.first(name);
+        }
+        let value = self.request_edits.first(&self.request, name)?;
+        let text = String::from_utf8_lossy(value);
+        let mut secrets = self.chain.configured_secrets.iter();
+        if secrets.any(|secret| text.contains(secret.as_str())) {
             self.request.first(name)
+        } else {
+            Some(value)
         }
     }
 
