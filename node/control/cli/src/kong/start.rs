@@ -4,6 +4,7 @@
 
 use std::fs::{self, File};
 use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -207,7 +208,12 @@ fn start_daemon(instance: &Instance) -> Result<(), KongError> {
     fs::create_dir_all(&logs).map_err(|source| file_error(&logs, source))?;
     let open = |name: &str| {
         let path = logs.join(name);
-        let file = File::options().create(true).append(true).read(true).open(&path);
+        let file = File::options()
+            .create(true)
+            .append(true)
+            .read(true)
+            .mode(0o600)
+            .open(&path);
         file.map_err(|source| file_error(&path, source))
     };
     let (requests, log) = (open("access.log")?, open("error.log")?);

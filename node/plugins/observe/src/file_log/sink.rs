@@ -23,8 +23,8 @@ use troop_telemetry::WriteWatch;
 /// The maximum number of lines in one write. Lines queue up while the disk is busy.
 pub(super) const LINES_MAX: usize = 256;
 
-/// Kong: the log file is readable by all users.
-const MODE: u32 = 0o644;
+/// Only the node's user may read a new log file, because its records have the headers and addresses of clients.
+const MODE: u32 = 0o600;
 
 /// A separate runtime, used only for its pool of up to 512 blocking threads. In the node's main pool, blocked writes
 /// would use up the Admin API's threads and delay the exit of the process.
@@ -145,6 +145,7 @@ mod tests {
     use super::*;
     use crate::log_queue::read_with;
     use serde_json::json;
+    use std::os::unix::fs::PermissionsExt as _;
 
     async fn deliver(file: &mut File, line: &'static str) {
         file.deliver(&[Bytes::from_static(line.as_bytes())])
@@ -169,6 +170,10 @@ mod tests {
             deliver(&mut file, "c").await;
             assert_eq!(std::fs::read_to_string(&moved).expect("a log"), "a\nb\n");
             assert_eq!(std::fs::read_to_string(&path).expect("a log"), "c\n");
+            for created in [&moved].into_iter().chain((!is_created).then_some(&path)) {
+                let mode = std::fs::metadata(created).expect("a log").permissions().mode();
+                assert_eq!(mode & 0o777, 0o600);
+            }
         }
     }
 }

@@ -118,6 +118,9 @@ impl Drop for LineBuffer {
     }
 }
 
+/// Only the node's user may read a new log file, because its lines have the URLs and addresses of clients.
+const FILE_MODE: u32 = 0o600;
+
 struct LogFile {
     path: PathBuf,
     file: OpenLog,
@@ -133,7 +136,7 @@ impl LogFile {
     fn open(path: &Path, reopen: Reopen) -> io::Result<LogFile> {
         Ok(LogFile {
             path: path.to_owned(),
-            file: open_log_file(path, 0o666)?,
+            file: open_log_file(path, FILE_MODE)?,
             checked_at: Instant::now(),
             reopens_seen: reopen.0.load(Relaxed),
             reopen,
