@@ -23,7 +23,9 @@ fn protect(node: &Node, name: &str, provider: &IdentityProvider, changes: Value)
     admin
         .post("/routes", &json!({"name": name, "paths": [format!("/{name}")]}))
         .expecting(201);
-    let config = json!({"issuer": provider.issuer(), "client_id": "shop", "client_secret": "secret"});
+    let config = json!({
+        "issuer": provider.issuer(), "client_id": "shop", "client_secret": "secret", "verify_audience": false,
+    });
     for plugin in [
         json!({"name": "request-termination", "config": {"status_code": 200}}),
         json!({"name": "openid-connect", "config": merged(config, changes)}),

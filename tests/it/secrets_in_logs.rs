@@ -83,3 +83,49 @@ fn log_plugins_mask_usual_headers_conditions_and_the_cookie_of_a_token() {
         assert!(!entry.to_string().contains("hush"), "{line}");
     }
 }
+
+#[test]
+fn no_record_has_a_cookie_or_a_secret_that_the_configuration_adds() {
+    let origin = Origin::start("origin");
+    let node = Node::single(&[]);
+    let log = node.data_dir().join("records.log");
+    let request_transformer = json!({
+        "add": {"headers": ["X-Internal:hush-header", "X-Tier:gold"], "querystring": ["key:hush", "tenant:hush/query"]},
+        "rename": {"headers": ["badge:X-Passed"]},
+    });
+    let response_transformer = json!({"add": {"headers": ["X-Back:hush-response", "Set-Cookie:a=hush"]}});
+    let script = "local entry = kong.log.serialize() kong.log.set_serialize_value('of_script', entry)";
+    let line = json!([{"name": "X-Filtered", "value": "hush-filter"}]);
+    let plugins = json!([
+        {"name": "key-auth", "config": {"key_names": ["badge"], "hide_credentials": false}},
+        {"name": "request-transformer", "config": request_transformer},
+        {"name": "response-transformer", "config": response_transformer},
+        {"name": "pre-function", "config": {"log": [script]}},
+        {"name": "file-log", "config": {"path": log}},
+    ]);
+    let route = json!({"paths": ["/r"], "filters": {"request_headers": {"set": line}}, "plugins": plugins});
+    let file = json!({
+        "_format_version": "3.0",
+        "services": [{"name": "s", "url": format!("http://{}", origin.address()), "routes": [route]}],
+        "consumers": [{"username": "ann", "keyauth_credentials": [{"key": "hush-of-ann"}]}],
+    });
+    node.admin().post("/config", &file).expecting(201);
+    let request = Request::get("/r?page=7&badge=hush-of-ann").header("badge", "hush-of-ann");
+    let echoed = node
+        .proxy(&request.header("Cookie", "id=hush"))
+        .expecting(200)
+        .text();
+    assert!(
+        echoed.contains("hush-header") && echoed.contains("hush-filter"),
+        "{echoed}"
+    );
+    for line in lines(&log, 1) {
+        assert!(!line.contains("hush"), "{line}");
+        let record: serde_json::Value = serde_json::from_str(&line).unwrap();
+        for request in [&record["request"], &record["of_script"]["request"]] {
+            assert_eq!(request["headers"]["x-tier"], "gold", "{line}");
+            assert_eq!(request["headers"]["x-passed"], "REDACTED", "{line}");
+            assert_eq!(request["querystring"]["page"], "7", "{line}");
+        }
+    }
+}

@@ -118,7 +118,10 @@ fn identity_provider(provider: &IdentityProvider) -> Front {
             );
             (200, keys.expect("keys").text())
         }
-        "/introspect" => (200, json!({"active": answer == 1, "sub": "ann"}).to_string()),
+        "/introspect" => (
+            200,
+            json!({"active": answer == 1, "sub": "ann", "client_id": "shop"}).to_string(),
+        ),
         _ => {
             let issuer = format!("http://{}", request.header("Host").unwrap_or_default());
             let [keys, introspection] = ["keys", "introspect"].map(|path| format!("{issuer}/{path}"));

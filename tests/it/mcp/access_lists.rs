@@ -193,7 +193,9 @@ fn the_groups_in_a_token_count_for_both_lists() {
     for field in ["authenticated_groups_claim", "consumer_groups_claim"] {
         let config = json!({"mode": "conversion-listener", "include_consumer_groups": true, "tools": tools});
         add_route_with(&node, field, origin.address(), PLUGIN, config);
-        let config = json!({"issuer": provider.issuer(), "auth_methods": ["bearer"], field: ["groups"]});
+        let config = json!({
+            "issuer": provider.issuer(), "auth_methods": ["bearer"], "verify_audience": false, field: ["groups"],
+        });
         let login = json!({"name": "openid-connect", "config": config});
         create(&node, &format!("/routes/{field}/plugins"), login);
         let path = format!("/{field}");
@@ -263,7 +265,7 @@ fn a_node_can_keep_origins_and_tokens_as_they_were_during_an_upgrade() {
     let node = Node::single(&[("mcp_legacy", "on")]);
     let config = json!({"mode": "conversion-listener", "tools": [{"description": "d"}]});
     add_route_with(&node, "r", origin.address(), PLUGIN, config);
-    let config = json!({"issuer": provider.issuer(), "auth_methods": ["bearer"]});
+    let config = json!({"issuer": provider.issuer(), "auth_methods": ["bearer"], "verify_audience": false});
     add_plugin(&node, "openid-connect", config);
     let bearer = format!("Bearer {}", provider.token(json!({"sub": "ann"})));
     let request = call("/r", "r-1", json!({}))

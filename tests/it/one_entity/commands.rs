@@ -58,7 +58,7 @@ pub const ABOUT_ONE: &[&[&str]] = &[
     &["usage --consumer ann"],
     &["plugin list --service shop", "plugin list --global"],
     &["plugin show key-auth --service shop", "plugin show key-auth"],
-    &["plugin set key-auth hide_credentials=true --dry-run"],
+    &["plugin set key-auth hide_credentials=false --dry-run"],
     &["plugin exempt rate-limiting --route shop --dry-run"],
     &[
         "plugin enable cors --route shop",

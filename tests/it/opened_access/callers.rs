@@ -111,7 +111,8 @@ impl Call {
         let value = match random.random_range(0..6) {
             0 | 1 => format!("Basic {}", STANDARD.encode(format!("{name}:password"))),
             2 => {
-                let claims = json!({"iss": name, "exp": if random.random() { 1 } else { 4_000_000_000_u64 }});
+                let claims =
+                    json!({"iss": name, "exp": if random.random() { None } else { Some(4_000_000_000_u64) }});
                 let parts = [json!({"alg": "HS256", "typ": "JWT"}), claims]
                     .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
                     .join(".");

@@ -89,7 +89,7 @@ impl Servers {
             "jwt" => vec![json!({}), json!({"claims_to_verify": ["exp"]})],
             "htpasswd-auth" => vec![json!({"htpasswd": HTPASSWD[0]})],
             "openid-connect" => vec![
-                json!({"issuer": issuer, "auth_methods": ["bearer"]}),
+                json!({"issuer": issuer, "auth_methods": ["bearer"], "client_id": ["a"]}),
                 json!({"issuer": issuer, "auth_methods": ["bearer"], "scopes_required": ["a"], "audience_required": ["a"]}),
             ],
             "oidc" => vec![json!({

@@ -149,7 +149,7 @@ impl Logins {
                 "consumer_name": "everybody", "bearer_jwt_allowed_auds": ["shop"], "bearer_jwt_allowed_algs": ["ES256"],
             },
             "opa": {"opa_host": authorizer.ip(), "opa_port": authorizer.port(), "opa_path": "/allow"},
-            "openid-connect": {"issuer": issuer, "auth_methods": ["bearer"]},
+            "openid-connect": {"issuer": issuer, "client_id": ["shop"], "auth_methods": ["bearer"]},
             "session": {"secret": SECRET},
         })
     }

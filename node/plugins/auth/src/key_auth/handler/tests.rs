@@ -146,7 +146,7 @@ fn the_client_cannot_forge_the_identity_headers() {
     );
     assert_eq!(result.edit("x-anonymous-consumer"), Some(None));
     assert_eq!(result.edit("x-consumer-custom-id"), Some(None));
-    assert_eq!(result.edit("apikey"), None);
+    assert_eq!(result.edit("apikey"), Some(None));
 }
 
 #[test]
