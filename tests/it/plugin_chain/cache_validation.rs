@@ -21,7 +21,7 @@ fn service() -> HttpServer {
         ];
         headers.extend(
             request
-                .header("X-Cookie")
+                .header("X-Personal")
                 .map(|own| ("Set-Cookie", own.to_owned())),
         );
         let is_known = request
@@ -107,7 +107,7 @@ fn an_expired_response_is_revalidated_and_stands_in_for_failures() {
         .expecting(304);
 
     // A 304 with a cookie is for one client, and ends the stored response.
-    let personal = check(&[("X-Cookie", "a=1")], "Bypass");
+    let personal = check(&[("X-Personal", "a=1")], "Bypass");
     assert_eq!(personal.header("Set-Cookie"), Some("a=1"));
     gateway.get("/page", &[("X-Fail", "status")]).expecting(503);
 

@@ -6,12 +6,7 @@ use serde_json::{Value, json};
 use std::{fs, io::Write as _};
 use tempfile::TempDir;
 use troop_tests::{
-    admin::merged,
-    deadline::{DEADLINE, eventually},
-    http_server::HttpServer,
-    listener::Listener,
-    received::Requests,
-    response::Response,
+    admin::merged, http_server::HttpServer, listener::Listener, received::Requests, response::Response,
 };
 
 /// Responds with the target and the value of `header`. `more` are headers of the response.
@@ -386,32 +381,33 @@ fn a_translated_grpc_response_passes_the_filters_once() {
 }
 
 #[test]
-fn a_route_that_stores_private_responses_is_named_and_loses_them_with_cache_control() {
+fn the_page_of_a_user_with_a_cookie_reaches_others_only_if_it_allows_that() {
     let gateway = Gateway::start();
     let private = service("Cookie", &[("Cache-Control", "private")]);
-    let ordinary = service("Cookie", &[("Cache-Control", "max-age=600")]);
-    for (name, service) in [("account", &private), ("catalog", &ordinary)] {
+    let unmarked = service("Cookie", &[]);
+    let public = service("Cookie", &[("Cache-Control", "public")]);
+    for (name, service, expected) in [
+        (
+            "account",
+            &private,
+            [("Bypass", "/ a"), ("Bypass", "/ b"), ("Bypass", "/ a")],
+        ),
+        (
+            "cart",
+            &unmarked,
+            [("Miss", "/ a"), ("Miss", "/ b"), ("Hit", "/ a")],
+        ),
+        (
+            "catalog",
+            &public,
+            [("Miss", "/ a"), ("Hit", "/ a"), ("Hit", "/ a")],
+        ),
+    ] {
         gateway.route_to(service.address(), name, &json!({"proxy-cache": cache(json!({}))}));
-        check(&gateway, &format!("/{name}"), &[("Cookie", "a")], ("Miss", "/ a"));
-        check(&gateway, &format!("/{name}"), &[("Cookie", "b")], ("Hit", "/ a"));
-    }
-    let admin = gateway.node.admin();
-    let message = eventually(DEADLINE, "the verdict names the route", || {
-        check(&gateway, "/account", &[], ("Hit", "/ a"));
-        let reasons = admin.status()?["verdict"]["reasons"].take();
-        let all = reasons.as_array().into_iter().flatten();
-        match Vec::from_iter(all.filter(|reason| reason["code"] == "private_cached"))[..] {
-            [reason] => Ok(reason["message"].to_string()),
-            _ => Err(reasons.to_string()),
+        for (user, expected) in ["a", "b", "a"].into_iter().zip(expected) {
+            check(&gateway, &format!("/{name}"), &[("Cookie", user)], expected);
         }
-    });
-    assert!(message.contains("route account"), "{message}");
-    let id = admin.get("/routes/account/plugins").json()["data"][0]["id"].take();
-    let path = format!("/plugins/{}?wait=all", id.as_str().unwrap());
-    admin
-        .patch(&path, &json!({"config": {"cache_control": true}}))
-        .expecting(200);
-    check(&gateway, "/account", &[("Cookie", "b")], ("Bypass", "/ b"));
+    }
 }
 
 #[test]

@@ -11,7 +11,6 @@ mod invalidation;
 mod key;
 mod key_parts;
 mod media_type;
-mod private_responses;
 mod request_body;
 mod revalidation;
 mod stored_head;
@@ -52,8 +51,8 @@ impl Plugin for ProxyCache {
 
     fn schema(&self) -> PluginSchema {
         schema().described(DESCRIPTOR).neutral_to_access(
-            "response_code request_method content_type cache_ttl strategy storage_ttl memory \
-             response_headers",
+            "response_code request_method content_type cache_ttl strategy cache_control storage_ttl \
+             memory response_headers",
         )
     }
 
@@ -114,10 +113,6 @@ fn has_dictionary(record: &Record) -> Result<(), String> {
     }
 }
 
-fn ignores_cache_control(config: &Record) -> bool {
-    config.get("cache_control").is_none_or(|is_on| is_on != true)
-}
-
 fn response_header(text: &'static str) -> Field {
     Field::boolean().default(true).describe(text)
 }
@@ -158,10 +153,10 @@ fn schema() -> PluginSchema {
             ),
             (
                 "cache_ttl",
-                Field::integer()
-                    .default(300)
-                    .gt(0)
-                    .describe("How long a response is served from the cache, in seconds."),
+                Field::integer().default(300).gt(0).describe(
+                    "How long a response is served from the cache if `cache_control` is false, in seconds. \
+                         A shorter lifetime in the response's headers takes precedence.",
+                ),
             ),
             (
                 "strategy",
@@ -171,16 +166,18 @@ fn schema() -> PluginSchema {
             ),
             (
                 "cache_control",
-                flag(false).access(Access::Exposes(ignores_cache_control, "store responses that their service marks as private, and send them to other clients, because config.cache_control is off")).describe(
-                    "Whether the `Cache-Control` and `Expires` headers determine what is cached and for how \
-                     long. If false, `cache_ttl` applies.",
+                flag(false).describe(
+                    "If true, only responses that state a lifetime are cached, for that time, and the \
+                     `Cache-Control` of requests applies. If false, `cache_ttl` is the default and the \
+                     longest lifetime. `private`, `no-store` and `no-cache` in a response always apply.",
                 ),
             ),
             (
                 "ignore_uri_case",
                 Field::boolean()
                     .default(false)
-                    .access(Access::Accepts).describe("Whether the request path is case-insensitive in the cache key."),
+                    .access(Access::Accepts)
+                    .describe("Whether the request path is case-insensitive in the cache key."),
             ),
             (
                 "storage_ttl",
@@ -210,10 +207,13 @@ fn schema() -> PluginSchema {
             ),
             (
                 "vary_headers",
-                Field::array(Field::string()).masked(Masking::AfterName).access(Access::Requirement).describe(
-                    "Request headers that are part of the cache key, in addition to the headers in the \
+                Field::array(Field::string())
+                    .masked(Masking::AfterName)
+                    .access(Access::Requirement)
+                    .describe(
+                        "Request headers that are part of the cache key, in addition to the headers in the \
                      response's `Vary`.",
-                ),
+                    ),
             ),
             (
                 "response_headers",

@@ -160,6 +160,14 @@ impl Page {
         if !self.is_public() {
             names.extend(CREDENTIALS);
         }
+        if !self.is_public()
+            && !self
+                .cache_control
+                .iter()
+                .any(|line| line.contains("s-maxage=600"))
+        {
+            names.push("cookie");
+        }
         if self.audience == Audience::Nobody {
             names.extend(VARIABLE);
         }

@@ -3,7 +3,7 @@
 //! Eviction depends on how often and how recently an entry was used.
 
 use super::{
-    cache_control::Lifetime,
+    cache_control::{Audience, Lifetime},
     coalescing::Fetches,
     invalidation::{Version, Versions},
 };
@@ -86,11 +86,7 @@ pub(super) struct StoredResponse {
     /// Whether plugins that run after the cache changed the request's key. Such a response can be served only after
     /// those plugins have run.
     pub is_edited_later: bool,
-    /// Whether the response is `public`, so that it may be served to requests with any credentials.
-    pub is_public: bool,
-    /// Whether the response has `private` or `no-store`, and was cached only because the plugin instance ignores
-    /// `Cache-Control`.
-    pub is_marked_private: bool,
+    pub audience: Audience,
     /// Whether the headers were stored after the response filters that run before the cache's filter. That is done if
     /// one of those filters may skip cache hits.
     pub is_filtered: bool,
@@ -126,8 +122,7 @@ impl StoredResponse {
             key_text: key_text(&key),
             varies_by: Vec::new(),
             is_edited_later: false,
-            is_public: false,
-            is_marked_private: false,
+            audience: Audience::SameCredentials,
             is_filtered: false,
             conceals_hit: false,
             stored_at_s: 0,
@@ -312,7 +307,7 @@ impl ResponseCache {
     pub fn successor(&self, old: &StoredResponse, now_ms: u64) -> Option<Arc<StoredResponse>> {
         let mut all = self.variants(&old.key).into_iter();
         all.find(|variant| {
-            variant.is_live(now_ms) && variant.is_same_variant(old) && variant.is_public == old.is_public
+            variant.is_live(now_ms) && variant.is_same_variant(old) && variant.audience == old.audience
         })
     }
 

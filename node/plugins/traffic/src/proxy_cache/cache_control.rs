@@ -34,6 +34,17 @@ pub(super) struct Lifetime {
     pub failing_s: u64,
 }
 
+/// The requests that may get a cached response. Each audience includes the earlier ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Audience {
+    /// Requests with the same credentials as the request that fetched the response.
+    SameCredentials,
+    /// Requests with any cookies and application keys, but without `Authorization` or a credential that a plugin has
+    /// checked.
+    AnyCookies,
+    Everybody,
+}
+
 impl Lifetime {
     pub fn fixed(seconds: u64) -> Self {
         Lifetime {
@@ -117,6 +128,25 @@ impl Directives {
     /// not decide which clients may get it.
     pub fn allow_credentials(&self) -> bool {
         self.public || self.must_revalidate || self.s_maxage_s.is_some()
+    }
+
+    pub fn audience(&self) -> Audience {
+        if self.public {
+            Audience::Everybody
+        } else if self.s_maxage_s.is_some_and(|seconds| seconds > 0) {
+            Audience::AnyCookies
+        } else {
+            Audience::SameCredentials
+        }
+    }
+
+    /// Returns the lifetime `ttl_s`, or the response's own lifetime if it states a shorter one.
+    pub fn lifetime_within(&self, ttl_s: u64, response: &dyn Head, now_s: u64) -> Lifetime {
+        if self.s_maxage_s.or(self.max_age_s).is_some() || response.first("expires").is_some() {
+            Lifetime::fixed(self.lifetime(response, now_s).fresh_s.min(ttl_s))
+        } else {
+            Lifetime::fixed(ttl_s)
+        }
     }
 
     pub fn lifetime(&self, response: &dyn Head, now_s: u64) -> Lifetime {

@@ -1,15 +1,22 @@
-//! The credentials of a request as part of its cache key: those that plugins verified, and `Authorization`, which only
-//! the service may verify. A response that is not `public` is cached for exactly these credentials. Both the client's
-//! values and the forwarded values are included, because plugins can hide, rename and add credentials.
+//! The credentials of a request as part of its cache key: those that plugins verified, and those that only the service
+//! may verify, which are `Authorization`, cookies and the application's own keys. A response that does not allow sharing
+//! is cached for exactly these credentials. Both the client's values and the forwarded values are included, because
+//! plugins can hide, rename and add credentials.
 
 use super::{forwarded::lists, key_parts::KeyParts};
-use troop_plugin_api::{Caller, Exchange, Request, is_same_field, keys};
+use troop_plugin_api::{Exchange, Head, Request, is_same_field, keys};
 use troop_schema::names_a_secret;
 use troop_web::query;
 
 const AUTHORIZATION: &str = "authorization";
 
-/// Returns the key parts for the request's credentials, which are empty if it has none.
+/// Parts of a name that may identify a user, besides the names that are masked as secrets. The cache can afford this
+/// wider guess, because a wrong one only costs hits.
+const IDENTIFYING_WORDS: [&str; 7] = ["auth", "cookie", "jwt", "passw", "secret", "sess", "token"];
+const IDENTIFYING_ENDINGS: [&str; 3] = ["key", "sid", "sig"];
+
+/// Returns the key parts for `Authorization` and for the credentials that plugins have checked, which are empty if the
+/// request has neither.
 pub(super) fn of(exchange: &Exchange<'_>) -> KeyParts {
     let (mut parts, request) = (KeyParts::default(), &exchange.request);
     if request.has_header(AUTHORIZATION) || request.arrived().first(AUTHORIZATION).is_some() {
@@ -22,6 +29,46 @@ pub(super) fn of(exchange: &Exchange<'_>) -> KeyParts {
         add_sent_secrets(&mut parts, exchange);
     }
     parts
+}
+
+/// Adds the cookies and the headers that may hold a key of the application. They count for a known consumer too, because
+/// one consumer can be an application with many users.
+pub(super) fn add_application_headers(parts: &mut KeyParts, exchange: &Exchange<'_>) {
+    let request = &exchange.request;
+    let sent = identifying_headers(request.arrived());
+    let is_edited = !request.edits().headers.is_empty();
+    let forwarded = is_edited.then(|| identifying_headers(&request.edited()));
+    let forwarded = forwarded.as_ref().unwrap_or(&sent);
+    if sent.is_empty() && forwarded.is_empty() {
+        return;
+    }
+    parts.add(&sent);
+    if *forwarded != sent {
+        parts.add(forwarded);
+    }
+    parts.end_list();
+    // The service does not get the headers that `Connection` lists.
+    request.each_header("connection", &mut |list| {
+        let names = list.split(|byte| *byte == b',').map(<[u8]>::trim_ascii);
+        names
+            .filter(|name| may_identify(&String::from_utf8_lossy(name).to_ascii_lowercase()))
+            .for_each(|name| parts.add(name));
+    });
+    parts.end_list();
+}
+
+/// Adds the query arguments that may hold a key of the application. Some services also split arguments at semicolons.
+pub(super) fn add_application_arguments(parts: &mut KeyParts, exchange: &Exchange<'_>) {
+    let request = &exchange.request;
+    let sent = request.arrived().target().split_once('?').map(|(_, query)| query);
+    for query in sent.into_iter().chain(request.edits().query.as_deref()) {
+        let arguments = query.as_bytes().split(|byte| *byte == b'&');
+        for argument in arguments {
+            if argument.split(|byte| *byte == b';').any(is_identifying_argument) {
+                parts.add(argument);
+            }
+        }
+    }
 }
 
 /// Whether a plugin on this route reads a credential from this query argument. `argument` is the raw `name=value` text.
@@ -67,20 +114,13 @@ fn add_checked(parts: &mut KeyParts, exchange: &Exchange<'_>) {
     parts.end_list();
 }
 
-/// Adds the secret headers and query arguments that the client sent. One stored credential can stand for many tokens,
-/// and scripts and authorizers do not report which header they have checked.
+/// Adds the headers and query arguments from which the route's plugins read credentials. One stored credential can stand
+/// for many tokens.
 fn add_sent_secrets(parts: &mut KeyParts, exchange: &Exchange<'_>) {
-    let (sent, caller) = (exchange.request.arrived(), exchange.caller());
-    // Cookies are included only if the user is otherwise unidentified, because they change too often to be part of
-    // every key.
-    let needs_cookies = has_unnamed_user(caller);
-    let has_subject = caller.subjects().next().is_some();
+    let sent = exchange.request.arrived();
     sent.each(&mut |name, value| {
         let is_named = |secret_name: &String| is_same_field(secret_name.as_bytes(), name.as_bytes());
-        if exchange.secrets.iter().any(is_named)
-            || (needs_cookies && name == "cookie")
-            || ((has_subject || needs_cookies) && names_a_secret(name))
-        {
+        if exchange.secrets.iter().any(is_named) {
             parts.add(name);
             parts.add(value);
         }
@@ -92,10 +132,43 @@ fn add_sent_secrets(parts: &mut KeyParts, exchange: &Exchange<'_>) {
             parts.add(argument);
         }
     }
+    parts.end_list();
 }
 
-/// Whether a plugin has authenticated the request without identifying the user.
-fn has_unnamed_user(caller: Caller<'_>) -> bool {
-    let mut credentials = caller.identities().filter_map(|item| item.credential.as_ref());
-    credentials.any(|item| item.id_text.is_empty()) || caller.subjects().any(|item| item.name().is_none())
+/// Returns the encoded names and values of the headers that may identify a user.
+fn identifying_headers(head: &dyn Head) -> Vec<u8> {
+    let mut parts = KeyParts::default();
+    head.each(&mut |name, value| {
+        if !is_common(name) && may_identify(name) {
+            parts.add(name);
+            parts.add(value);
+        }
+    });
+    parts.into_bytes()
+}
+
+fn is_identifying_argument(argument: &[u8]) -> bool {
+    let name = query::decode(query::split(argument).0);
+    may_identify(
+        String::from_utf8_lossy(&name)
+            .to_ascii_lowercase()
+            .trim_end_matches("[]"),
+    )
+}
+
+/// Whether a header or an argument with this name, in lower case, may tell the service who the user is.
+fn may_identify(name: &str) -> bool {
+    IDENTIFYING_WORDS.iter().any(|word| name.contains(word))
+        || IDENTIFYING_ENDINGS.iter().any(|ending| name.ends_with(ending))
+        || names_a_secret(name)
+}
+
+/// Whether this header is in most requests and holds no credential. The check spares each hit the search in these names.
+fn is_common(name: &str) -> bool {
+    matches!(
+        name,
+        "host" | "user-agent" | "connection" | "referer" | "origin" | "priority"
+    ) || ["accept", "sec-", "if-"]
+        .iter()
+        .any(|start| name.starts_with(start))
 }

@@ -15,7 +15,6 @@ use super::{
     invalidation::Version,
     key::{KeyRules, Keys, is_rerouted_later},
     media_type::MediaType,
-    private_responses,
     request_body::RequestBody,
     revalidation,
     stored_head::{StoredHead, remove_written},
@@ -171,9 +170,6 @@ impl CacheHandler {
             && found.port == exchange.info.published_port
             && is_usable(&found, found.lifetime.fresh_s, &directives, now_ms)
         {
-            if found.is_marked_private {
-                private_responses::report(exchange.info.route);
-            }
             let presentation = self.presentation(exchange);
             return hit(&found, presentation, &mut exchange.shared, now_ms).into();
         }
@@ -212,9 +208,6 @@ impl CacheHandler {
                     false => found.lifetime.fresh_s,
                 };
                 if is_usable(found, usable_s, &directives, now_ms) {
-                    if found.is_marked_private {
-                        private_responses::report(exchange.info.route);
-                    }
                     let reply = hit(found, presentation, &mut exchange.shared, now_ms);
                     return self
                         .after_plugins(reply, found, &exchange.response_headers)
@@ -233,8 +226,8 @@ impl CacheHandler {
                 Some(FetchRole::Fetch(fetch)) => break (found, fetch),
                 Some(FetchRole::Wait(other)) => waiter.wait(other).await.map(FetchRole::Fetch),
                 None => {
-                    // Requests with different credentials share a fetch only when they refresh a stale `public`
-                    // response.
+                    // Requests with different credentials share a fetch only when they refresh a stale response that
+                    // all of them may get.
                     let key = found.as_ref().map_or(keys.non_public(), |stale| stale.key);
                     let newest = self.cache.newest(&key, now_ms);
                     let names = newest.iter().flat_map(|newest| &newest.varies_by);
@@ -425,12 +418,13 @@ impl CacheHandler {
     }
 }
 
-/// Looks up both the response for the request's credentials and a `public` response, and returns the newer of the two.
+/// Looks up both the response for the request's credentials and a shared response whose audience includes the request,
+/// and returns the newer of the two.
 fn find(keys: &Keys, get: impl Fn(&CacheKey) -> Option<Arc<StoredResponse>>) -> Option<Arc<StoredResponse>> {
     let Some(personal) = &keys.personal else {
         return get(&keys.shared);
     };
-    let public = get(&keys.shared).filter(|found| found.is_public);
+    let public = get(&keys.shared).filter(|found| found.audience >= keys.audience);
     let both = public.into_iter().chain(get(personal));
     both.max_by_key(|found| found.stored_at_ms)
 }

@@ -4,6 +4,7 @@
 
 use super::{
     cache::{CacheKey, RESOURCE_BYTES},
+    cache_control::Audience,
     credentials::{self, is_secret_argument},
     forwarded::{FORWARDED_FOR, Forwarded},
     key_parts::KeyParts,
@@ -54,11 +55,13 @@ pub(super) struct KeyRules {
 /// The cache keys under which a response for one request may be stored.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Keys {
-    /// The key for responses to requests without credentials, and for `public` responses.
+    /// The key for responses to requests without credentials, and for responses that may be shared.
     pub shared: CacheKey,
     /// The key for non-public responses to requests with the same credentials. `None` if the request has no
     /// credentials.
     pub personal: Option<CacheKey>,
+    /// The narrowest audience that lets this request share a response with other credentials.
+    pub audience: Audience,
 }
 
 impl Keys {
@@ -81,6 +84,11 @@ impl KeyRules {
         !self.vary_headers.is_empty()
     }
 
+    /// Whether the operator has asked for one response per value of `Authorization`.
+    pub fn has_authorization(&self) -> bool {
+        self.vary_headers.iter().any(|name| name == "authorization")
+    }
+
     /// Whether the keys distinguish this caller from all other callers. For a caller without a known identity,
     /// `vary_headers` must list a header that identifies it: a credential header, or a header set by the authorizer.
     pub fn distinguish_caller(&self, exchange: &Exchange<'_>) -> bool {
@@ -94,8 +102,8 @@ impl KeyRules {
 
     pub fn keys(&self, exchange: &Exchange<'_>, body: Option<&RequestBody>) -> Keys {
         let mut parts = KeyParts::with_room();
-        // The settings are part of the key, so that entries cached under other settings, such as private responses, are
-        // not served after a change.
+        // The settings are part of the key, so that entries cached under other settings are not served after a
+        // change.
         parts.add([u8::from(self.cache_control), u8::from(self.ignore_uri_case)]);
         self.vary_query_params.iter().for_each(|name| parts.add(name));
         parts.end_list();
@@ -113,11 +121,25 @@ impl KeyRules {
             shared = narrowed(shared, &SipHasher13::new_with_key(seed), host);
         }
         let mut credentials = credentials::of(exchange);
+        let audience = if credentials.is_empty() {
+            Audience::AnyCookies
+        } else {
+            Audience::Everybody
+        };
+        credentials::add_application_headers(&mut credentials, exchange);
+        // Without this list, every argument is already part of the shared key.
+        if !self.vary_query_params.is_empty() {
+            credentials::add_application_arguments(&mut credentials, exchange);
+        }
         let personal = (!credentials.is_empty()).then(|| {
             credentials.add(shared);
             narrowed(shared, &CREDENTIALS_HASHER, &credentials.into_bytes())
         });
-        Keys { shared, personal }
+        Keys {
+            shared,
+            personal,
+            audience,
+        }
     }
 
     /// Returns the requested URL in a canonical form for invalidation, independent of the caller and the route.

@@ -7,7 +7,7 @@ use crate::proxy_cache::{
     cache::StoredResponse,
     cache_control::{Directives, Lifetime, age_s},
     media_type::MediaType,
-    private_responses, revalidation,
+    revalidation,
     stored_head::StoredHead,
     vary::Vary,
 };
@@ -37,22 +37,20 @@ impl CacheHandler {
             return None;
         }
         let directives = Directives::of_response(head);
-        let allowed = directives.lifetime(head, now_s());
-        let is_allowed = directives.allow_storing() && allowed.failing_s > 0;
+        let lifetime = self.lifetime(&directives, head);
         // If no plugin has verified the request's `Authorization`, the response must explicitly allow caching (RFC 9111
-        // §3.5).
+        // §3.5), unless the operator has overridden that.
+        let is_overridden = !self.config.cache_control && self.rules.has_authorization();
         let has_unchecked = !miss.is_authenticated && response.request().first("authorization").is_some();
-        if self.config.cache_control && (!is_allowed || (has_unchecked && !directives.allow_credentials())) {
+        if !directives.allow_storing()
+            || lifetime.failing_s == 0
+            || (has_unchecked && !is_overridden && !directives.allow_credentials())
+            || Directives::of(&response.edited_request()).no_store
+        {
             return None;
         }
-        // Even without `cache_control`, `public` counts only with a positive lifetime, because services often send
-        // `public, max-age=0` with personal files.
-        let is_public = directives.public && is_allowed && (self.config.cache_control || allowed.fresh_s > 0);
-        let lifetime = match self.config.cache_control {
-            true => allowed,
-            false => Lifetime::fixed(self.config.cache_ttl.unwrap_or(TTL_DEFAULT_S)),
-        };
-        let mut key = if is_public {
+        let audience = directives.audience();
+        let mut key = if audience >= miss.keys.audience {
             miss.keys.shared
         } else {
             miss.keys.non_public()
@@ -73,8 +71,7 @@ impl CacheHandler {
             port: miss.forwarded.port,
             status: sent.status,
             varies_by: vary.with_values(&miss.forwarded, &response.edited_request())?,
-            is_public,
-            is_marked_private: directives.private || directives.no_store,
+            audience,
             is_edited_later: miss.is_edited_later,
             conceals_hit: confirmed.is_some_and(|stale| stale.conceals_hit),
             stored_at_s: now_s(),
@@ -86,9 +83,6 @@ impl CacheHandler {
             must_revalidate: directives.must_revalidate,
             ..StoredResponse::under(key)
         };
-        if stored.is_marked_private {
-            response.read_info(&mut |info| private_responses::report(info.route));
-        }
         // Headers from plugins that run before a hit is served are not stored, because those plugins set them again.
         let repeated = match self.is_served_at_first_lookup(&stored) {
             true => &miss.first_edits,
@@ -121,6 +115,14 @@ impl CacheHandler {
             && self.config.response_code.contains(&response.status())
             && content_type.is_some_and(|sent| self.types.iter().any(|value| value.covers(&sent)))
             && head.first("set-cookie").is_none()
+    }
+
+    fn lifetime(&self, directives: &Directives, head: &dyn Head) -> Lifetime {
+        if self.config.cache_control {
+            directives.lifetime(head, now_s())
+        } else {
+            directives.lifetime_within(self.config.cache_ttl.unwrap_or(TTL_DEFAULT_S), head, now_s())
+        }
     }
 
     /// Seconds until the response is removed.

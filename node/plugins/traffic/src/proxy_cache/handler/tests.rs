@@ -122,12 +122,14 @@ fn each_client_has_its_own_responses() {
 }
 
 #[test]
-fn each_authorization_has_its_own_response_unless_that_is_public_and_fresh() {
-    for (control, second) in [
-        ("max-age=60", "Miss"),
-        ("public, max-age=0", "Miss"),
-        ("public, max-age=60, no-cache", "Miss"),
-        ("public, max-age=60", "Hit"),
+fn a_response_to_authorization_is_stored_if_it_allows_that_and_shared_if_it_is_public() {
+    for (control, statuses) in [
+        ("max-age=60", ["Bypass"; 4]),
+        ("public, max-age=0", ["Bypass"; 4]),
+        ("public, max-age=60, no-cache", ["Bypass"; 4]),
+        ("max-age=60, must-revalidate", ["Miss", "Miss", "Hit", "Hit"]),
+        ("s-maxage=60", ["Miss", "Miss", "Hit", "Hit"]),
+        ("public, max-age=60", ["Miss", "Hit", "Hit", "Hit"]),
     ] {
         let cache = cache(&ProxyCache::default(), json!({}));
         let get = |value| {
@@ -137,17 +139,125 @@ fn each_authorization_has_its_own_response_unless_that_is_public_and_fresh() {
                 vec![("cache-control", control)],
             )
         };
-        for (value, expected) in [("a", "Miss"), ("b", second), ("a", "Hit"), ("b", "Hit")] {
+        for (value, expected) in ["a", "b", "a", "b"].into_iter().zip(statuses) {
             check(&cache, &get(value), expected);
         }
     }
 }
 
 #[test]
+fn vary_headers_can_ask_for_a_response_per_authorization() {
+    let cache = cache(&ProxyCache::default(), json!({"vary_headers": ["Authorization"]}));
+    for (value, expected) in [("a", "Miss"), ("b", "Miss"), ("a", "Hit")] {
+        check(
+            &cache,
+            &exchange("/x", vec![("authorization", value)], vec![]),
+            expected,
+        );
+    }
+}
+
+/// Requests of different users, as their target and headers. The first has no credential.
+const USERS: [(&str, &[(&str, &str)]); 12] = [
+    ("/x", &[]),
+    ("/x", &[("cookie", "id=a")]),
+    ("/x", &[("cookie", "id=b")]),
+    ("/x", &[("cookie", "id=a"), ("cookie", "more=1")]),
+    ("/x", &[("cookie", "id=a"), ("connection", "Cookie")]),
+    ("/x", &[("x-api-key", "a")]),
+    ("/x", &[("x-api-key", "b")]),
+    ("/x", &[("x-appkey", "a")]),
+    ("/x", &[("x-session", "a")]),
+    ("/x?access_token=a", &[]),
+    ("/x?access_token=b", &[]),
+    ("/x?z=1;api%4Bey=a", &[]),
+];
+
+#[test]
+fn a_user_gets_the_response_of_another_only_if_that_allows_it() {
+    const FUTURE: &str = "Fri, 01 Jan 2100 00:00:00 GMT";
+    // The last two values are the statuses for the same user and for another user.
+    let marks = [
+        (("cache-control", "max-age=60"), "Hit", "Miss"),
+        (("expires", FUTURE), "Hit", "Miss"),
+        (("cache-control", "public, max-age=60"), "Hit", "Hit"),
+        (("cache-control", "s-maxage=60"), "Hit", "Hit"),
+        (("cache-control", "private, max-age=60"), "Bypass", "Bypass"),
+        (("cache-control", "public, no-store"), "Bypass", "Bypass"),
+        (("cache-control", "s-maxage=60, no-cache"), "Bypass", "Bypass"),
+        (("cache-control", "max-age=60, s-maxage=0"), "Bypass", "Bypass"),
+        (("cache-control", "max-age=60; private"), "Bypass", "Bypass"),
+        (("expires", "0"), "Bypass", "Bypass"),
+    ];
+    let plugin = ProxyCache::default();
+    for (cache_control, has_consumer) in [(false, false), (false, true), (true, false), (true, true)] {
+        let cache = cache(
+            &plugin,
+            json!({"cache_control": cache_control, "vary_query_params": ["q"]}),
+        );
+        for (mark, own, foreign) in marks {
+            let get = |(target, headers): (_, &[_])| TestExchange {
+                identity: has_consumer.then(|| Identity {
+                    consumer: consumer(1, "c"),
+                    credential: None,
+                }),
+                ..exchange(target, headers.to_vec(), vec![mark])
+            };
+            // Between the credentials of a consumer, only `public` allows sharing.
+            let foreign = if has_consumer && mark.1 == "s-maxage=60" {
+                "Miss"
+            } else {
+                foreign
+            };
+            for (first, second) in USERS
+                .iter()
+                .flat_map(|first| USERS.map(|second| (*first, second)))
+            {
+                plugin.receive(None);
+                get(first).run(&*cache);
+                let expected = if first == second { own } else { foreign };
+                let seen = status(&get(second).run(&*cache));
+                assert_eq!(
+                    seen, expected,
+                    "{cache_control} {has_consumer} {mark:?} {first:?} {second:?}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn a_shorter_lifetime_of_the_response_takes_precedence_over_cache_ttl() {
+    let cache = cache(&ProxyCache::default(), json!({"cache_ttl": 600}));
+    let short = exchange(
+        "/short",
+        vec![],
+        vec![("cache-control", "max-age=61"), ("age", "60")],
+    );
+    let unmarked = exchange("/unmarked", vec![], vec![]);
+    check(&cache, &short, "Miss");
+    check(&cache, &unmarked, "Miss");
+    std::thread::sleep(Duration::from_millis(1_100));
+    check(&cache, &short, "Miss");
+    check(&cache, &unmarked, "Hit");
+}
+
+#[test]
+fn the_response_to_a_request_with_no_store_is_not_stored() {
+    let cache = cache(&ProxyCache::default(), json!({}));
+    check(
+        &cache,
+        &exchange("/x", vec![("cache-control", "no-store")], vec![]),
+        "Bypass",
+    );
+    check(&cache, &exchange("/x", vec![], vec![]), "Miss");
+}
+
+#[test]
 fn a_purge_removes_the_responses_of_all_credentials() {
     let plugin = ProxyCache::default();
     let cache = cache(&plugin, json!({}));
-    let get = |target, value| exchange(target, vec![("authorization", value)], vec![]);
+    let get = |target, value| exchange(target, vec![("cookie", value)], vec![]);
     check(&cache, &get("/x", "b"), "Miss");
     check(&cache, &get("/y", "a"), "Miss");
     let headers = get("/x", "a").run(&*cache).response_headers;
@@ -437,6 +547,8 @@ async fn one_request_of_each_caller_and_variant_reaches_the_service() {
         ..slow(vec![], vec![])
     };
     assert_eq!(burst(&cold(), caller).await, (3, 0, 1));
+    let user = |number: u128| slow(vec![("cookie", ["a", "b"][number as usize % 2])], vec![]);
+    assert_eq!(burst(&cold(), user).await, (2, 0, 1));
     let variant = |number: u128| {
         let value = ["a", "b", "c", "d"][number as usize % 4];
         slow(vec![("x-v", value)], vec![("vary", "x-v")])
@@ -540,7 +652,7 @@ fn a_304_with_a_shorter_vary_does_not_give_the_body_to_others() {
         let response = vec![("etag", "\"a\""), ("vary", vary), ("cache-control", control)];
         exchange("/x", vec![("cookie", cookie)], response)
     };
-    let (expired, fresh) = ("max-age=0, stale-if-error=3600", "max-age=3600");
+    let (expired, fresh) = ("public, max-age=0, stale-if-error=3600", "public, max-age=3600");
     check(&cache, &get("user=a", "origin, cookie", expired), "Miss");
     check(&unmodified, &get("user=a", "origin", fresh), "Refresh");
     check(&cache, &get("user=a", "origin, cookie", fresh), "Hit");
