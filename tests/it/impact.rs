@@ -351,6 +351,7 @@ fn a_local_limit_is_compared_with_the_requests_of_an_edge() {
             "--route",
             "carts",
             "minute=12",
+            "policy=local",
             "--dry-run",
         ];
         shown(
@@ -361,7 +362,7 @@ fn a_local_limit_is_compared_with_the_requests_of_an_edge() {
         // Each node has a counter of its own, also if the edge has stopped since.
         send(cluster.node(1), "/carts", 4, 200);
         cluster.node_mut(edge).stop();
-        let limit = json!({"name": "rate-limiting", "config": {"minute": 20}});
+        let limit = json!({"name": "rate-limiting", "config": {"minute": 20, "policy": "local"}});
         let preview = cluster
             .node(1)
             .admin()

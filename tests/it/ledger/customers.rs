@@ -22,7 +22,7 @@ fn limits(calls: u64) -> [(&'static str, Value); 5] {
     local["sync_rate"] = Value::Null;
     [
         ("rate-limiting", json!({"policy": "cluster", "month": calls})),
-        ("rate-limiting", json!({"month": calls})),
+        ("rate-limiting", json!({"policy": "local", "month": calls})),
         ("rate-limiting-advanced", advanced("cluster")),
         ("rate-limiting-advanced", local),
         (
@@ -296,9 +296,9 @@ fn a_snapshot_that_is_applied_to_an_empty_cluster_brings_its_counts() {
 fn a_quota_that_a_restart_would_forget_gets_a_warning() {
     let node = Node::single(&[]);
     for (fields, warns) in [
-        ("month=100", true),
-        ("month=100 policy=cluster", false),
-        ("minute=5", false),
+        ("month=100 policy=local", true),
+        ("month=100", false),
+        ("minute=5 policy=local", false),
     ] {
         let arguments = Vec::from_iter(
             "plugin enable rate-limiting --global"

@@ -400,8 +400,7 @@ pub fn fields() -> Vec<(&'static str, Field)> {
 
 /// Whether a plugin with this configuration counts one of `periods` locally that is a day or longer.
 pub fn is_local_quota(config: &Value, periods: &Value) -> bool {
-    let is_local = config["policy"].as_str().is_none_or(|policy| policy == "local");
-    is_local
+    config["policy"] == "local"
         && ["day", "month", "year"]
             .iter()
             .any(|period| periods[period].is_number())

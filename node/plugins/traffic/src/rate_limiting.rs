@@ -145,7 +145,7 @@ const LIMITS: [&str; 7] = [
     "config.max_concurrent_requests",
 ];
 
-/// The schema has the same fields, defaults and validation rules as Kong's plugin.
+/// The schema has the same fields and validation rules as Kong's plugin.
 fn schema() -> PluginSchema {
     let mut fields = limits::fields();
     fields.extend([
@@ -174,7 +174,7 @@ fn schema() -> PluginSchema {
         (
             "policy",
             Field::string()
-                .default("local")
+                .default("cluster")
                 .len_min(0)
                 .one_of(["local", "cluster", "redis"])
                 .describe(limits::ABOUT_POLICY),

@@ -67,7 +67,7 @@ impl Plugin for RateLimitingAdvanced {
         910
     }
 
-    /// The schema has the same fields and defaults as Kong Enterprise's plugin.
+    /// The schema has the same fields as Kong Enterprise's plugin.
     fn schema(&self) -> PluginSchema {
         let lists = window_fields::lists(
             "Maximum numbers of requests, one for each entry of `window_size`, in the same order.",

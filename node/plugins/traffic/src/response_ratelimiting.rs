@@ -81,7 +81,7 @@ impl Plugin for ResponseRateLimiting {
 
 const PERIODS: [&str; 6] = ["second", "minute", "hour", "day", "month", "year"];
 
-/// The schema has the same fields, defaults and validation rules as Kong's plugin.
+/// The schema has the same fields and validation rules as Kong's plugin.
 fn schema() -> PluginSchema {
     let schema = PluginSchema::new(
         "response-ratelimiting",
@@ -103,7 +103,7 @@ fn schema() -> PluginSchema {
             (
                 "policy",
                 Field::string()
-                    .default("local")
+                    .default("cluster")
                     .one_of(["local", "cluster", "redis"])
                     .describe(limits::ABOUT_POLICY),
             ),

@@ -170,7 +170,7 @@ impl RateCheck<'_, '_> {
     }
 
     fn tallies(&self, load: &Load<'_>) -> Vec<Tally> {
-        let is_local = self.key.store.as_deref().is_none_or(|store| store == "local");
+        let is_local = self.key.store.as_deref() == Some("local");
         let mut tallies = HashMap::<(usize, Key), Tally>::new();
         let mut unlisted = HashMap::<usize, Vec<Burst>>::new();
         for (at, node) in load.0.nodes.iter().enumerate() {

@@ -106,7 +106,7 @@ impl Admission {
         name: &str,
     ) -> Result<Self, Misconfigured> {
         let options: Options = read_part(setup.config)?;
-        let policy = options.policy.unwrap_or(Policy::Local);
+        let policy = options.policy.unwrap_or(Policy::Cluster);
         let counters = counter_sets.counters(setup, policy);
         let [route, service] = [setup.scope.route, setup.scope.service].map(Option::unwrap_or_default);
         let redis = (policy == Policy::Redis)

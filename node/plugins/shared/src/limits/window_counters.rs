@@ -77,8 +77,11 @@ impl WindowCounters {
         group: Option<Uuid>,
     ) -> Result<Self, Misconfigured> {
         let options: Options = read_part(setup.config)?;
-        let strategy = options.strategy.filter(|_| options.sync_rate != Some(-1.0));
-        let policy = strategy.unwrap_or(Policy::Local);
+        let policy = if options.sync_rate == Some(-1.0) {
+            Policy::Local
+        } else {
+            options.strategy.unwrap_or(Policy::Cluster)
+        };
         let plan = Plan {
             consumer: setup.scope.consumer,
             group,

@@ -119,10 +119,7 @@ pub fn lint(instance: &Value) -> InstanceLint {
         identifiers = values_at(instance, "config.identifier");
     }
     let config = &instance["config"];
-    let is_local = config["strategy"]
-        .as_str()
-        .is_none_or(|strategy| strategy == "local")
-        || config["sync_rate"] == -1.0;
+    let is_local = config["strategy"] == "local" || config["sync_rate"] == -1.0;
     let places = [
         "window_size",
         "llm_providers.window_size",
@@ -173,7 +170,7 @@ fn counting() -> [(&'static str, Field); 8] {
             "strategy",
             Field::string()
                 .required()
-                .default("local")
+                .default("cluster")
                 .one_of(["local", "cluster", "redis"])
                 .describe(super::ABOUT_POLICY),
         ),

@@ -61,6 +61,19 @@ fn requests_up_to_the_limit_are_admitted() {
 }
 
 #[test]
+fn a_limit_without_a_policy_counts_for_the_cluster() {
+    let plugin = RateLimiting::default();
+    for (config, passes) in [
+        (json!({"year": 2, "policy": "cluster"}), true),
+        (json!({"year": 2}), true),
+        (json!({"year": 2, "policy": null}), false),
+        (json!({"year": 2, "policy": "local"}), true),
+    ] {
+        check(&*configured(&plugin, config), &exchange(vec![]), passes);
+    }
+}
+
+#[test]
 fn metrics_show_the_counters_of_each_policy() {
     for policy in ["local", "cluster"] {
         let (plugin, mut out) = (RateLimiting::default(), Exposition::default());
