@@ -180,16 +180,21 @@ fn an_expired_key_is_refused_with_its_consumer_also_after_a_restart() {
 }
 
 #[test]
-fn an_ipv6_network_is_one_client_in_reports_and_for_limits_that_say_so() {
+fn an_ipv6_network_is_one_client_in_reports_and_for_limits() {
     let (node, origin) = (Node::single(&BEHIND_A_PROXY), Origin::start("origin"));
     troop_tests::deadline::wait_for_time_left(std::time::Duration::from_secs(3_600));
     for (name, plugin, config, served) in [
-        ("each", "rate-limiting", json!({"hour": 3}), 20),
-        ("basic", "rate-limiting", json!({"hour": 3, "ipv6_prefix": 64}), 3),
+        (
+            "each",
+            "rate-limiting",
+            json!({"hour": 3, "ipv6_prefix": 128}),
+            20,
+        ),
+        ("basic", "rate-limiting", json!({"hour": 3}), 3),
         (
             "advanced",
             "rate-limiting-advanced",
-            json!({"limit": [3], "window_size": [3_600], "ipv6_prefix": 64}),
+            json!({"limit": [3], "window_size": [3_600]}),
             3,
         ),
     ] {

@@ -31,7 +31,7 @@ use std::{borrow::Borrow, fmt, hash::Hasher, io::Write as _, ops::Deref};
 use troop_ledger::quotas::QuotaCount;
 use troop_plugin_api::{Edits, Exchange, Misconfigured, Scope, Setup};
 use troop_schema::{Bound, Field, Hazard, TrafficEffect, typedef};
-use troop_stdx::Network;
+use troop_stdx::{CLIENT_PREFIX, Network};
 use uuid::Uuid;
 
 pub use troop_ledger::quotas::Callers;
@@ -62,19 +62,23 @@ impl Clients {
         crate::config::read_part(setup.config)
     }
 
+    /// The field declares no default, so that a written 64 is stored. Nodes below feature level 10 need it.
     pub fn field() -> (&'static str, Field) {
         let field = Field::integer().between(16, 128).unlisted().since(8).describe(
-            "If set, IPv6 addresses that agree in this many leading bits share one counter. A client usually gets a \
-             whole /64 and can use a new address for every request, so 64 is the usual value.",
+            "IPv6 addresses that agree in this many leading bits share one counter. If null, the length is 64, because \
+             a client usually gets a whole /64. With 128, each address has its own counter.",
         );
         ("ipv6_prefix", field)
     }
 
     fn identifier(self, exchange: &Exchange<'_>) -> Identifier<'static> {
         let address = exchange.info.client.address;
-        match self.ipv6_prefix.zip(address.ip()) {
-            Some((prefix, ip)) => Identifier::written(Network::of_client(ip, prefix).bounds().0),
-            None => Identifier::written(address),
+        match address.ip() {
+            Some(ip) if ip.is_ipv6() => {
+                let prefix = self.ipv6_prefix.unwrap_or(CLIENT_PREFIX);
+                Identifier::written(Network::of_client(ip, prefix).bounds().0)
+            }
+            _ => Identifier::written(address),
         }
     }
 }

@@ -15,7 +15,7 @@ use futures_util::StreamExt;
 use std::{
     collections::HashMap,
     io,
-    net::{IpAddr, Ipv6Addr},
+    net::IpAddr,
     pin::Pin,
     sync::{Arc, Mutex, PoisonError},
     task::{Context, Poll},
@@ -28,6 +28,7 @@ use tokio::{
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
+use troop_stdx::{CLIENT_PREFIX, Network};
 
 /// The timeout of a TLS handshake. It allows for several round trips on a bad link.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -224,7 +225,7 @@ impl ConnectionSlots {
     /// Takes a slot for a connection from `address`, and evicts another connection if the pool is full. Returns `None`
     /// instead if the caller would then hold the most slots itself and the connection to evict is still recent.
     fn take(&mut self, address: IpAddr, now: Instant) -> Option<Slot> {
-        let network = network(address);
+        let network = Network::of_client(address, CLIENT_PREFIX).bounds().0;
         self.taken.retain(|slot| !slot.holder.is_closed());
         if self.taken.len() >= self.max {
             let mut counts: HashMap<IpAddr, usize> = HashMap::new();
@@ -260,15 +261,6 @@ impl ConnectionSlots {
             holder,
         });
         Some(slot)
-    }
-}
-
-/// Returns the unit by which callers are counted: an IPv4 address, or the /64 network of an IPv6 address, since one
-/// caller usually has a whole /64.
-fn network(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V4(address) => IpAddr::V4(address),
-        IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX))),
     }
 }
 

@@ -31,7 +31,7 @@ use troop_ledger::{
 };
 use troop_model::{Model, Scope, Traffic};
 use troop_runtime::blocking;
-use troop_stdx::clock::now_ms;
+use troop_stdx::{CLIENT_PREFIX, Network, clock::now_ms};
 use troop_store::{ReadView, read};
 use uuid::Uuid;
 
@@ -99,7 +99,13 @@ async fn quotas(api: &ApiContext, request: &ApiRequest, resets: bool) -> ApiResu
             ));
         }
     };
-    let counts = ledger.read(move |ledger| counts_of(ledger, &rules, &identifier, resets));
+    let counts = ledger.read(move |ledger| {
+        let counts = counts_of(ledger, &rules, &identifier, resets)?;
+        match client_network(&identifier) {
+            Some(network) if counts.is_empty() => counts_of(ledger, &rules, &network, resets),
+            _ => Ok(counts),
+        }
+    });
     let counts = counts
         .await
         .map_err(|reason| unavailable(reason.to_owned()))?
@@ -235,6 +241,15 @@ impl Limits {
         let rules = instances.iter().filter_map(|id| self.rules.get(id));
         Ok(rules.flatten().cloned().collect())
     }
+}
+
+/// Returns the identifier under which limits count an address by default.
+fn client_network(identifier: &Identifier) -> Option<Identifier> {
+    let Identifier::Text(text) = identifier else {
+        return None;
+    };
+    let (first, _) = Network::of_client(text.parse().ok()?, CLIENT_PREFIX).bounds();
+    Some(Identifier::Text(first.to_string()))
 }
 
 fn identifier_of(consumer: &Found) -> Identifier {

@@ -74,6 +74,30 @@ fn a_limit_without_a_policy_counts_for_the_cluster() {
 }
 
 #[test]
+fn an_ipv6_client_is_counted_by_its_network() {
+    for (prefix, first, second, is_same_client) in [
+        (None, "2001:db8::1", "2001:db8::ffff:0:0:2", true),
+        (None, "2001:db8::1", "2001:db8:0:1::1", false),
+        (None, "192.0.2.1", "::ffff:192.0.2.1", true),
+        (None, "::ffff:192.0.2.1", "::ffff:192.0.2.2", false),
+        (None, "64:ff9b::192.0.2.1", "64:ff9b::192.0.2.2", false),
+        (None, "::1", "::2", false),
+        (Some(128), "2001:db8::1", "2001:db8::2", false),
+        (Some(56), "2001:db8::1", "2001:db8:0:1::1", true),
+    ] {
+        for by in ["ip", "consumer", "credential"] {
+            let limiter = limiter(json!({"year": 1, "limit_by": by, "ipv6_prefix": prefix}));
+            let from = |address: &str| TestExchange {
+                address: address.parse().ok(),
+                ..exchange(vec![])
+            };
+            check(&*limiter, &from(first), true);
+            check(&*limiter, &from(second), !is_same_client);
+        }
+    }
+}
+
+#[test]
 fn metrics_show_the_counters_of_each_policy() {
     for policy in ["local", "cluster"] {
         let (plugin, mut out) = (RateLimiting::default(), Exposition::default());

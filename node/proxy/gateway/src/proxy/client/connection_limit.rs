@@ -6,9 +6,10 @@
 
 use std::{
     collections::HashMap,
-    net::{IpAddr, Ipv6Addr},
+    net::IpAddr,
     sync::{Arc, Mutex, PoisonError},
 };
+use troop_stdx::{CLIENT_PREFIX, Network};
 
 /// The number of separately locked shards. It is large enough that two workers rarely need the same lock.
 const SHARDS: usize = 16;
@@ -29,7 +30,7 @@ impl ConnectionLimiter {
     /// Counts one more connection for `address`. Returns `None` if the address, or its /64 network for IPv6, has
     /// reached `max`.
     pub fn acquire(self: &Arc<Self>, address: IpAddr, max: u32) -> Option<ConnectionPermit> {
-        let network = client_network(address);
+        let network = Network::of_client(address, CLIENT_PREFIX).bounds().0;
         let mut shard = self.shard(network).lock().unwrap_or_else(PoisonError::into_inner);
         let count = shard.entry(network).or_insert(0);
         if *count >= max {
@@ -69,14 +70,6 @@ impl Drop for ConnectionPermit {
     }
 }
 
-/// Returns an IPv4 address unchanged, and the /64 network of an IPv6 address.
-fn client_network(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V4(address) => IpAddr::V4(address),
-        IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX))),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -100,6 +93,8 @@ mod tests {
         let _connection = connect("2001:db8::1");
         assert!(connect("2001:db8::ffff:2").is_none());
         assert!(connect("2001:db8:0:1::1").is_some());
+        let _translated = connect("64:ff9b::192.0.2.1");
+        assert!(connect("64:ff9b::192.0.2.2").is_some());
     }
 
     #[test]
