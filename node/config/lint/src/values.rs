@@ -281,11 +281,11 @@ fn health_checks(upstream: &UpstreamRecord, warn: Warn<'_>) {
             Code::NeverHealthy,
             "never brings back a target that it marks unhealthy",
         );
-    } else if !comes_back && counts_any(passive) && !ejects {
+    } else if !comes_back && counts_any(passive) && upstream.ejection_time == Some(0.0) {
         warn(
             Code::NeverHealthy,
-            "healthchecks",
-            "never bring back a target that passive checks mark unhealthy",
+            "ejection_time",
+            "is 0, so nothing brings back a target that passive checks mark unhealthy",
         );
     }
     if ejects && !counts_any(passive) {

@@ -13,6 +13,10 @@ use troop_entities::{ActiveRecord, ChecksRecord, HealthyRecord, UnhealthyRecord,
 /// The shortest interval between two checks of a backend. More frequent checks reveal nothing new and only add load.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
+/// The time after which an ejected backend gets a client request again, if `ejection_time` is null. nginx's
+/// `fail_timeout` has the same default.
+const EJECTION_DEFAULT_MS: u64 = 10_000;
+
 /// The rules by which the results of checks change a backend's health.
 #[derive(Debug, Default)]
 pub struct HealthRules {
@@ -78,6 +82,15 @@ impl HealthChecks {
             active,
             enabled: fails || probes,
         }
+    }
+
+    /// Whether passive checks can eject a backend that no active check would bring back.
+    fn needs_recovery_probes(&self) -> bool {
+        let limits = self.passive.limits;
+        let brings_back =
+            |active: &ActiveCheck| active.unhealthy_interval.is_some() && active.rules.limits.successes > 0;
+        [limits.tcp_failures, limits.timeouts, limits.http_failures] != [0; 3]
+            && !self.active.as_ref().is_some_and(brings_back)
     }
 }
 
@@ -152,6 +165,7 @@ fn interval(number: f64) -> Option<Duration> {
 
 /// Compiles the load balancing settings of an upstream that has `targets` targets.
 pub(crate) fn balancing_rule(record: &UpstreamRecord, targets: usize) -> BalancingPolicy {
+    let checks = HealthChecks::of(&record.healthchecks);
     BalancingPolicy {
         algorithm: match record.algorithm.as_str() {
             "consistent-hashing" => Algorithm::ConsistentHashing { slots: record.slots },
@@ -160,9 +174,13 @@ pub(crate) fn balancing_rule(record: &UpstreamRecord, targets: usize) -> Balanci
             _ => Algorithm::RoundRobin,
         },
         threshold: record.healthchecks.threshold,
-        checks: HealthChecks::of(&record.healthchecks).enabled,
+        checks: checks.enabled,
         targets,
-        ejection_ms: millis(record.ejection_time),
+        ejection_ms: match record.ejection_time {
+            None if checks.needs_recovery_probes() => EJECTION_DEFAULT_MS,
+            configured => millis(configured),
+        },
+        may_eject_all: record.max_ejection_percent == Some(100),
         slow_start_ms: millis(record.slow_start),
     }
 }
@@ -235,6 +253,24 @@ mod tests {
         assert_eq!(request("https"), http(tls()));
         assert_eq!(request("grpc"), CheckRequest::Grpc { tls: None });
         assert_eq!(request("grpcs"), CheckRequest::Grpc { tls: tls() });
+    }
+
+    #[test]
+    fn ejected_backends_are_tried_again_unless_active_checks_do_that() {
+        let passive = json!({"unhealthy": {"http_failures": 5}});
+        let active = json!({"healthy": {"successes": 1}, "unhealthy": {"interval": 1}});
+        for (checks, time, expected_ms) in [
+            (json!({"passive": passive}), None, 10_000),
+            (json!({"passive": passive}), Some(0), 0),
+            (json!({"passive": passive, "active": active}), None, 0),
+            (json!({"passive": passive, "active": active}), Some(3), 3_000),
+            (json!({}), None, 0),
+        ] {
+            let record =
+                json!({"id": uuid::Uuid::nil(), "name": "u", "healthchecks": checks, "ejection_time": time});
+            let rule = balancing_rule(&serde_json::from_value(record).expect("an upstream"), 1);
+            assert_eq!(rule.ejection_ms, expected_ms, "{checks} {time:?}");
+        }
     }
 
     #[test]

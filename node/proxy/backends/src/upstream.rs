@@ -8,7 +8,7 @@ use crate::{
     certified_keys::CertifiedKeys,
     condition,
     endpoints::{Generation, SharedBackends},
-    health_checks::{self, ActiveCheck, HealthChecks},
+    health_checks::{self, HealthChecks},
     resolver::Resolver,
     sticky::StickySessions,
 };
@@ -241,9 +241,6 @@ impl Upstream {
             updating: Mutex::default(),
             resolved: watch::Sender::new(false),
         };
-        if upstream.ejects_for_ever() && !before.is_some_and(Upstream::ejects_for_ever) {
-            tracing::warn!(upstream = %upstream.name, "nothing brings back a target that passive checks mark unhealthy; set ejection_time or add active checks");
-        }
         let before = before
             .map(|before| before.resolutions.load_full())
             .unwrap_or_default();
@@ -341,15 +338,6 @@ impl Upstream {
         self.measures_latency() || self.rule.ejection_ms > 0 || self.rule.slow_start_ms > 0
     }
 
-    fn ejects_for_ever(&self) -> bool {
-        let limits = self.checks.passive.limits;
-        let brings_back =
-            |active: &ActiveCheck| active.unhealthy_interval.is_some() && active.rules.limits.successes > 0;
-        [limits.tcp_failures, limits.timeouts, limits.http_failures] != [0; 3]
-            && self.rule.ejection_ms == 0
-            && !self.checks.active.as_ref().is_some_and(brings_back)
-    }
-
     /// Records the result of a client request for passive health checks, as [`Upstream::report`] does for active ones.
     pub fn report_passive(
         &self,
@@ -360,16 +348,19 @@ impl Upstream {
         reason: &dyn Display,
     ) {
         let is_too_many = |more: usize| {
-            self.max_ejection_percent
-                .is_some_and(|percent| self.backends().exceeds_share_down(percent, more))
+            let backends = self.backends();
+            let exceeds = |percent| backends.exceeds_share_down(percent, more);
+            backends.needs(stats) || self.max_ejection_percent.is_some_and(exceeds)
         };
-        if report != Report::Success && is_too_many(1) {
+        // A request that began before an operator marked the backend unhealthy must not bring it back.
+        let is_marked_down =
+            !stats.health.load().is_up() && !stats.is_ejected() && stats.faults.marked_down_for().is_none();
+        if is_marked_down || (report != Report::Success && is_too_many(1)) {
             return;
         }
         match stats.health.report(report, &self.checks.passive.limits) {
             None => {}
-            // Another worker ejected a backend at the same moment, so undo this ejection to stay within
-            // `max_ejection_percent`.
+            // Another worker ejected a backend at the same moment, so undo this ejection to keep enough backends.
             Some(HealthChange::WentDown) if is_too_many(0) => {
                 stats.health.set(true);
                 self.shared_backends.refresh();

@@ -50,6 +50,8 @@ pub struct BalancingPolicy {
     pub targets: usize,
     /// The interval at which an ejected backend gets a client request as a probe, or 0 if it never does.
     pub ejection_ms: u64,
+    /// Whether passive checks may leave the upstream without enough backends to serve.
+    pub may_eject_all: bool,
     /// The time over which a new backend ramps up to its full weight, or 0 for no slow start.
     pub slow_start_ms: u64,
 }
@@ -263,7 +265,7 @@ impl Backends {
             return Some(id);
         }
         if !self.has_capacity() {
-            return None;
+            return self.pick_ejected(cursor, input);
         }
         if let Some(zones) = &self.zones
             && let Some(id) = self.pick_by_zone(zones, cursor, input)
@@ -369,6 +371,42 @@ impl Backends {
             .map(BackendId)
             .filter(|id| self.is_recovery_probe(*id))
             .find(is_due)
+    }
+
+    /// Picks an ejected backend for an upstream that cannot serve without it. That happens if the backends that passive
+    /// checks have spared are removed, or go down for another reason.
+    #[cold]
+    fn pick_ejected(&self, cursor: &Cursor, input: PickInput<'_>) -> Option<BackendId> {
+        let is_available =
+            |entry: &BackendEntry| entry.stats.is_ejected() || entry.stats.health.load().is_up();
+        if self.policy.may_eject_all || self.policy.ejection_ms == 0 || !self.would_serve(is_available) {
+            return None;
+        }
+        let ejected = (0..self.entries.len()).map(BackendId).filter(|id| {
+            let BackendEntry { backend, stats } = &self.entries[id.0];
+            backend.weight > 0 && stats.is_ejected() && !input.tried.contains(id)
+        });
+        let turn = cursor.next_lot().checked_rem(ejected.clone().count() as u64)?;
+        ejected.clone().nth(turn as usize)
+    }
+
+    /// Whether passive checks must spare the backend with these stats, because the upstream cannot serve without it.
+    pub fn needs(&self, stats: &BackendStats) -> bool {
+        let remains =
+            |entry: &BackendEntry| !std::ptr::eq(&*entry.stats, stats) && entry.stats.health.load().is_up();
+        !self.policy.may_eject_all && !self.would_serve(remains)
+    }
+
+    /// Whether the regular or the failover backends would exceed the threshold if `is_up` decided their health.
+    fn would_serve(&self, is_up: impl Fn(&BackendEntry) -> bool) -> bool {
+        [false, true].into_iter().any(|is_failover| {
+            let group = self
+                .entries
+                .iter()
+                .filter(|entry| entry.backend.is_failover == is_failover);
+            Capacity::of(group.map(|entry| (entry.backend.weight, is_up(entry))))
+                .exceeds(self.policy.threshold)
+        })
     }
 
     /// Whether a request to this backend is a probe, which is the case if the backend is marked as down.

@@ -290,16 +290,21 @@ fn checks() -> Vec<Check> {
 
 fn ejection_time() -> Field {
     let about = "Seconds between trial requests to a target that passive checks have marked unhealthy. A \
-                 successful trial request makes the target healthy again. 0 disables trial requests.";
-    seconds(0).unlisted().since(5).describe(about)
+                 successful trial request makes the target healthy again. 0 disables trial requests. If null, \
+                 the time is 10 seconds, unless active checks bring unhealthy targets back.";
+    Field::number()
+        .between(0, 65535)
+        .unlisted()
+        .since(5)
+        .describe(about)
 }
 
 fn max_ejection_percent() -> Field {
     let about = "Passive checks do not mark a target address unhealthy if more than this percentage of the \
-                 upstream's addresses would then be unhealthy.";
+                 upstream's addresses would then be unhealthy. They also keep the addresses without which the \
+                 upstream could not serve, unless this field is 100.";
     Field::integer()
         .between(0, 100)
-        .default(100)
         .unlisted()
         .since(5)
         .describe(about)

@@ -28,6 +28,7 @@ fn policy(algorithm: Algorithm) -> BalancingPolicy {
         checks: true,
         targets: 3,
         ejection_ms: 1_000,
+        may_eject_all: false,
         slow_start_ms: 0,
     }
 }

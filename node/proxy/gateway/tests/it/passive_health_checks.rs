@@ -50,6 +50,20 @@ async fn failed_requests_mark_a_backend_unhealthy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn requests_for_a_broken_page_leave_the_last_backend_unless_all_may_be_ejected() {
+    for (percent, status) in [(None, 200), (Some(100), 503)] {
+        let (harness, a, b) = two().await;
+        let fields = json!({"healthchecks": passive(), "max_ejection_percent": percent});
+        harness.upstream(&addresses(&[&a, &b]), fields).await;
+        for _ in 0..6 {
+            get(harness.address(), "/x/drop", "").await;
+        }
+        assert_eq!(get(harness.address(), "/x", "").await.status, status);
+        harness.close().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_success_between_failures_keeps_a_backend_healthy() {
     let (harness, a, b) = two().await;
     let targets = addresses(&[&a, &b]);
@@ -103,7 +117,10 @@ async fn a_request_that_is_invalid_in_http2_is_no_failure_of_a_grpc_backend() {
     let server = Http2Server::start(Behavior::Echo).await;
     let targets = [server.address.to_string()];
     let upstream = harness
-        .upstream(&targets, json!({"healthchecks": passive()}))
+        .upstream(
+            &targets,
+            json!({"healthchecks": passive(), "max_ejection_percent": 100}),
+        )
         .await;
     let service = harness
         .insert("services", json!({"host": "u", "protocol": "grpc"}))

@@ -135,7 +135,8 @@ async fn a_non_idempotent_request_never_uses_a_connection_that_is_being_closed()
 async fn the_end_of_a_pooled_connection_does_not_mark_a_backend_unhealthy() {
     let harness = TestGateway::plain().await;
     let origin = Origin::start("a");
-    let checks = json!({"healthchecks": {"passive": {"unhealthy": {"tcp_failures": 1}}}});
+    let checks =
+        json!({"healthchecks": {"passive": {"unhealthy": {"tcp_failures": 1}}}, "max_ejection_percent": 100});
     let upstream = harness.upstream(&[origin.address.to_string()], checks).await;
     let mut client = RawClient::connect(harness.address()).await;
     for _ in 0..2 {
