@@ -2,6 +2,7 @@
 //! Parsing and serializing the whole document would round long numbers, sort members and change their spelling. So the
 //! text is split into members, which are joined again after the edit. [`JsonNode`] does that at any depth.
 
+pub mod lists;
 pub mod paths;
 
 use bytes::Bytes;

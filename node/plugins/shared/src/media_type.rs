@@ -11,3 +11,16 @@ pub fn is_json(content_type: &str) -> bool {
     let essence = essence(content_type);
     essence == "application/json" || essence.ends_with("+json")
 }
+
+/// Whether a receiver may read a body of this type as JSON, as it does for `text/json` and `application/x-ndjson`.
+pub fn resembles_json(content_type: &str) -> bool {
+    essence(content_type).contains("json")
+}
+
+/// Whether each line of a body of this type is a JSON document.
+pub fn is_json_lines(content_type: &str) -> bool {
+    let essence = essence(content_type);
+    ["ndjson", "jsonl", "jsonlines"]
+        .iter()
+        .any(|ending| essence.ends_with(ending))
+}

@@ -36,6 +36,17 @@ impl<V> BodyChanges<V> {
         changed.map(|steps| steps.len()).chain(allowed).max().unwrap_or(0)
     }
 
+    /// Returns how many levels of an object in a list must be parsed, or `None` if no name can meet a list in `text`.
+    pub fn depth_in_lists(&self, text: &[u8]) -> Option<usize> {
+        let changed = self.changes.of(|kind| !kind.adds());
+        let paths = changed.filter_map(|(_, name, _)| self.naming.steps(name));
+        match paths.map(|steps| steps.len()).max()? {
+            1 => text.trim_ascii_start().starts_with(b"[").then_some(1),
+            // Any number of lists may lie between two names of a path.
+            _ => Some(usize::MAX),
+        }
+    }
+
     /// Returns whether a body that is not valid JSON might still show a more lenient parser a field that is to be
     /// removed or replaced.
     pub fn may_hide_in(&self, invalid: &[u8]) -> bool {
@@ -91,16 +102,23 @@ impl<V> BodyChanges<V> {
                     document.visit(&moved.shared, &mut |parent| parent.rename(&moved.from, &moved.to));
                 }
             }
-            Edit::Write(template) => document.put(&steps, &mut |existing| {
-                if !operation.writes(|| existing.is_some()) {
-                    return None;
+            Edit::Write(template) => {
+                let mut new = |existing: Option<&JsonNode>| {
+                    if !operation.writes(|| existing.is_some()) {
+                        return None;
+                    }
+                    let value = rendered.get_or_insert_with(|| render(template)).as_ref().ok()?;
+                    Some(match operation {
+                        Operation::Append => appended(existing.map(JsonNode::to_text).as_deref(), value),
+                        _ => value.to_string().into_bytes(),
+                    })
+                };
+                if operation.adds() {
+                    document.put(&steps, &mut new);
+                } else {
+                    document.replace(&steps, &mut new);
                 }
-                let value = rendered.get_or_insert_with(|| render(template)).as_ref().ok()?;
-                Some(match operation {
-                    Operation::Append => appended(existing.map(JsonNode::to_text).as_deref(), value),
-                    _ => value.to_string().into_bytes(),
-                })
-            }),
+            }
         }
         rendered.transpose().map(drop)
     }
@@ -172,6 +190,68 @@ mod tests {
         check(r#"[{"a":1},[],null]"#, "remove", &["[*].a"], "[{},[],null]");
     }
 
+    /// Returns all documents of this depth that consist of a few kinds of values, lists and objects.
+    fn documents(depth: usize) -> Vec<Value> {
+        let mut all = vec![json!("{\"a\":[\\"), json!({"a": 1, "b": 2})];
+        if depth > 0 {
+            let inner = documents(depth - 1);
+            for (one, other) in inner.iter().zip(inner.iter().rev()) {
+                all.extend([json!([one]), json!([one, other]), json!({"a": one, "c": other})]);
+            }
+        }
+        all
+    }
+
+    /// Calls `edit` for each object that the names lead to, in and through lists.
+    fn edit_parsed(value: &mut Value, names: &[&str], edit: fn(&mut serde_json::Map<String, Value>)) {
+        match (value, names) {
+            (Value::Array(list), _) => list.iter_mut().for_each(|item| edit_parsed(item, names, edit)),
+            (Value::Object(object), []) => edit(object),
+            (Value::Object(object), [name, rest @ ..]) => {
+                if let Some(inner) = object.get_mut(*name) {
+                    edit_parsed(inner, rest, edit);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    #[test]
+    fn a_name_reaches_the_objects_of_a_list_at_any_depth() {
+        type Edit = fn(&mut serde_json::Map<String, Value>);
+        let edits: [(_, _, Edit); 3] = [
+            ("remove", "a", |object| _ = object.remove("a")),
+            ("replace", "a:7", |object| {
+                _ = object.entry("a").and_modify(|value| *value = json!(7))
+            }),
+            ("rename", "a:aa", |object| {
+                let members = std::mem::take(object).into_iter();
+                object.extend(members.map(|(name, value)| (name.replace('a', "aa"), value)));
+            }),
+        ];
+        for document in documents(4) {
+            for (operation, entry, edit) in edits {
+                for (prefix, names) in [("", &[][..]), ("c.", &["c"]), ("a.c.", &["a", "c"])] {
+                    let mut expected = document.clone();
+                    edit_parsed(&mut expected, names, edit);
+                    let entry = format!("{prefix}{entry}");
+                    check(&document.to_string(), operation, &[&entry], &expected.to_string());
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn lists_keep_their_bytes_and_get_no_new_values() {
+        let text = r#"[ {"a":1, "b":1.10} , [ {"a":2,"a":3} ],"a"]"#;
+        check(text, "remove", &["a"], r#"[ { "b":1.10} , [ {} ],"a"]"#);
+        check(text, "remove", &["[1].b", "a"], r#"[ {} , [ {} ],"a"]"#);
+        check(text, "add", &["c:1"], text);
+        check(text, "append", &["a:1"], text);
+        let text = r#"{"a":[{"b":1},{"b":2}]}"#;
+        check(text, "rename", &["a.b:c.d"], text);
+    }
+
     #[test]
     fn a_value_is_appended_to_strings_and_lists() {
         check(r#"{"a": "x"}"#, "append", &["a:2"], r#"{"a":["x",2]}"#);
@@ -222,5 +302,7 @@ mod tests {
     fn a_deep_document_needs_no_deep_recursion() {
         let text = ["[".repeat(100_000), "]".repeat(100_000)].concat();
         check(&text, "allow", &["[*].a"], "[[]]");
+        let around = |object| text.replacen("[]", &format!("[{object}]"), 1);
+        check(&around(r#"{"a":1}"#), "remove", &["a"], &around("{}"));
     }
 }

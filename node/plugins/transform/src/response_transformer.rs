@@ -76,7 +76,8 @@ fn removed() -> Vec<(&'static str, Field)> {
     vec![
         (
             "json",
-            list(Field::string()).describe("JSON body fields to remove."),
+            list(Field::string())
+                .describe("JSON body fields to remove. In a list, they are removed from each object."),
         ),
         (
             "headers",

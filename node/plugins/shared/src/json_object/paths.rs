@@ -1,6 +1,7 @@
 //! Edits JSON values that are selected by a path. Only the objects and arrays along the path are split, and each only
 //! once.
-//! A name selects every member with that name, so that a duplicate member cannot escape an edit.
+//! A name selects every member with that name, so that a duplicate member cannot escape an edit. Except for new values,
+//! a name that meets a list applies to each object in that list.
 
 use super::{JsonNode, JsonObject, member_text};
 
@@ -34,15 +35,21 @@ impl JsonNode {
         let Some((step, rest)) = steps.split_first() else {
             return visit(self);
         };
-        let members = self
-            .open_for(*step)
-            .into_iter()
-            .flat_map(|opened| &mut opened.members);
-        for (at, node) in members.enumerate() {
-            if step.leads_to(node, at) {
-                node.visit(rest, visit);
-            }
-        }
+        self.each_parent(*step, &mut |parent| {
+            parent.each_child(*step, &mut |child| child.visit(rest, visit));
+        });
+    }
+
+    /// Sets every existing value that the path selects to the result of `new`.
+    pub fn replace(&mut self, steps: &[Step<'_>], new: &mut NewValue<'_>) {
+        let Some((last, parents)) = steps.split_last() else {
+            return self.put(steps, new);
+        };
+        self.visit(parents, &mut |node| {
+            node.each_parent(*last, &mut |parent| {
+                parent.put(&[*last], &mut |old| new(Some(old?)))
+            });
+        });
     }
 
     /// Sets every value that the path selects to the result of `new`. Missing objects along the path are created.
@@ -62,31 +69,27 @@ impl JsonNode {
                 object.put(name, name, &value);
             }
         } else {
-            self.visit(&steps[..1], &mut |inner| inner.put(rest, new));
+            self.each_child(*step, &mut |inner| inner.put(rest, new));
         }
     }
 
     pub fn remove(&mut self, steps: &[Step<'_>]) {
         if let Some((last, parents)) = steps.split_last() {
-            self.visit(parents, &mut |parent| {
-                if let Some(opened) = parent.open_for(*last) {
-                    opened.retain_members(|node, at| !last.leads_to(node, at));
-                }
+            self.visit(parents, &mut |node| {
+                node.each_parent(*last, &mut |parent| parent.remove_children(*last));
             });
         }
     }
 
     /// Moves the value at `from` to `to`. A top-level member that is only renamed keeps its position.
     pub fn rename(&mut self, from: &[Step<'_>], to: &[Step<'_>]) {
-        if let ([Step::Member(old)], [Step::Member(new)]) = (from, to)
-            && self.is_object()
-        {
-            return self.open().rename(old, new);
-        }
-        let mut value = None;
-        self.visit(from, &mut |node| value = Some(node.to_text()));
-        self.remove(from);
-        self.put(to, &mut |_| value.clone());
+        self.each_object(&mut |object| {
+            if let ([Step::Member(old)], [Step::Member(new)]) = (from, to) {
+                return object.open().rename(old, new);
+            }
+            let value = object.take(from);
+            object.put(to, &mut |_| value.clone());
+        });
     }
 
     /// Removes everything except the values that `paths` select. Returns whether this value itself should be kept.
@@ -108,6 +111,45 @@ impl JsonNode {
             node.retain(&subpaths)
         });
         true
+    }
+
+    /// Removes the values at a path that passes through no list, and returns the last one.
+    fn take(&mut self, steps: &[Step<'_>]) -> Option<Vec<u8>> {
+        let (step, rest) = steps.split_first()?;
+        let mut value = None;
+        if rest.is_empty() {
+            self.each_child(*step, &mut |child| value = Some(child.to_text()));
+            self.remove_children(*step);
+        } else {
+            self.each_child(*step, &mut |child| value = child.take(rest).or(value.take()));
+        }
+        value
+    }
+
+    /// Calls `visit` for each value to which `step` applies: this value, or the objects in it if a name meets a list.
+    fn each_parent(&mut self, step: Step<'_>, visit: &mut dyn FnMut(&mut JsonNode)) {
+        match step {
+            Step::Member(_) => self.each_object(visit),
+            Step::Element(_) | Step::EachElement => visit(self),
+        }
+    }
+
+    fn each_child(&mut self, step: Step<'_>, visit: &mut dyn FnMut(&mut JsonNode)) {
+        let members = self
+            .open_for(step)
+            .into_iter()
+            .flat_map(|opened| &mut opened.members);
+        for (at, node) in members.enumerate() {
+            if step.leads_to(node, at) {
+                visit(node);
+            }
+        }
+    }
+
+    fn remove_children(&mut self, step: Step<'_>) {
+        if let Some(opened) = self.open_for(step) {
+            opened.retain_members(|node, at| !step.leads_to(node, at));
+        }
     }
 
     /// Splits the value so that `step` can descend into it. Returns `None` if the step does not apply to a value of

@@ -1,6 +1,7 @@
 //! Changes fields in the request body: URL-encoded forms, JSON and multipart forms. A body that cannot be parsed is
 //! forwarded with a logged warning, unless the upstream might find a field in it that should be removed, replaced or
-//! filtered out. In that case the request is rejected, as it is if the body cannot be decompressed.
+//! filtered out. In that case the request is rejected, as it is if the body cannot be decompressed. Many
+//! upstreams read JSON whatever the content type says, so fields are also hidden in JSON that is declared otherwise.
 
 use super::template::{RequestValues, Template};
 use crate::{
@@ -11,9 +12,9 @@ use crate::{
 use bytes::Bytes;
 use troop_plugin_api::Reply;
 use troop_plugins_shared::{
-    body,
-    json_object::JsonNode,
-    media_type::{essence, is_json},
+    body::{self, Unreadable},
+    json_object::{JsonNode, lists::longest_listed_object},
+    media_type::{essence, is_json, resembles_json},
     stop::Stop,
 };
 use troop_web::{Arguments, multipart::Multipart, query};
@@ -62,6 +63,18 @@ impl BodyEditor {
             if self.fields.is_restricted() && !body::whole(values.exchange).await?.is_empty() {
                 return Err(Reply::error(415, "The body must be JSON or a form").into());
             }
+            // A gRPC client may wait for a response before it ends its stream.
+            if self.hides() && !essence(content_type).starts_with("application/grpc") {
+                match body::whole(values.exchange).await {
+                    // An upload of any size must be able to pass.
+                    Err(Unreadable::TooLarge) => {}
+                    raw => {
+                        if let Some(changed) = self.changed_undeclared_json(&raw?, values)? {
+                            values.exchange.request.body().replace(changed);
+                        }
+                    }
+                }
+            }
             return Ok(None);
         };
         let moves_form = moves_form && format == Format::Form;
@@ -71,7 +84,10 @@ impl BodyEditor {
         };
         let changed = match format {
             _ if self.is_empty() => None,
-            Format::Form => Some(self.changed_form(&raw, values)?),
+            Format::Form => {
+                let json = self.changed_undeclared_json(&raw, values)?;
+                Some(self.changed_form(json.as_ref().unwrap_or(&raw), values)?)
+            }
             Format::Multipart => self.changed_parts(content_type, &raw, values)?,
             // Kong: an empty body counts as an empty object.
             Format::Json if raw.is_empty() => self.changed_json(|_| true, &"{}".into(), values)?,
@@ -108,18 +124,40 @@ impl BodyEditor {
 
     fn format(&self, content_type: &str) -> Option<Format> {
         let essence = essence(content_type);
+        let other_json = (resembles_json(&essence) && self.hides()).then_some(Format::OtherJson);
         if self.edition == Edition::Advanced {
             let exact = FORMATS.iter().find(|(name, _)| *name == essence);
             return exact
                 .map(|(_, format)| *format)
-                .or(is_json(&essence).then_some(Format::Json));
+                .or(is_json(&essence).then_some(Format::Json))
+                .or(other_json.filter(|_| !self.fields.is_restricted()));
         }
         // Kong: the media type may appear anywhere in the header. The header's parameters are searched last, because
         // upstreams ignore them.
         let named_in = |text: &str| Some(FORMATS.iter().find(|(name, _)| text.contains(*name))?.1);
         named_in(&essence)
-            .or((is_json(&essence) && self.hides()).then_some(Format::OtherJson))
+            .or(other_json)
             .or_else(|| named_in(&content_type.to_ascii_lowercase()))
+    }
+
+    /// Hides fields in a body that looks like JSON although its content type does not say so. Returns `None` if the
+    /// body stays as it is.
+    fn changed_undeclared_json(
+        &self,
+        raw: &Bytes,
+        values: &mut RequestValues<'_, '_>,
+    ) -> Result<Option<Bytes>, Stop> {
+        let text = raw.strip_prefix("\u{feff}".as_bytes()).unwrap_or(raw);
+        let looks_like_json = match text.trim_ascii_start() {
+            [b'{', ..] => true,
+            // Many texts begin with a bracket.
+            [b'[', ..] => JsonNode::read(raw).is_some(),
+            _ => false,
+        };
+        if !looks_like_json || !self.fields.may_hide_in(raw) {
+            return Ok(None);
+        }
+        self.changed_json(Operation::hides, raw, values)
     }
 
     fn changed_json(
@@ -136,6 +174,10 @@ impl BodyEditor {
             None => return handle_unparsable(self.hides()),
         };
         let _charge = body::reserve_edited(values.exchange, raw, self.fields.depth_in(raw))?;
+        // The objects in lists are edited one at a time.
+        let depth = self.fields.depth_in_lists(raw);
+        let reserve = |depth| body::reserve_edited(values.exchange, longest_listed_object(raw), depth);
+        let _charge_of_listed = depth.map(reserve).transpose()?;
         let render = |(template, kind): &(Template, JsonType)| {
             let value = kind.value(&String::from_utf8_lossy(&template.render(values)?));
             value.ok_or_else(|| Stop::from(Reply::error(400, "A value for the body is not a number")))

@@ -25,7 +25,7 @@ use troop_plugin_api::{
 use troop_plugins_shared::{
     body::{Encoding, Unreadable},
     json_object::JsonNode,
-    media_type::is_json,
+    media_type::{is_json, is_json_lines, resembles_json},
 };
 use troop_stdx::budget::Charge;
 
@@ -89,9 +89,11 @@ struct Body {
     status: u16,
     is_replaced: bool,
     is_edited: bool,
-    /// Whether only `remove` and `replace` are applied. That is the case for other JSON types than `application/json`
-    /// in the basic plugin. Kong: such bodies are not changed at all.
+    /// Whether only the changes that hide data are applied. That is the case for unusual JSON types, and in the basic
+    /// plugin for all but `application/json`. Kong: such bodies are not changed at all.
     only_hides: bool,
+    /// Whether each line is a document. Unless the body is compressed, each line is sent as soon as it is complete.
+    has_lines: bool,
     encoding: Option<Encoding>,
     buffered: Vec<u8>,
     /// The memory reservation for the decompressed body, which the gateway's own accounting does not see.
@@ -171,6 +173,19 @@ impl Transformer {
     }
 
     fn edited(&self, shared: &Shared, body: &Body, text: Bytes) -> Result<Bytes, PluginError> {
+        if !body.has_lines {
+            return self.edited_document(shared, body, text);
+        }
+        let mut edited = Vec::with_capacity(text.len());
+        for line in text.split_inclusive(|byte| *byte == b'\n') {
+            let document = line.trim_ascii_end();
+            edited.extend_from_slice(&self.edited_document(shared, body, text.slice_ref(document))?);
+            edited.extend_from_slice(&line[document.len()..]);
+        }
+        Ok(edited.into())
+    }
+
+    fn edited_document(&self, shared: &Shared, body: &Body, text: Bytes) -> Result<Bytes, PluginError> {
         let status = body.status;
         // Clients ignore a byte order mark.
         let unmarked = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
@@ -201,7 +216,7 @@ impl Transformer {
         let mut failure: Option<PluginError> = None;
         for function in &self.functions {
             for path in &paths {
-                document.put(path, &mut |existing| {
+                document.replace(path, &mut |existing| {
                     let value = existing.filter(|_| failure.is_none())?.to_text();
                     function(shared, &value)
                         .and_then(valid)
@@ -211,6 +226,21 @@ impl Transformer {
             }
         }
         failure.map_or(Ok(()), Err)
+    }
+
+    /// Takes the complete lines of a stream of documents out of the buffer, and returns them edited. Only the last
+    /// `added` bytes can hold the end of a line.
+    fn complete_lines(&self, shared: &Shared, body: &mut Body, added: usize) -> Result<Bytes, PluginError> {
+        if !body.has_lines || body.encoding.is_some() {
+            return Ok(Bytes::new());
+        }
+        let start = body.buffered.len() - added;
+        let Some(last) = body.buffered[start..].iter().rposition(|byte| *byte == b'\n') else {
+            return Ok(Bytes::new());
+        };
+        let rest = body.buffered.split_off(start + last + 1);
+        let lines = std::mem::replace(&mut body.buffered, rest);
+        self.edited(shared, body, lines.into())
     }
 
     /// Decompresses, edits and recompresses a body. The encoding must stay the same, because `Content-Encoding` has
@@ -312,18 +342,21 @@ impl Handler for Transformer {
         let is_basic = self.edition == Edition::Basic;
         // Kong: `application/json` may appear anywhere in the header.
         let is_kongs_type = is_basic && new_type.contains("application/json");
-        let has_json = is_kongs_type || old_type.split(',').chain(new_type.split(',')).any(is_json);
+        let types = || old_type.split(',').chain(new_type.split(','));
+        let has_json = is_kongs_type || types().any(resembles_json);
+        let has_lines = types().any(is_json_lines);
         if needs_whole && (old_type.contains("byteranges") || (has_json && range.starts_with("bytes"))) {
             return Err(PluginError::new(
                 "members cannot be removed or replaced in a range of a body",
             ));
         }
-        let only_hides = is_basic && !is_kongs_type;
+        let only_hides = has_lines || !(is_kongs_type || (!is_basic && types().any(is_json)));
         let mut body = Body {
             status,
             is_replaced,
             is_edited: may_edit && has_json && (!only_hides || self.hides(status)),
             only_hides,
+            has_lines,
             ..Body::default()
         };
         if body.is_replaced {
@@ -354,17 +387,16 @@ impl Handler for Transformer {
         body.buffered.extend_from_slice(&chunk.data);
         let is_too_large = body.buffered.len() > DOCUMENT_MAX_BYTES;
         if !chunk.last && !is_too_large {
-            chunk.data = Bytes::new();
+            chunk.data = self.complete_lines(shared, &mut body, chunk.data.len())?;
             shared.put(self.plugin, body);
             return Ok(());
         }
         let data = Bytes::from(std::mem::take(&mut body.buffered));
         chunk.data = if is_too_large {
-            // The basic plugin never edits fields inside a top-level array, so such a body can pass unchanged.
-            if self.edition == Edition::Advanced || !data.trim_ascii_start().starts_with(b"[") {
-                let reason = format!("it has more than {DOCUMENT_MAX_BYTES} bytes");
-                self.unedited(body.status, &reason)?;
-            }
+            self.unedited(
+                body.status,
+                &format!("it has more than {DOCUMENT_MAX_BYTES} bytes"),
+            )?;
             data
         } else {
             self.edited_in_encoding(shared, body, data)?

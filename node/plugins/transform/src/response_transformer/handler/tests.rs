@@ -155,8 +155,12 @@ fn a_body_that_is_not_a_json_object_is_sent_unchanged() {
 #[test]
 fn a_json_body_too_large_to_buffer_is_sent_unchanged() {
     let large: &'static str = Box::leak(" ".repeat(super::DOCUMENT_MAX_BYTES).into_boxed_str());
-    for (config, first) in [(json!({"add": {"json": ["a:1"]}}), "{"), (members(), "[")] {
-        let sent = filtered(config, "application/json", &[first, large, "}"]);
+    for first in ["{", "["] {
+        let sent = filtered(
+            json!({"add": {"json": ["a:1"]}}),
+            "application/json",
+            &[first, large, "}"],
+        );
         assert_eq!(
             sent.iter().map(String::len).collect::<Vec<_>>(),
             [0, large.len() + 1, 1]
@@ -281,12 +285,33 @@ fn a_removed_member_leaves_in_no_form_of_the_response() {
         ),
         (200, vec![JSON], "\u{feff}{\"secret\":1,\"a\":2}", edited),
         (200, vec![JSON], r#"{"secret":1,"a":NaN}"#, None),
+        (200, vec![("content-type", "text/json")], SECRET, edited),
+        (
+            200,
+            vec![JSON],
+            r#"[{"secret":1},[{"secret":1,"a":2}]]"#,
+            Some(r#"[{},[{"a":2}]]"#),
+        ),
+        (200, vec![JSON], "{\"a\":2}\n{\"secret\":1}\n", None),
         (200, vec![JSON], r#"callback({"\u0073ecret":1})"#, None),
         (200, vec![JSON], r#"{"a":NaN}"#, Some(r#"{"a":NaN}"#)),
     ] {
         let sent = without_secret(status, &headers, body.as_bytes());
         assert_eq!(sent, expected.map(Bytes::from), "{headers:?} {body}");
     }
+}
+
+#[test]
+fn a_list_that_is_too_large_to_edit_is_not_sent() {
+    let list = format!("[{SECRET}{}]", " ".repeat(super::DOCUMENT_MAX_BYTES));
+    assert_eq!(without_secret(200, &[JSON], list.as_bytes()), None);
+}
+
+#[test]
+fn each_line_of_a_stream_is_edited_when_it_is_complete() {
+    let pieces = ["{\"rm\":1}\r\n\n{\"rm\"", ":2,\"a\":1", "}\n{\"rm\":3}"];
+    let sent = filtered(members(), "application/x-ndjson", &pieces);
+    assert_eq!(sent, ["{}\r\n\n", "", "{\"a\":1}\n{}"]);
 }
 
 #[test]
