@@ -34,7 +34,6 @@ fn code(kind: IncidentKind) -> ReasonCode {
         IncidentKind::UsageMisdated => ReasonCode::ClockJumped,
         IncidentKind::MetricsFull => ReasonCode::MetricsFull,
         IncidentKind::CountersFull => ReasonCode::CountersFull,
-        IncidentKind::PrivateCached => ReasonCode::PrivateCached,
         IncidentKind::UndoFailed => ReasonCode::UndoFailed,
         IncidentKind::InternalRedirect => ReasonCode::InternalRedirect,
         IncidentKind::TargetDown => ReasonCode::TargetDown,

@@ -410,9 +410,6 @@ reason_codes! {
     LedgerFull = "ledger_full": Warning,
     /// The [metrics](metrics.md) leave out some requests, because they have reached their limit of services or labels.
     MetricsFull = "metrics_full": Warning,
-    /// A route's cache ignores `Cache-Control`, and stores or sends [responses marked `private` or
-    /// `no-store`](../guides/caching.md#who-gets-a-stored-response).
-    PrivateCached = "private_cached": Warning,
     /// The automatic undo of a guarded change [was refused](../operate/rbac.md#undoing-a-teams-change), because its
     /// author's role may no longer make that write. The warning ends when an entity of the change is written again, or
     /// after 24 hours.

@@ -39,7 +39,6 @@ pub enum IncidentKind {
     /// Usage was counted under a later day, because the clock was ahead.
     UsageMisdated,
     MetricsFull,
-    PrivateCached,
     UndoFailed,
     InternalRedirect,
     /// A plugin that balances over its own targets finds one of them down.

@@ -74,11 +74,6 @@ const TEXTS: &[(Code, &str, &str)] = &[
         "Enable the plugin prometheus for just the services that you monitor; `troop top` and `troop usage` count all",
     ),
     (
-        Code::PrivateCached,
-        "the cache stores responses that their service marks as private, and other clients may get them",
-        "Set cache_control=true for the route's cache, or disable the cache there",
-    ),
-    (
         Code::UndoFailed,
         "a guarded change stays in effect, because the role of its author may not undo it",
         "With the role admin, undo it with `troop config rollback --only REVISION`, or write its entities again to keep it",
