@@ -46,6 +46,25 @@ fn the_status_api_reports_and_is_read_only() {
 }
 
 #[test]
+fn the_status_api_checks_the_admin_token_of_a_drain_and_audits_it() {
+    let node = Node::single(&[("audit_log", "on")]);
+    let (admin, status) = (node.admin(), Admin::at(node.addresses().status));
+    admin
+        .put("/troop/admin-roles/team", &json!({"tags": ["team"]}))
+        .expecting(200);
+    for (role, expected) in [("team", 403), ("admin", 204)] {
+        let created = admin.post("/troop/admin-tokens", &json!({"name": role, "role": role}));
+        let created = created.expecting(201).json();
+        let drain = Request::new("POST", "/status/ready?status=draining")
+            .header("Kong-Admin-Token", created["token"].as_str().expect("a token"));
+        status.send(&drain).expecting(expected);
+    }
+    status.get("/status/ready").expecting(503);
+    let audit = admin.get("/troop/audit").text();
+    assert!(audit.contains("/status/ready"), "{audit}");
+}
+
+#[test]
 fn status_reports_silent_members_without_waiting_for_them() {
     with_cluster(3, |cluster| {
         let leader = cluster.leader();

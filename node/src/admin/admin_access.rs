@@ -46,6 +46,10 @@ impl AdminAccess {
         AdminAccess(AccessControl::new(Arc::clone(admin), token))
     }
 
+    pub fn control(&self) -> Arc<AccessControl> {
+        Arc::clone(&self.0)
+    }
+
     /// Serves the Admin API on its listeners.
     pub fn open(
         &self,

@@ -77,22 +77,25 @@ impl Control<'_> {
             FreshnessWatch(cluster).wait_ready_if_only_voter().await;
         }
 
+        let admin = self
+            .replica
+            .admin(Arc::clone(&admin_cluster), node_info.clone(), options.clone());
+        self.replica.check_guards(self.process, &admin);
+        let access = AdminAccess::start(settings, &admin, Arc::clone(records), background);
         let status_api = StatusApi::new(StatusParts {
             store: records.clone(),
             catalog: self.plugins.all.catalog().load(),
             serving: admin_cluster.clone(),
             cluster: admin_cluster.clone(),
-            node_info: node_info.clone(),
-            options: options.clone(),
+            node_info,
+            access: access.control(),
+            options,
         });
-        let admin = self.replica.admin(Arc::clone(&admin_cluster), node_info, options);
-        self.replica.check_guards(self.process, &admin);
         let mut servers = ApiServers::new();
         let status = Arc::clone(&status_api) as Arc<dyn Service>;
         servers.open(Api::Status, &status, sockets.status, tls.status.as_ref())?;
         // The Admin API is opened last, so that a client that gets a response from it can rely on all other components
         // running.
-        let access = AdminAccess::start(settings, &admin, Arc::clone(records), background);
         let service = plugins::with_endpoints(&self.plugins.all, admin.clone());
         let spans = self
             .proxy

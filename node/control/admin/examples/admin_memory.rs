@@ -9,7 +9,10 @@ mod single_node;
 
 use std::{error::Error, sync::Arc};
 use tokio::net::TcpListener;
-use troop_admin::{Admin, AdminParts, ListenerProtocol, Options, PluginInfo, StatusApi, StatusParts, serve};
+use troop_admin::{
+    AccessControl, Admin, AdminParts, AdminToken, ListenerProtocol, Options, PluginInfo, StatusApi,
+    StatusParts, serve,
+};
 use troop_catalog::Catalog;
 use troop_plugin_api::Plugin;
 use troop_runtime::Shutdown;
@@ -32,20 +35,21 @@ async fn main() -> Result<(), Box<dyn Error>> {
     );
     let options = Options::default();
 
-    let status = StatusApi::new(StatusParts {
+    let admin = Admin::new(AdminParts {
         store: store.clone(),
-        catalog: Arc::clone(&catalog),
+        catalog: Arc::clone(&catalog).into(),
         serving: node.clone(),
         cluster: node.clone(),
         node_info: node.clone(),
         options: options.clone(),
     });
-    let admin = Admin::new(AdminParts {
+    let status = StatusApi::new(StatusParts {
         store,
-        catalog: catalog.into(),
+        catalog,
         serving: node.clone(),
         cluster: node.clone(),
         node_info: node,
+        access: AccessControl::new(Arc::clone(&admin), AdminToken::generate()),
         options,
     });
     let shutdown = Shutdown::new();

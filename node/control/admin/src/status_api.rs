@@ -1,17 +1,21 @@
 //! The Status API, which load balancers and monitoring use on a separate port. It cannot change the configuration. It
 //! serves `/status` (in Kong's format), `/metrics` (Prometheus text), and three health checks that return 200 or 503:
 //! `/status/ready`, `/status/live` and `/status/writable` (see [`Health`](crate::Health)). Kong: `POST /status/ready
-//! {"status":"draining"}` takes a node out of rotation before it is stopped.
+//! {"status":"draining"}` takes a node out of rotation before it is stopped. Only that request is authenticated.
 
+mod drain;
+
+use self::drain::Drain;
 use crate::{
+    authenticated::{AccessControl, Authenticated},
     custom::{
         metrics::metrics,
         status::{add_hash, server_document},
     },
-    error::{ApiError, ApiResult, builtin_page},
+    error::{ApiError, ApiResult},
     node::traits::{ClusterControl, NodeInfo, Serving},
     options::{Database, Options},
-    parsing::{payload::Payload, query::Query},
+    parsing::query::Query,
     response::{self, Response},
     response_headers::{self, Sender},
     server::Service,
@@ -19,7 +23,7 @@ use crate::{
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::{Method, Request, StatusCode, header, request};
+use http::{Method, Request, StatusCode, request};
 use std::{
     sync::{
         Arc, Mutex, PoisonError,
@@ -28,6 +32,8 @@ use std::{
     time::{Duration, Instant},
 };
 use troop_catalog::Catalog;
+use troop_settings::TokenRule;
+use troop_stdx::ClientAddr;
 use troop_store::{Store, read};
 
 /// Kong: the message of the readiness check while the node has no configuration.
@@ -40,12 +46,16 @@ pub struct StatusParts {
     /// The source of the node's health checks.
     pub cluster: Arc<dyn ClusterControl>,
     pub node_info: Arc<dyn NodeInfo>,
+    /// Checks the Admin token of a request that drains the node.
+    pub access: Arc<AccessControl>,
     pub options: Options,
 }
 
 pub struct StatusApi {
     parts: StatusParts,
-    draining: AtomicBool,
+    drain: Arc<Drain>,
+    local_drain: Arc<Authenticated>,
+    remote_drain: Arc<Authenticated>,
     /// Set once this node has served a configuration.
     configured: AtomicBool,
     readiness_requested: Mutex<Option<Instant>>,
@@ -53,9 +63,12 @@ pub struct StatusApi {
 
 impl StatusApi {
     pub fn new(parts: StatusParts) -> Arc<StatusApi> {
+        let drain = Arc::new(Drain::new(parts.options.clone()));
         Arc::new(StatusApi {
+            local_drain: Authenticated::new(drain.clone(), &parts.access, TokenRule::IfRelayed),
+            remote_drain: Authenticated::new(drain.clone(), &parts.access, TokenRule::Always),
+            drain,
             parts,
-            draining: AtomicBool::new(false),
             configured: AtomicBool::new(false),
             readiness_requested: Mutex::default(),
         })
@@ -77,7 +90,7 @@ impl StatusApi {
         let allowed = web_pages::allowed_origin(&head, &self.parts.options);
         let sender = Sender::of(allowed.as_ref().ok().cloned());
         let reply = match allowed {
-            Ok(_) => self.reply(&Request::from_parts(head, body)).await,
+            Ok(_) => self.reply(head, body).await,
             Err(refused) => Err(refused),
         };
         let mut response = reply.unwrap_or_else(ApiError::into_response);
@@ -85,17 +98,17 @@ impl StatusApi {
         response
     }
 
-    async fn reply(&self, request: &Request<Bytes>) -> ApiResult {
-        let path = request.uri().path();
-        let method = if request.method() == Method::HEAD {
+    async fn reply(&self, head: request::Parts, body: Bytes) -> ApiResult {
+        let path = head.uri.path();
+        let method = if head.method == Method::HEAD {
             &Method::GET
         } else {
-            request.method()
+            &head.method
         };
         match (path.strip_suffix('/').unwrap_or(path), method) {
-            ("/status", &Method::GET) => self.status(request).await,
+            ("/status", &Method::GET) => self.status(&head).await,
             ("/status/ready", &Method::GET) => self.ready().await,
-            ("/status/ready", &Method::POST) => self.drain(request),
+            ("/status/ready", &Method::POST) => self.drain(head, body).await,
             ("/status/live", &Method::GET) => response_of("live", self.parts.cluster.health().await.live),
             ("/status/writable", &Method::GET) => {
                 response_of("writable", self.parts.cluster.confirmed_health().await.writable)
@@ -122,11 +135,8 @@ impl StatusApi {
         }
     }
 
-    async fn status(&self, request: &Request<Bytes>) -> ApiResult {
-        let query = Query::parse(
-            request.uri().query().unwrap_or_default(),
-            self.parts.options.args_max,
-        )?;
+    async fn status(&self, head: &request::Parts) -> ApiResult {
+        let query = Query::parse(head.uri.query().unwrap_or_default(), self.parts.options.args_max)?;
         let parts = &self.parts;
         let mut document = server_document(&*parts.node_info, &*parts.cluster, &query).await?;
         add_hash(&mut document, &*parts.store, parts.options.database)?;
@@ -138,7 +148,7 @@ impl StatusApi {
             .readiness_requested
             .lock()
             .unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
-        if self.draining.load(Ordering::Relaxed) {
+        if self.drain.is_draining() {
             return response_of("ready", Err("draining".to_owned()));
         }
         let health = self.parts.cluster.health().await;
@@ -160,30 +170,30 @@ impl StatusApi {
         Ok(configured)
     }
 
-    fn drain(&self, request: &Request<Bytes>) -> ApiResult {
+    async fn drain(&self, head: request::Parts, body: Bytes) -> ApiResult {
         if !self.parts.options.status_drain {
             return Err(ApiError::other(
                 StatusCode::FORBIDDEN,
                 "the setting status_drain is off",
             ));
         }
-        let content_type = request
-            .headers()
-            .get(header::CONTENT_TYPE)
-            .map(|value| value.to_str().unwrap_or("?"));
-        let payload = Payload::read(content_type, request.body(), &self.parts.options)?;
-        let query = Query::parse(
-            request.uri().query().unwrap_or_default(),
-            self.parts.options.args_max,
-        )?;
-        let fields = payload.fields();
-        let status = fields.get("status").and_then(|status| status.as_str());
-        if status.or(query.get("status")) != Some("draining") {
-            // Kong: it returns a 400 without a body, which nginx replaces with its built-in error page.
-            return Ok(builtin_page(StatusCode::BAD_REQUEST));
+        let drain = self.drain_for(&head);
+        Ok(drain.respond(Request::from_parts(head, body)).await)
+    }
+
+    /// Chooses how a request that changes the node is authenticated. Monitoring can reach this port from other machines, so
+    /// only a client on this machine may do without a token.
+    fn drain_for(&self, head: &request::Parts) -> &Authenticated {
+        let is_local = match head.extensions.get() {
+            Some(ClientAddr::Unix) => true,
+            Some(ClientAddr::Ip(address)) => address.to_canonical().is_loopback(),
+            None => false,
+        };
+        if is_local {
+            &self.local_drain
+        } else {
+            &self.remote_drain
         }
-        self.draining.store(true, Ordering::Relaxed);
-        Ok(response::empty(StatusCode::NO_CONTENT))
     }
 }
 

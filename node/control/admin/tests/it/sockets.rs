@@ -14,14 +14,38 @@ use tokio::{
     task::JoinHandle,
     time::timeout,
 };
-use troop_admin::{Database, Health, ListenerProtocol, Options, Service, StatusApi, StatusParts, serve};
+use troop_admin::{
+    AccessControl, AdminToken, Database, Health, ListenerProtocol, Options, Service, StatusApi, StatusParts,
+    serve,
+};
 use troop_catalog::Catalog;
 use troop_runtime::Shutdown;
 use troop_schema::Registry;
+use troop_stdx::ClientAddr;
 use troop_store::{MemoryStore, Store, WritableStore};
 
 /// Longer than any test may take.
 const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Returns a Status API that accepts the Admin tokens of `tokens`.
+fn status_api(
+    store: Arc<dyn Store>,
+    options: Options,
+    tokens: &TestAdmin,
+) -> (Arc<StatusApi>, Arc<SingleNode>) {
+    let node = SingleNode::new(Arc::clone(&store), Vec::new());
+    let registry = Registry::new(Vec::new()).unwrap();
+    let parts = StatusParts {
+        store,
+        catalog: Arc::new(Catalog::new(Arc::new(registry))),
+        serving: node.clone(),
+        cluster: node.clone(),
+        node_info: node.clone(),
+        access: AccessControl::new(Arc::clone(&tokens.admin), AdminToken::generate()),
+        options,
+    };
+    (StatusApi::new(parts), node)
+}
 
 struct TestServer {
     address: SocketAddr,
@@ -56,17 +80,8 @@ impl TestServer {
     }
 
     async fn status_of(store: Arc<dyn Store>, options: Options) -> (TestServer, Arc<SingleNode>) {
-        let node = SingleNode::new(Arc::clone(&store), Vec::new());
-        let registry = Registry::new(Vec::new()).unwrap();
-        let parts = StatusParts {
-            store,
-            catalog: Arc::new(Catalog::new(Arc::new(registry))),
-            serving: node.clone(),
-            cluster: node.clone(),
-            node_info: node.clone(),
-            options,
-        };
-        (TestServer::of(StatusApi::new(parts)).await, node)
+        let (api, node) = status_api(store, options, &TestAdmin::new());
+        (TestServer::of(api).await, node)
     }
 
     async fn connect(&self) -> TcpStream {
@@ -281,6 +296,58 @@ async fn the_status_listener_serves_readiness_and_metrics() {
         text.starts_with("HTTP/1.1 503 ") && text.ends_with(r#"{"message":"draining"}"#),
         "{text}"
     );
+}
+
+async fn token_of_role(admin: &TestAdmin, role: &str) -> String {
+    let created = admin
+        .post("/troop/admin-tokens", json!({"name": role, "role": role}))
+        .await;
+    created.body["token"].as_str().unwrap().to_owned()
+}
+
+#[tokio::test]
+async fn a_node_is_drained_only_from_its_machine_or_with_a_token_of_the_role_admin() {
+    let admin = TestAdmin::new();
+    let writer = json!({"all": true, "write": true});
+    admin.send("PUT", "/troop/admin-roles/writer", Some(writer)).await;
+    let of_admin = token_of_role(&admin, "admin").await;
+    let of_writer = token_of_role(&admin, "writer").await;
+    let unknown = AdminToken::generate().to_text();
+    let ip = |text: &str| ClientAddr::Ip(text.parse().unwrap());
+    for (client, token, status, text) in [
+        (ip("127.0.0.1"), None, 204, ""),
+        (ip("::1"), None, 204, ""),
+        (ip("::ffff:127.0.0.1"), None, 204, ""),
+        (ClientAddr::Unix, None, 204, ""),
+        (ip("192.0.2.1"), Some(of_admin.as_str()), 204, ""),
+        (ip("192.0.2.1"), None, 401, "only from loopback"),
+        (
+            ip("2001:db8::1"),
+            Some("a token of Kong"),
+            401,
+            "only from loopback",
+        ),
+        (ip("192.0.2.1"), Some(&unknown), 401, "is unknown"),
+        (ip("192.0.2.1"), Some(&of_writer), 403, "needs the role 'admin'"),
+    ] {
+        let (api, _node) = status_api(Arc::new(MemoryStore::new()), Options::default(), &admin);
+        let request = |method: &str| {
+            let mut request = Request::builder()
+                .method(method)
+                .uri("/status/ready?status=draining");
+            if let Some(token) = token {
+                request = request.header("Kong-Admin-Token", token);
+            }
+            request.extension(client).body(Bytes::new()).unwrap()
+        };
+        let response = api.respond(request("POST")).await;
+        let body = String::from_utf8_lossy(response.body().as_bytes().unwrap());
+        assert_eq!(response.status(), status, "{client}: {body}");
+        assert!(body.contains(text), "{client}: {body}");
+        // Probes are not authenticated, whichever token they carry.
+        let probed = api.respond(request("GET")).await.status();
+        assert_eq!(probed, if status == 204 { 503 } else { 200 }, "{client}");
+    }
 }
 
 #[tokio::test]

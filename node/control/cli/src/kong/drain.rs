@@ -10,7 +10,8 @@ use super::error::KongError;
 use super::running::find;
 use crate::args::Target;
 
-/// The certificate authority of a status API with TLS comes from `TROOP_ADMIN_CA`.
+/// The certificate authority of a status API with TLS comes from `TROOP_ADMIN_CA`. If the API does not listen on
+/// loopback, the Admin token comes from `TROOP_ADMIN_TOKEN` or `TROOP_ADMIN_TOKEN_FILE`.
 #[derive(Debug, Parser)]
 struct StatusApi {
     #[command(flatten)]
