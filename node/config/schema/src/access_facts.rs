@@ -55,6 +55,12 @@ pub(crate) fn access_rules(config: &Shape) -> Vec<AccessRule> {
 }
 
 impl Entity {
+    /// Returns the base schema, and each subschema that a name selects, such as that of a type of vault.
+    pub fn shapes(&self) -> impl Iterator<Item = (Option<&str>, &Shape)> {
+        let subschemas = self.subschemas_by_name().map(|one| (Some(one.value), one.shape));
+        std::iter::once((None, self.shape())).chain(subschemas)
+    }
+
     /// Returns a rule for each field that declares how it decides about access.
     pub fn access_rules(&self) -> Vec<AccessRule> {
         let mut rules = access_rules(self.shape());

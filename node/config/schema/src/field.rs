@@ -4,6 +4,8 @@
 //! evaluated in the fixed order of [`crate::rule`], and only the first violated rule is reported. Empty strings are
 //! rejected unless `len_min(0)` is set. A [`Shape`] is a set of fields with shorthands and checks.
 
+mod protection;
+
 use crate::{
     access::Access,
     check::Check,
@@ -85,6 +87,7 @@ pub struct Field {
     pub(crate) access: Option<Access>,
     pub(crate) traffic: Option<TrafficEffect>,
     hazard: Option<Hazard>,
+    protecting_values: Option<Vec<Value>>,
     pub(crate) requirements: Vec<Requirement>,
     pub(crate) referenceable: bool,
     pub(crate) is_abstract: bool,
@@ -121,6 +124,7 @@ impl Field {
             access: None,
             traffic: None,
             hazard: None,
+            protecting_values: None,
             requirements: Vec::new(),
             referenceable: false,
             is_abstract: false,

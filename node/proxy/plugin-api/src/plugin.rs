@@ -38,7 +38,8 @@ impl Setup<'_> {
     ///
     /// At any depth, a missing field takes its default, and a number without a fraction can be read as an integer. Null
     /// becomes `None`, `false`, an empty list or map, or else the default, so a string, number or enum without a
-    /// default needs an `Option`. `#[serde(flatten)]` is not supported, so read several structs instead.
+    /// default needs an `Option`. If a field's default turns a protection on, null always becomes that default.
+    /// `#[serde(flatten)]` is not supported, so read several structs instead.
     ///
     /// # Errors
     /// The struct has a field that the plugin's schema lacks, or that has a different type.

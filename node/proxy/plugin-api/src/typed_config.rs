@@ -134,7 +134,15 @@ impl<'de> MapAccess<'de> for Fields<'_> {
         let (record, place) = (self.record, self.place);
         for &field in &mut self.names {
             let default = || Some(place.member(field)?.declared_default().unwrap_or(&Value::Null));
-            if let Some(value) = record.get(field).or_else(default) {
+            // Null would otherwise be read as false or as an empty list, and turn a protection off.
+            let stored = record.get(field).map(|value| match value {
+                Value::Null => place
+                    .member(field)
+                    .and_then(Field::protective_default)
+                    .unwrap_or(value),
+                value => value,
+            });
+            if let Some(value) = stored.or_else(default) {
                 self.current = (field, value);
                 return seed.deserialize(field.into_deserializer()).map(Some);
             }
@@ -368,6 +376,37 @@ mod tests {
             check::<Needed>(json!({"realm": null})),
             Err("realm: missing".to_owned())
         );
+    }
+
+    #[test]
+    fn null_leaves_a_protection_on() {
+        #[derive(Debug, Deserialize, PartialEq)]
+        struct Switches {
+            verify: bool,
+            check: Option<bool>,
+            claims: Vec<String>,
+            greet: bool,
+        }
+        let schema = || {
+            let on = || Field::boolean().default(true);
+            let claims = Field::array(Field::string()).default(json!(["exp"]));
+            let fields = vec![
+                ("verify", on().protects_when(true)),
+                ("check", on().access(troop_schema::Access::CHECKS)),
+                ("claims", claims.protects_when(json!(["exp"]))),
+                ("greet", on()),
+            ];
+            PluginSchema::new("example", fields)
+        };
+        let nulls = json!({"verify": null, "check": null, "claims": null, "greet": null});
+        let expected = Switches {
+            verify: true,
+            check: Some(true),
+            claims: vec!["exp".to_owned()],
+            greet: false,
+        };
+        let found = read::<Switches>(nulls.as_object().expect("an object"), &schema);
+        assert_eq!(found.ok(), Some(expected));
     }
 
     #[test]
