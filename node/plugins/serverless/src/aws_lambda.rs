@@ -44,7 +44,7 @@ fn switch(default: bool, text: &'static str) -> Field {
     Field::boolean().default(default).describe(text)
 }
 
-/// The schema has the same fields and defaults as Kong's plugin.
+/// The schema has the same fields as Kong's plugin. Kong: `log_type` defaults to `Tail`, and `empty_arrays_mode` to `legacy`.
 fn schema() -> PluginSchema {
     let secret = |text| Field::string().secret().referenceable().describe(text);
     let fields = vec![
@@ -120,11 +120,10 @@ fn schema() -> PluginSchema {
             "log_type",
             Field::string()
                 .required()
-                .default("Tail")
+                .default("None")
                 .one_of(["Tail", "None"])
-                .describe(
-                    "With `Tail`, the last part of the function's log is returned in a response header.",
-                ),
+                .protects_when("None")
+                .describe("With `Tail`, every client gets the last part of the function's log in a response header."),
         ),
         (
             "host",
@@ -227,8 +226,9 @@ fn schema() -> PluginSchema {
             "empty_arrays_mode",
             Field::string()
                 .required()
-                .default("legacy")
+                .default("correct")
                 .one_of(["legacy", "correct"])
+                .protects_when("correct")
                 .describe(
                     "With `legacy`, empty JSON arrays in the function's result are converted to empty \
                      objects. With `correct`, they remain arrays.",

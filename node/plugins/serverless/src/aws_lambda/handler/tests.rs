@@ -50,7 +50,22 @@ async fn a_function_gets_all_arguments_in_a_signed_call() {
         authorization.contains("/eu-west-1/lambda/aws4_request"),
         "{authorization}"
     );
+    assert_eq!(result.refused(), Some((200, "{\"r\":[]}".to_owned())));
+}
+
+#[tokio::test]
+async fn empty_arrays_become_objects_only_in_the_legacy_mode() {
+    let config = json!({"empty_arrays_mode": "legacy"});
+    let (_, result) = called(config, exchange(), || response(200, "{\"r\":[]}")).await;
     assert_eq!(result.refused(), Some((200, "{\"r\":{}}".to_owned())));
+}
+
+#[tokio::test]
+async fn the_log_of_a_function_is_requested_only_on_purpose() {
+    for (config, log_type) in [(json!({}), "None"), (json!({"log_type": "Tail"}), "Tail")] {
+        let (call, _) = called(config, exchange(), || response(200, "")).await;
+        assert_eq!(call.header("x-amz-log-type"), Some(log_type));
+    }
 }
 
 #[tokio::test]
