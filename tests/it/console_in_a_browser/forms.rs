@@ -149,7 +149,7 @@ fn a_preview_has_the_difference_that_the_history_has_afterwards() {
         let plugin = json!({"name": "standard-webhooks", "instance_name": "hooks", "config": config});
         node.admin().post("/plugins", &plugin).expecting(201);
         console.open("/entities/plugins/hooks/edit");
-        browser.fill(&input("config.secret_v1"), "whsec_bmV3");
+        browser.fill(&input("config.secret_v1"), "bmV3{vault://env/hooks}");
         browser.fill(&input("config.tolerance_second"), "77");
         browser.click(".save button[name]");
         browser.wait_text("#difference", "a secret was changed");
@@ -164,7 +164,7 @@ fn a_preview_has_the_difference_that_the_history_has_afterwards() {
             300
         );
         browser.click(SAVE);
-        browser.wait_text("main .warn", "[encoded-secret]");
+        browser.wait_text("main .warn", "[literal-reference]");
         browser.click("main a.button");
         browser.click("#saved span a");
         browser.wait_text("main table", &previewed);

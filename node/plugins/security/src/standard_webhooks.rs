@@ -2,16 +2,14 @@
 
 mod handler;
 
-use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Access, Category, Code, Descriptor, Effect, Field, InstanceLint, PluginSchema, Property};
+use troop_schema::{Access, Category, Descriptor, Effect, Field, PluginSchema, Property};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
     .extra_kib(1)
     .summary("Webhooks must have a valid signature.")
-    .properties(&[Property::ProtectsByBody])
-    .lint(lint);
+    .properties(&[Property::ProtectsByBody]);
 
 pub struct StandardWebhooks;
 
@@ -32,8 +30,8 @@ impl Plugin for StandardWebhooks {
                 (
                     "secret_v1",
                     Field::string().required().secret().referenceable().credential().describe(
-                        "Webhook signing secret. The plugin uses this text as the HMAC key exactly as you \
-                         enter it. It neither removes a `whsec_` prefix nor decodes Base64.",
+                        "Webhook signing secret. The text is the HMAC key. If it is `whsec_` followed by Base64, \
+                         as senders show it, the decoded bytes are accepted as the key too.",
                     ),
                 ),
                 (
@@ -56,14 +54,4 @@ impl Plugin for StandardWebhooks {
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         Ok(Arc::new(handler::SignatureCheck::configure(&setup.read(self)?)?))
     }
-}
-
-/// Warns about a secret that starts with `whsec_`. Kong: the secret's text is used as the key, whereas senders that
-/// follow the standard sign with its decoded bytes.
-fn lint(instance: &Value) -> InstanceLint {
-    let secret = instance["config"]["secret_v1"].as_str();
-    let is_encoded = secret.is_some_and(|secret| secret.starts_with("whsec_"));
-    let message =
-        "begins with whsec_ but is not decoded, so the signatures of a sender that decodes it are refused";
-    InstanceLint::warning_if(is_encoded, Code::EncodedSecret, "config.secret_v1", message)
 }

@@ -135,12 +135,6 @@ async fn a_value_that_does_not_do_what_it_seems_to_is_named_and_not_its_correcti
             "\",\"",
         ),
         (
-            json!({"standard-webhooks": {"secret_v1": "whsec_YWJj"}}),
-            "encoded-secret",
-            "whsec_YWJj",
-            "abc",
-        ),
-        (
             json!({"rate-limiting": {"minute": 1, "path": "/app"}}),
             "no-effect",
             "\"minute",
@@ -317,20 +311,6 @@ async fn a_limit_by_path_is_named_when_a_route_gives_it_other_paths() {
                 assert_eq!(admin.get("/troop/lint").await.body["total"], u8::from(is_named));
             }
         }
-    }
-}
-
-#[tokio::test]
-async fn the_warning_about_an_encoded_secret_does_not_have_the_secret() {
-    let admin = TestAdmin::new();
-    let plugin = json!({"name": "standard-webhooks", "config": {"secret_v1": "whsec_c2VjcmV0"}});
-    let created = admin.post("/plugins", plugin).await;
-    let listed = admin.get("/troop/lint").await.body.to_string();
-    for text in [created.header(WARNING), &listed] {
-        assert!(
-            text.contains("encoded-secret") && !text.contains("c2VjcmV0"),
-            "{text}"
-        );
     }
 }
 

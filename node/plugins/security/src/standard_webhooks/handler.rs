@@ -20,7 +20,7 @@ pub(super) struct Options {
 }
 
 pub(super) struct SignatureCheck {
-    key: Key,
+    keys: Vec<Key>,
     tolerance_seconds: u64,
 }
 
@@ -28,8 +28,16 @@ impl SignatureCheck {
     pub fn configure(config: &Options) -> Result<Self, Misconfigured> {
         let secret =
             secret("secret_v1", config.secret_v1.as_deref())?.ok_or_else(|| wrong("secret_v1", "missing"))?;
+        // Senders that follow the standard sign with the decoded bytes. Kong: the text itself is the key.
+        let encoded = secret.strip_prefix("whsec_");
+        let decoded = encoded.and_then(|text| BASE64.decode(text).ok());
+        let keys = [decoded.as_deref(), Some(secret.as_bytes())]
+            .into_iter()
+            .flatten();
+        // Anybody could sign with an empty key.
+        let keys = keys.filter(|key| !key.is_empty());
         Ok(SignatureCheck {
-            key: Key::new(HMAC_SHA256, secret.as_bytes()),
+            keys: keys.map(|key| Key::new(HMAC_SHA256, key)).collect(),
             tolerance_seconds: config.tolerance_second,
         })
     }
@@ -50,11 +58,13 @@ impl SignatureCheck {
             return Err(refused(Reason::Expired));
         }
         let body = body::signed(exchange).await?;
-        let signed = sign(&self.key, &[&*id, &*timestamp, &*body].join(&b'.'));
-        let expected = format!("v1,{}", BASE64.encode(signed));
-        // A sender that rotates its secret lists one signature for each secret.
-        let mut signatures = signature.split(|byte| *byte == b' ');
-        let is_signed = signatures.any(|one| expected.as_bytes().ct_eq(one).into());
+        let content = [&*id, &*timestamp, &*body].join(&b'.');
+        let is_signed = self.keys.iter().any(|key| {
+            let expected = format!("v1,{}", BASE64.encode(sign(key, &content)));
+            // A sender that rotates its secret lists one signature for each secret.
+            let mut signatures = signature.split(|byte| *byte == b' ');
+            signatures.any(|one| expected.as_bytes().ct_eq(one).into())
+        });
         if body.is_empty() || !is_signed {
             return Err(refused(Reason::InvalidSignature));
         }
@@ -122,6 +132,35 @@ mod tests {
         // The sender's clock may be ahead, within the same tolerance.
         assert_eq!(check(-100, "b", |_| {}), 200);
         assert_eq!(check(-3_600, "b", |_| {}), 400);
+    }
+
+    #[test]
+    fn a_secret_in_the_form_of_the_standard_is_decoded() {
+        for (secret, key, is_admitted) in [
+            ("whsec_c2Vj", "sec", true),
+            ("whsec_c2Vj", "whsec_c2Vj", true),
+            ("whsec_c2Vj", "c2Vj", false),
+            ("c2Vj", "sec", false),
+            ("whsec_!", "whsec_!", true),
+            ("whsec_", "", false),
+        ] {
+            let timestamp = now_s().to_string();
+            let content = format!("m.{timestamp}.b");
+            let signature = sign(&Key::new(HMAC_SHA256, key.as_bytes()), content.as_bytes());
+            let signature = format!("v1,{}", BASE64.encode(signature));
+            let exchange = TestExchange {
+                target: "/",
+                headers: vec![
+                    ("webhook-id", "m"),
+                    ("webhook-timestamp", &*timestamp.leak()),
+                    ("webhook-signature", &*signature.leak()),
+                ],
+                body: "b",
+                ..TestExchange::default()
+            };
+            let result = exchange.run(&*configured(&StandardWebhooks, json!({"secret_v1": secret})));
+            assert_eq!(result.refused().is_none(), is_admitted, "{secret} and {key}");
+        }
     }
 
     #[test]
