@@ -15,6 +15,8 @@ mod plugins;
 #[cfg(test)]
 mod reference_pages;
 mod run;
+#[cfg(test)]
+mod safe_defaults;
 mod stop;
 
 use commands::{plugin_check, recover, snapshot_files};
