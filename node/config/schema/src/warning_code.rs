@@ -59,10 +59,10 @@ codes! {
     /// checks.
     NeverUnhealthy "never-unhealthy" "in `active`, set `healthy.interval`, and `tcp_failures`, `timeouts` and `http_failures` of `unhealthy`",
     /// Health checks can mark a target unhealthy, but can never mark it healthy again.
-    NeverHealthy "never-healthy" "set `active.unhealthy.interval` and `active.healthy.successes`; for passive checks, `ejection_time` is enough",
+    NeverHealthy "never-healthy" "set `active.unhealthy.interval` and `active.healthy.successes`; for passive checks, unset `ejection_time`",
     /// Requests fail for one of these reasons: an upstream's `healthchecks.threshold` is 100; all `backends` of a route
-    /// have the weight 0; a backend has no service and the `status` 500; an AI model has a cost limit but no prices; or
-    /// `ai-prompt-guard` has an invalid regex.
+    /// have the weight 0; a backend has no service and the `status` 500; an AI model has a cost limit but no prices;
+    /// `openid-connect` has neither `client_id` nor `audience_required`; or `ai-prompt-guard` has an invalid regex.
     AlwaysFails "always-fails" "correct the value",
     /// The `upstream_url` of a model ends in `/v1`, as the base URL of an SDK does. As in Kong, requests go to exactly this
     /// URL, where most servers answer with 404.
@@ -70,18 +70,12 @@ codes! {
     /// `ai-proxy-advanced` has several targets, some with an `upstream_url`, but tries no other target when one answers with
     /// 503. Servers such as llama.cpp do so while they load their model.
     NoFailover "no-failover" "add `http_503` to `balancer.failover_criteria`",
-    /// The `secret_v1` of `standard-webhooks` begins with `whsec_`. As in Kong, the plugin uses the whole text as the
-    /// key, whereas senders remove the prefix and decode the rest. troop cannot check a secret that comes from a vault.
-    EncodedSecret "encoded-secret" "write a text here, and give the sender whsec_ followed by the Base64 of that text",
     /// The `ordering` fields of plugins form a cycle.
     OrderingCircle "ordering-circle" "remove one `before` or `after`",
-    /// A plugin accepts tokens that were issued for other applications. For `openid-connect`, you get this warning if
-    /// it accepts bearer or introspected tokens without requiring an audience, scope, role, group or consumer. If the
-    /// route serves MCP tools, the warning stays until you set `audience_required`. The separate plugin `oidc` skips
-    /// the audience check if `use_jwks` is on and `bearer_jwt_auth_enable` is off. `oidc` never checks the audience of
-    /// an introspected token, so `introspection_endpoint` causes the warning unless `validate_scope` requires a scope
-    /// of your own.
-    AnyAudience "any-audience" "set `audience_required`; in the plugin oidc, use `bearer_jwt_auth_enable` without introspection",
+    /// A plugin accepts tokens that were issued for other applications: `openid-connect` or `oidc` with `verify_audience` off,
+    /// `openid-connect` with the chosen method `userinfo`, or `jwt-keycloak` without `audience_required`. A required scope, role,
+    /// group or consumer ends the warning, unless the route serves MCP tools.
+    AnyAudience "any-audience" "set `audience_required`, or turn `verify_audience` on",
     /// A `cors` plugin or route filter allows `credentials` for all origins.
     AnyOrigin "any-origin" "list the origins, or turn `credentials` off",
     /// Clients can choose the upstream server, because the field `host` of `route-transformer-advanced` comes entirely
@@ -92,7 +86,7 @@ codes! {
     /// A rate limit counts by `path`, and runs on a route that has other paths. Requests for those paths are not
     /// exempt, but get the same limit for each client address.
     OtherPaths "other-paths" "to limit only this path, put the plugin on a route that has no other path",
-    /// A rate limit for a day or longer is counted locally, which is the default. Each node then admits the whole limit,
+    /// A rate limit for a day or longer is counted locally. Each node then admits the whole limit,
     /// and a restart gives it back. A [quota](../guides/usage.md) needs the cluster or Redis.
     LocalQuota "local-quota" "set `policy`, or `strategy` in the advanced plugins, to `cluster`",
     /// A path such as `/api/*`, `/u/:id` or `/u/{id}` looks like a pattern, but is matched literally.
@@ -117,8 +111,6 @@ codes! {
     LiteralReference "literal-reference" "write the value itself; the reference of entities and plugins says which fields take a reference",
     /// A password in a declarative file looks like a hash, and would be hashed again.
     HashedTwice "hashed-twice" "set `_transform: false` if the secrets of the file are hashed",
-    /// A `session` plugin in a declarative file has no `secret`, so it gets a random secret.
-    RandomSecret "random-secret" "set `config.secret`, for example to a vault reference",
     /// A mapping in a declarative file has the same key twice, or a secrets file has the same name twice.
     DuplicateKey "duplicate-key" "join the two values, or remove one",
     /// `declarative_config` has several YAML documents.
