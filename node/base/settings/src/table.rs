@@ -158,8 +158,8 @@ settings! {
         /// Addresses of the status API, for health checks by load balancers and for monitoring. The supported flags
         /// are `ssl` and `http2`.
         status_listen: Vec<Listen> = "127.0.0.1:8007", kong "status_listen";
-        /// Whether `POST /status/ready` on the status API can take the node out of rotation. That request is not
-        /// authenticated, so turn this setting off if untrusted clients can reach `status_listen`.
+        /// Whether `POST /status/ready` on the status API can take the node out of rotation. That request must
+        /// come from loopback or a Unix socket, or have an Admin token of the role `admin`. With `off`, it is always refused.
         status_drain: bool = "on";
         /// Maps the ports that a load balancer or container runtime publishes to the ports on which the node
         /// listens. For example, `443:8443` means that clients connect to port 443 to reach the node's port 8443.

@@ -118,7 +118,7 @@ impl Plugin for AiBudget {
                     "Whether a node allows requests while it is cut off from the majority of the cluster, \
                      and so does not know what the other nodes have spent. If false, such requests get a \
                      503.",
-                ),
+                ).protects_when(false),
             ),
             (
                 "hide_client_headers",

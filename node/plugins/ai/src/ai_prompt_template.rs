@@ -61,11 +61,15 @@ impl Plugin for AiPromptTemplate {
                 ),
                 (
                     "allow_untemplated_requests",
-                    flag(true).describe("Whether clients may send prompts that do not use a template."),
+                    flag(true)
+                        .describe("Whether clients may send prompts that do not use a template.")
+                        .protects_when(false),
                 ),
                 (
                     "log_original_request",
-                    flag(false).describe("Whether log entries include the client's original request."),
+                    flag(false)
+                        .describe("Whether log entries include the client's original request.")
+                        .protects_when(false),
                 ),
                 ("max_request_body_size", max_body_field()),
             ],

@@ -119,10 +119,13 @@ fn auth() -> Field {
         ),
         (
             "allow_override",
-            Field::boolean().default(false).describe(
-                "Whether clients may send their own API key to the provider. If false, a client's key is \
+            Field::boolean()
+                .default(false)
+                .describe(
+                    "Whether clients may send their own API key to the provider. If false, a client's key is \
                  removed.",
-            ),
+                )
+                .protects_when(false),
         ),
     ])
     .nullable()
@@ -315,7 +318,7 @@ fn logging() -> Field {
         ),
         (
             "log_payloads",
-            switch("Whether log entries include the request and response bodies."),
+            switch("Whether log entries include the request and response bodies.").protects_when(false),
         ),
     ])
     .describe("Data about AI requests that is added to the entries of log plugins.")
@@ -449,7 +452,8 @@ fn call_fields() -> Vec<(&'static str, Field)> {
             Field::boolean()
                 .required()
                 .default(true)
-                .describe("Whether the provider's certificate is verified."),
+                .describe("Whether the provider's certificate is verified.")
+                .protects_when(true),
         ),
         ("max_request_body_size", max_body_field()),
         ("http_proxy_host", host("HTTP proxy for requests to `http` URLs.")),

@@ -87,7 +87,7 @@ fn call_fields() -> Vec<(&'static str, Field)> {
             Field::boolean().default(false).unlisted().since(5).access(Access::Opaque).describe(
                 "Whether `X-Forwarded-*` headers from a proxy in `trusted_ips` are passed to the \
                  authorization server.",
-            ),
+            ).protects_when(false),
         ),
         (
             "request_headers",

@@ -23,6 +23,7 @@ pub(crate) fn field() -> Field {
     flag(true)
         .access(Access::Neutral)
         .describe("Whether the credential is removed from the request to the service.")
+        .protects_when(true)
 }
 
 /// Returns the first value of a header that may hold a credential, even if another plugin has hidden it.

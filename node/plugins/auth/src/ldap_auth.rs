@@ -78,13 +78,15 @@ fn schema() -> PluginSchema {
             "ldaps",
             flag(false)
                 .access(Access::Selects)
-                .describe("Whether connections to the LDAP server use TLS from the start (LDAPS)."),
+                .describe("Whether connections to the LDAP server use TLS from the start (LDAPS).")
+                .protects_when(true),
         ),
         (
             "start_tls",
             flag(false)
                 .access(Access::Selects)
-                .describe("Whether StartTLS is negotiated before the password is sent."),
+                .describe("Whether StartTLS is negotiated before the password is sent.")
+                .protects_when(true),
         ),
         (
             "verify_ldap_host",

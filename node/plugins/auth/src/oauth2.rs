@@ -75,7 +75,8 @@ fn has_grant(config: &Value) -> Result<(), FieldError> {
 
 /// The schema has the same fields and validation rules as Kong's plugin.
 fn schema() -> PluginSchema {
-    let shape = Shape::new(vec![
+    let shape =
+        Shape::new(vec![
         (
             "scopes",
             Field::array(Field::string())
@@ -179,7 +180,7 @@ fn schema() -> PluginSchema {
                 .describe(
                     "Whether PKCE is required for public clients (`lax`), for all clients (`strict`), or \
                      not at all (`none`).",
-                ),
+                ).protects_when("strict").protects_when("lax"),
         ),
         ("realm", realm()),
     ]);

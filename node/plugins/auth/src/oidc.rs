@@ -351,7 +351,8 @@ fn browser() -> Fields {
             switch(
                 "no",
                 "Whether the session's tokens are revoked at the provider at logout.",
-            ),
+            )
+            .protects_when("yes"),
         ),
         (
             "recovery_page_path",

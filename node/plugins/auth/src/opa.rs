@@ -56,7 +56,8 @@ fn fields() -> Vec<(&'static str, Field)> {
                 .default("http")
                 .one_of(["http", "https"])
                 .access(Access::Opaque)
-                .describe("Protocol of OPA's API."),
+                .describe("Protocol of OPA's API.")
+                .protects_when("https"),
         ),
         (
             "opa_host",

@@ -95,7 +95,7 @@ fn schema() -> PluginSchema {
                     .access(Access::Selects).describe(
                         "Whether sessions are stored in the cookie or in the cluster (`kong`). Sessions \
                          stored in cookies cannot be deleted on the server.",
-                    ),
+                    ).protects_when("kong"),
             ),
             (
                 "audience",
@@ -154,18 +154,18 @@ fn schema() -> PluginSchema {
                     "Strict",
                     "`SameSite` attribute of the cookie. With `Default`, the browser's default applies.",
                 )
-                .one_of(["Strict", "Lax", "None", "Default"]),
+                .one_of(["Strict", "Lax", "None", "Default"]).protects_when("Strict").protects_when("Lax"),
             ),
             (
                 "cookie_http_only",
                 option(
                     true,
                     "Whether the cookie has the `HttpOnly` attribute, which hides it from scripts.",
-                ),
+                ).protects_when(true),
             ),
             (
                 "cookie_secure",
-                option(true, "Whether browsers send the cookie over https only."),
+                option(true, "Whether browsers send the cookie over https only.").protects_when(true),
             ),
             (
                 "remember",
@@ -235,7 +235,7 @@ fn schema() -> PluginSchema {
                 "hide_credentials",
                 Field::boolean().default(true).unlisted().since(10).access(Access::Neutral).describe(
                     "Whether the session's cookies are removed from the request to the service.",
-                ),
+                ).protects_when(true),
             ),
         ],
         )

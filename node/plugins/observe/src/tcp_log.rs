@@ -45,7 +45,12 @@ fn schema(scripts: &Arc<dyn Scripts>) -> PluginSchema {
                     .default(60_000)
                     .describe("Time for which an idle connection is kept, in ms."),
             ),
-            ("tls", flag(false).describe("Whether the connection uses TLS.")),
+            (
+                "tls",
+                flag(false)
+                    .describe("Whether the connection uses TLS.")
+                    .protects_when(true),
+            ),
             (
                 "tls_sni",
                 Field::string()

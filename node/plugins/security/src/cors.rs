@@ -129,7 +129,8 @@ fn schema() -> PluginSchema {
             ),
             (
                 "credentials",
-                flag(false).access(Access::Exposes(shares_credentials_with_all, "let the pages of every origin send requests with cookies")).describe("Whether browsers may send credentials such as cookies. It requires `origins`."),
+                flag(false).access(Access::Exposes(shares_credentials_with_all, "let the pages of every origin send requests with cookies")).describe("Whether browsers may send credentials such as cookies. It requires `origins`.")
+                    .protects_when(false),
             ),
             (
                 "private_network",

@@ -113,7 +113,9 @@ fn fields() -> Vec<(&'static str, Field)> {
         ),
         (
             "verbose_response",
-            flag(false).describe("Whether the error response explains why validation failed."),
+            flag(false)
+                .describe("Whether the error response explains why validation failed.")
+                .protects_when(false),
         ),
     ]
 }

@@ -140,7 +140,7 @@ fn schema() -> PluginSchema {
         ),
         (
             "disable_https",
-            switch(false, "Whether the function is called without TLS."),
+            switch(false, "Whether the function is called without TLS.").protects_when(false),
         ),
         (
             "unhandled_status",

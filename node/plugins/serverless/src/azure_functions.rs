@@ -42,13 +42,15 @@ impl Plugin for AzureFunctions {
                     "https",
                     Field::boolean()
                         .default(true)
-                        .describe("Whether the function is called over TLS."),
+                        .describe("Whether the function is called over TLS.")
+                        .protects_when(true),
                 ),
                 (
                     "https_verify",
                     Field::boolean()
                         .default(true)
-                        .describe("Whether the function's certificate is verified."),
+                        .describe("Whether the function's certificate is verified.")
+                        .protects_when(true),
                 ),
                 (
                     "apikey",

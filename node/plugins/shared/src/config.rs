@@ -68,7 +68,12 @@ pub fn ssl_verify() -> Field {
 pub fn ssl_verify_since(level: u32) -> Field {
     let about = "Whether the server's certificate is verified against the CAs in the node setting \
                  `trusted_certificates`. If null, it is verified.";
-    Field::boolean().unlisted().since(level).describe(about)
+    Field::boolean()
+        .unlisted()
+        .since(level)
+        .describe(about)
+        .protects_when(true)
+        .protects_when(serde_json::Value::Null)
 }
 
 /// The field `anonymous` of authentication plugins.

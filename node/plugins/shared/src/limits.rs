@@ -376,7 +376,7 @@ pub fn fault_tolerant() -> Field {
     flag(true).describe(
         "Whether requests are allowed while the node cannot get the counters from Redis or from the other \
          nodes.",
-    )
+    ).protects_when(false)
 }
 
 /// `description` names the headers, which differ between the plugins.

@@ -197,14 +197,18 @@ pub fn fields() -> Vec<(&'static str, Field)> {
             "ssl",
             Field::boolean()
                 .default(false)
-                .describe("Whether the connection uses TLS."),
+                .describe("Whether the connection uses TLS.")
+                .protects_when(true),
         ),
         (
             "ssl_verify",
-            Field::boolean().default(true).describe(
-                "Whether the certificate of the Redis server is verified against the CAs in the node \
+            Field::boolean()
+                .default(true)
+                .describe(
+                    "Whether the certificate of the Redis server is verified against the CAs in the node \
                            setting `trusted_certificates`.",
-            ),
+                )
+                .protects_when(true),
         ),
         (
             "server_name",

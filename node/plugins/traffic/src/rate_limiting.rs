@@ -177,7 +177,9 @@ fn schema() -> PluginSchema {
                 .default("cluster")
                 .len_min(0)
                 .one_of(["local", "cluster", "redis"])
-                .describe(limits::ABOUT_POLICY),
+                .describe(limits::ABOUT_POLICY)
+                .protects_when("cluster")
+                .protects_when("redis"),
         ),
         ("fault_tolerant", limits::fault_tolerant()),
         ("redis", redis_fields::field()),

@@ -77,10 +77,14 @@ fn schema() -> PluginSchema {
             ),
             (
                 "echo",
-                Field::boolean().required().default(false).describe(
-                    "Whether the response body echoes the request, the matched route and its service as \
+                Field::boolean()
+                    .required()
+                    .default(false)
+                    .describe(
+                        "Whether the response body echoes the request, the matched route and its service as \
                      JSON.",
-                ),
+                    )
+                    .protects_when(false),
             ),
             (
                 "trigger",

@@ -83,9 +83,10 @@ const PERIODS: [&str; 6] = ["second", "minute", "hour", "day", "month", "year"];
 
 /// The schema has the same fields and validation rules as Kong's plugin.
 fn schema() -> PluginSchema {
-    let schema = PluginSchema::new(
-        "response-ratelimiting",
-        vec![
+    let schema =
+        PluginSchema::new(
+            "response-ratelimiting",
+            vec![
             (
                 "header_name",
                 typedef::header_name().default("x-kong-limit").describe(
@@ -105,7 +106,7 @@ fn schema() -> PluginSchema {
                 Field::string()
                     .default("cluster")
                     .one_of(["local", "cluster", "redis"])
-                    .describe(limits::ABOUT_POLICY),
+                    .describe(limits::ABOUT_POLICY).protects_when("cluster").protects_when("redis"),
             ),
             ("fault_tolerant", limits::fault_tolerant()),
             ("redis", redis_fields::field()),
@@ -116,7 +117,7 @@ fn schema() -> PluginSchema {
                      exhausted. If false, they are still forwarded. The client then gets a 429 only if the \
                      service's response charges an exhausted limit in the header that `header_name` \
                      specifies.",
-                ),
+                ).protects_when(true),
             ),
             (
                 "hide_client_headers",
@@ -133,7 +134,7 @@ fn schema() -> PluginSchema {
                     ),
             ),
         ],
-    );
+        );
     redis_fields::with_redis(schema)
 }
 

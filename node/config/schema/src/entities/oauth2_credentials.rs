@@ -51,7 +51,8 @@ pub(crate) fn table() -> Entity {
                 Field::boolean()
                     .required()
                     .default(false)
-                    .describe("Whether `client_secret` is stored and shown as a hash."),
+                    .describe("Whether `client_secret` is stored and shown as a hash.")
+                    .protects_when(true),
             ),
             (
                 "redirect_uris",

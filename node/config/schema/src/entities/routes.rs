@@ -124,7 +124,7 @@ fn fields() -> Vec<(&'static str, Field)> {
         ("created_at", typedef::created_at()),
         ("updated_at", typedef::updated_at()),
         ("name", typedef::unique_name().describe("Name of the route.")),
-        ("protocols", protocols()),
+        ("protocols", protocols().protects_when(vec!["https"])),
         (
             "https_redirect_port",
             Field::integer()
@@ -254,10 +254,15 @@ fn preserve_path() -> Field {
 }
 
 fn allow_ambiguous_paths() -> Field {
-    Field::boolean().default(false).unlisted().since(10).describe(
-        "Whether the route forwards [ambiguous paths](router.md#ambiguous-paths), such as `/a/..%2Fb`. \
+    Field::boolean()
+        .default(false)
+        .unlisted()
+        .since(10)
+        .describe(
+            "Whether the route forwards [ambiguous paths](router.md#ambiguous-paths), such as `/a/..%2Fb`. \
          Set it only if the service reads paths literally. Null means false.",
-    )
+        )
+        .protects_when(false)
 }
 
 fn full_request_buffering() -> Field {

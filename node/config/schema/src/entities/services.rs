@@ -31,9 +31,10 @@ const CONCURRENT: &str = "max_concurrent_requests";
 const WAITING: &str = "max_waiting_requests";
 
 pub(crate) fn table() -> Entity {
-    let table = Entity::table(
-        "services",
-        vec![
+    let table =
+        Entity::table(
+            "services",
+            vec![
             ("id", typedef::id()),
             ("created_at", typedef::created_at()),
             ("updated_at", typedef::updated_at()),
@@ -59,7 +60,8 @@ pub(crate) fn table() -> Entity {
                     .required()
                     .default("http")
                     .risks(DECIDES_ROUTING)
-                    .describe("Protocol between gateway and service."),
+                    .describe("Protocol between gateway and service.")
+                    .protects_when("https").protects_when("grpcs").protects_when("tls").protects_when("wss"),
             ),
             (
                 "host",
@@ -115,7 +117,7 @@ pub(crate) fn table() -> Entity {
                 Field::boolean().describe(
                     "Whether the certificate of the service is verified. If null, it is verified unless \
                      the setting `upstream_tls_verify` or `stream_tls_verify` is off.",
-                ),
+                ).protects_when(true).protects_when(serde_json::Value::Null),
             ),
             (
                 "tls_verify_depth",
@@ -146,46 +148,46 @@ pub(crate) fn table() -> Entity {
                     .describe("Whether the routes of the service are active."),
             ),
         ],
-    )
-    .risks(&[Risk::Backend])
-    .on_traffic(TrafficEffect::Name, "name")
-    .on_traffic(TrafficEffect::Routes, "host port path enabled")
-    .on_traffic(TrafficEffect::Bounds(Bound::Retries), "retries")
-    .on_traffic(
-        TrafficEffect::Bounds(Bound::Time(Span::Connect)),
-        "connect_timeout",
-    )
-    .on_traffic(TrafficEffect::Bounds(Bound::Time(Span::Write)), "write_timeout")
-    .on_traffic(TrafficEffect::Bounds(Bound::Time(Span::Read)), "read_timeout")
-    .on_traffic(
-        TrafficEffect::Bounds(Bound::Concurrency),
-        "max_concurrent_requests",
-    )
-    .on_traffic(TrafficEffect::Bounds(Bound::Queue), "max_waiting_requests")
-    .found_by("name")
-    .shorthand(Shorthand::new("url", url(), expand_url))
-    .check(Check::in_own_words(
-        vec![CONCURRENT, WAITING],
-        waiting_needs_limit,
-    ))
-    .check(Check::conditional(
-        "protocol",
-        Match::one_of(["tcp", "tls", "udp", "grpc", "grpcs"]),
-        "path",
-        Match::eq(Value::Null),
-    ))
-    .check(Check::conditional(
-        "protocol",
-        Match::not_one_of(["http", "https"]),
-        "http2",
-        Match::eq(Value::Null),
-    ))
-    .check(Check::conditional(
-        "protocol",
-        Match::not_one_of(["tcp", "tls", "tls_passthrough"]),
-        "proxy_protocol",
-        Match::eq(Value::Null),
-    ));
+        )
+        .risks(&[Risk::Backend])
+        .on_traffic(TrafficEffect::Name, "name")
+        .on_traffic(TrafficEffect::Routes, "host port path enabled")
+        .on_traffic(TrafficEffect::Bounds(Bound::Retries), "retries")
+        .on_traffic(
+            TrafficEffect::Bounds(Bound::Time(Span::Connect)),
+            "connect_timeout",
+        )
+        .on_traffic(TrafficEffect::Bounds(Bound::Time(Span::Write)), "write_timeout")
+        .on_traffic(TrafficEffect::Bounds(Bound::Time(Span::Read)), "read_timeout")
+        .on_traffic(
+            TrafficEffect::Bounds(Bound::Concurrency),
+            "max_concurrent_requests",
+        )
+        .on_traffic(TrafficEffect::Bounds(Bound::Queue), "max_waiting_requests")
+        .found_by("name")
+        .shorthand(Shorthand::new("url", url(), expand_url))
+        .check(Check::in_own_words(
+            vec![CONCURRENT, WAITING],
+            waiting_needs_limit,
+        ))
+        .check(Check::conditional(
+            "protocol",
+            Match::one_of(["tcp", "tls", "udp", "grpc", "grpcs"]),
+            "path",
+            Match::eq(Value::Null),
+        ))
+        .check(Check::conditional(
+            "protocol",
+            Match::not_one_of(["http", "https"]),
+            "http2",
+            Match::eq(Value::Null),
+        ))
+        .check(Check::conditional(
+            "protocol",
+            Match::not_one_of(["tcp", "tls", "tls_passthrough"]),
+            "proxy_protocol",
+            Match::eq(Value::Null),
+        ));
     TLS_ONLY.into_iter().fold(table, |table, field| {
         table.check(Check::conditional(
             "protocol",

@@ -437,7 +437,8 @@ fn active() -> Field {
             Field::boolean()
                 .required()
                 .default(true)
-                .describe("Whether the certificate of the target is verified."),
+                .describe("Whether the certificate of the target is verified.")
+                .protects_when(true),
         ),
         (
             "headers",

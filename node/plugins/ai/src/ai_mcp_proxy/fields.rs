@@ -79,7 +79,7 @@ pub(super) fn all() -> Fields {
             Field::boolean().default(false).unlisted().since(5).describe(
                 "Whether the bearer token of an authenticated MCP client is forwarded to the APIs that the \
                  tools call. The MCP specification forbids this.",
-            ),
+            ).protects_when(false),
         ),
         (
             "logging",
@@ -135,7 +135,9 @@ fn logging() -> Fields {
         ),
         (
             "log_payloads",
-            flag(false).describe("Whether to log the request and response bodies."),
+            flag(false)
+                .describe("Whether to log the request and response bodies.")
+                .protects_when(false),
         ),
         (
             "log_audits",

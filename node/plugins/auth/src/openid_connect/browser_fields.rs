@@ -36,7 +36,7 @@ fn browser() -> Fields {
                      (`kong`) or in Redis. With `kong` or `redis`, a logout ends the session on all nodes. \
                      troop does not use Memcached, and treats the values `memcache` and `memcached` as \
                      `kong`.",
-                ),
+                ).protects_when("kong").protects_when("redis"),
         ),
         ("redis", redis_field()),
         (
@@ -62,18 +62,19 @@ fn browser() -> Fields {
         ),
         (
             "session_cookie_http_only",
-            flag(true).describe("Whether the session cookie is hidden from scripts."),
+            flag(true).describe("Whether the session cookie is hidden from scripts.").protects_when(true),
         ),
         (
             "session_cookie_secure",
             Field::boolean().describe(
                 "Whether the session cookie has the `Secure` attribute. By default, the attribute is set if \
                  the user logged in over HTTPS.",
-            ),
+            ).protects_when(true).protects_when(serde_json::Value::Null),
         ),
         (
             "session_cookie_same_site",
-            same_site.describe("`SameSite` attribute of the session cookie."),
+            same_site.describe("`SameSite` attribute of the session cookie.")
+                .protects_when("Strict").protects_when("Lax"),
         ),
         (
             "session_idling_timeout",
@@ -158,7 +159,8 @@ fn browser() -> Fields {
             "require_proof_key_for_code_exchange",
             Field::boolean()
                 .access(Access::Selects)
-                .describe("Whether logins are protected by PKCE. If null, PKCE is used."),
+                .describe("Whether logins are protected by PKCE. If null, PKCE is used.")
+                .protects_when(true).protects_when(serde_json::Value::Null),
         ),
         (
             "login_action",
@@ -197,7 +199,8 @@ fn browser() -> Fields {
         ),
         (
             "logout_revoke",
-            flag(false).describe("Whether the session's tokens are revoked at the provider at logout."),
+            flag(false).describe("Whether the session's tokens are revoked at the provider at logout.")
+                .protects_when(true),
         ),
         (
             "logout_redirect_uri",
@@ -242,7 +245,9 @@ fn refusals() -> Fields {
         ),
         (
             "display_errors",
-            flag(false).describe("Whether error responses explain why the request was rejected."),
+            flag(false)
+                .describe("Whether error responses explain why the request was rejected.")
+                .protects_when(false),
         ),
         (
             "expose_error_code",

@@ -191,7 +191,9 @@ fn possession() -> Fields {
                  client presents that certificate. `strict` also rejects tokens that are not bound to a \
                  certificate.",
             )
-            .access(Access::Strictness(&["strict", "optional", "off"])),
+            .access(Access::Strictness(&["strict", "optional", "off"]))
+            .protects_when("strict")
+            .protects_when("optional"),
         ),
         (
             "proof_of_possession_dpop",
@@ -199,7 +201,9 @@ fn possession() -> Fields {
                 "With `optional`, a token that is bound to a key is accepted only with a DPoP proof signed \
                  by that key. `strict` also rejects tokens that are not bound to a key.",
             )
-            .access(Access::Strictness(&["strict", "optional", "off"])),
+            .access(Access::Strictness(&["strict", "optional", "off"]))
+            .protects_when("strict")
+            .protects_when("optional"),
         ),
         (
             "proof_of_possession_auth_methods_validation",

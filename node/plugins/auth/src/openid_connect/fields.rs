@@ -276,10 +276,13 @@ fn credentials() -> Fields {
         ),
         (
             "hide_credentials",
-            Field::boolean().access(Access::Neutral).describe(
-                "Whether the client's credential is removed from the request to the service. If null, a \
+            Field::boolean()
+                .access(Access::Neutral)
+                .describe(
+                    "Whether the client's credential is removed from the request to the service. If null, a \
                  password, a client secret or a refresh token is removed, and an access token stays.",
-            ),
+                )
+                .protects_when(true),
         ),
         ("run_on_preflight", run_on_preflight()),
         ("anonymous", anonymous()),

@@ -127,7 +127,8 @@ fn fields() -> Vec<(&'static str, Field)> {
             "allow_any_domain",
             Field::boolean()
                 .default(false)
-                .describe("Whether a certificate is ordered for any host name that a client requests."),
+                .describe("Whether a certificate is ordered for any host name that a client requests.")
+                .protects_when(false),
         ),
         ("on_demand_limit", on_demand_limit()),
         ("dns_01", dns::fields::field()),

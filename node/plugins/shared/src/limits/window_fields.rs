@@ -172,7 +172,9 @@ fn counting() -> [(&'static str, Field); 8] {
                 .required()
                 .default("cluster")
                 .one_of(["local", "cluster", "redis"])
-                .describe(super::ABOUT_POLICY),
+                .describe(super::ABOUT_POLICY)
+                .protects_when("cluster")
+                .protects_when("redis"),
         ),
         (
             "sync_rate",

@@ -238,7 +238,8 @@ fn cors() -> Field {
             Field::boolean()
                 .required()
                 .default(false)
-                .describe("Whether browsers may send credentials such as cookies."),
+                .describe("Whether browsers may send credentials such as cookies.")
+                .protects_when(false),
         ),
         (
             "max_age",

@@ -25,7 +25,10 @@ pub(super) fn hashicorp() -> Shape {
     let credential = |description| text(description).referenceable();
     let switch = |default: bool, text| Field::boolean().default(default).describe(text);
     let fields = vec![
-        ("protocol", choice(&["http", "https"], "Protocol of Vault's API.")),
+        (
+            "protocol",
+            choice(&["http", "https"], "Protocol of Vault's API.").protects_when("https"),
+        ),
         (
             "host",
             typedef::host().default("127.0.0.1").describe("Host of Vault."),
@@ -36,7 +39,8 @@ pub(super) fn hashicorp() -> Shape {
             switch(
                 true,
                 "Verifies Vault's certificate with the setting `trusted_certificates`.",
-            ),
+            )
+            .protects_when(true),
         ),
         ("namespace", text("Namespace of the secrets and of the login.")),
         ("mount", text("Path of the key-value engine.").default("secret")),
