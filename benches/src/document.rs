@@ -72,7 +72,7 @@ pub fn write(path: &Path, consumers: usize) -> Result<()> {
 pub fn apply(troop: &Path, file: &Path, node: &Node) -> Result<f64> {
     let started = Instant::now();
     let done = Command::new(troop)
-        .args(["config", "apply", "--timeout", "10m", "--admin"])
+        .args(["config", "apply", "--yes", "--timeout", "10m", "--admin"])
         .arg(node.admin.to_string())
         .arg(file)
         .output()?;

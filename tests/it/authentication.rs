@@ -106,7 +106,8 @@ fn file(text: &str) -> NamedTempFile {
 fn apply(node: &Node, text: &str) {
     let file = file(text);
     let path = file.path().display().to_string();
-    node.run_command(&["config", "apply", &path]).expecting(0);
+    node.run_command(&["config", "apply", &path, "--yes"])
+        .expecting(0);
     let again = node.run_command(&["config", "apply", &path]).expecting(0);
     assert_eq!(again.stdout, "nothing to change\n");
 }

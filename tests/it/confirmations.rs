@@ -1,4 +1,4 @@
-//! Commands that destroy much ask first, but only in a terminal.
+//! Commands that destroy much ask first in a terminal.
 
 use serde_json::json;
 use std::fs;

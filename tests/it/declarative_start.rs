@@ -164,6 +164,36 @@ fn a_watched_file_is_applied_when_it_changes() {
 }
 
 #[test]
+fn a_watched_file_that_was_cut_off_is_applied_only_on_sighup() {
+    let whole = text("/a", 403);
+    let file = file(&whole);
+    let node = Node::single(&[
+        ("declarative_config", name(file.path())),
+        ("declarative_config_watch", "on"),
+        ("database", "off"),
+    ]);
+    for (end, reason) in [
+        ("routes:", "deletes 2 entities"),
+        ("  plugins:", "would lose request-termination"),
+    ] {
+        let (cut, _) = whole.split_once(end).expect("a part of the file");
+        fs::write(file.path(), cut).expect("the file");
+        eventually(DEADLINE, "the file is refused", || {
+            let log = node.log();
+            (log.contains(reason) && log.contains("SIGHUP"))
+                .then_some(())
+                .ok_or(log)
+        });
+        assert_eq!(node.fetch("/a").status, 403);
+    }
+    node.signal(Signal::HUP);
+    eventually(DEADLINE, "the file is served", || match node.fetch("/a").status {
+        403 => Err("the route is still closed"),
+        _ => Ok(()),
+    });
+}
+
+#[test]
 fn with_a_database_the_file_is_applied_only_to_an_empty_cluster() {
     let yaml = text("/a", 418);
     let mut node = Node::single(&[]);

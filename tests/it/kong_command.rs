@@ -154,6 +154,26 @@ fn restart_keeps_the_configuration_and_stop_ends_at_once() {
 }
 
 #[test]
+fn an_import_revives_a_key_only_with_yes() {
+    let kong = Kong::new();
+    kong.check(&["start"], "Kong started\n");
+    let file =
+        "_format_version: '3.0'\nconsumers:\n- {username: ann, keyauth_credentials: [{key: leaked}]}\n";
+    fs::write(kong.path("new.yml"), file).expect("a file can be written");
+    let imported = "parse successful, beginning import\nimport successful\n";
+    kong.check(&["config", "db_import", "new.yml"], imported);
+    kong.admin().delete("/key-auths/leaked").expecting(204);
+    let refused = troop_tests::program::finish(kong.command(&["config", "db_import", "new.yml"]));
+    assert!(
+        refused.code != Some(0) && refused.stderr.contains("--yes"),
+        "{refused:?}"
+    );
+    kong.admin().get("/key-auths/leaked").expecting(404);
+    kong.check(&["config", "db_import", "new.yml", "--yes"], imported);
+    kong.admin().get("/key-auths/leaked").expecting(200);
+}
+
+#[test]
 fn an_import_deletes_nothing_and_an_export_overwrites_nothing() {
     let kong = Kong::new();
     kong.check(&["start"], "Kong started\n");

@@ -72,7 +72,11 @@ fn a_large_change_is_sent_once_for_its_preview_and_its_commit() {
     }
     setup.node.admin().get("/services/s1").expecting(404);
 
-    let (applied, requests) = setup.config(&["apply", &opening]);
+    let refused = setup.config(&["apply", &opening]).0.expecting(8);
+    assert!(refused.stderr.contains("would lose key-auth"), "{refused:?}");
+    setup.node.admin().get("/services/s1").expecting(404);
+
+    let (applied, requests) = setup.config(&["apply", "--yes", &opening]);
     let applied = applied.expecting(0);
     assert!(
         applied.stderr.contains("warning") && applied.stderr.contains("r0"),

@@ -1,7 +1,8 @@
 //! Applies the declarative configuration named in the settings. It is validated before anything starts, and applied
 //! before the proxy listens. With `database = off` it is applied at every start, on SIGHUP, and when it changes
 //! (`declarative_config_watch`); otherwise only if the cluster has no configuration. In a multi-node cluster, a start
-//! applies it only if it has changed since the node's last start. An invalid reload changes nothing.
+//! applies it only if it has changed since the node's last start. An invalid reload changes nothing, and
+//! neither does a watched file that needs consent, which SIGHUP gives.
 //! `declarative_config_rollout` makes changes to a running cluster staged rollouts.
 
 use crate::plugins;
@@ -14,6 +15,7 @@ use std::{
     time::Duration,
 };
 use tokio::{task::spawn_blocking, time::sleep};
+use troop_admin::Admin;
 use troop_api_types::guards::GuardState;
 use troop_cli::StartDocument;
 use troop_cluster::{durable, member_records};
@@ -25,7 +27,7 @@ use troop_stdx::clock::now_ms;
 use troop_store::{Revision, read};
 use troop_telemetry::background;
 use troop_writer::{
-    ChangeError, ConfigStore, DocumentResult, DocumentWriter,
+    AccessCheck, ChangeError, ConfigStore, DocumentResult, DocumentWriter,
     guards::{StoredGuard, WATCH_TIMES},
 };
 
@@ -110,7 +112,7 @@ impl DeclarativeConfig {
 
     /// Applies the document at startup. If there is no quorum, a node with a stored configuration starts with that
     /// configuration, and the returned [`Reloader`] applies the document later. `is_new` is true if this node is
-    /// joining the cluster with this start.
+    /// joining the cluster with this start. `admin` creates the Admin API that checks the changes of a watched file.
     ///
     /// # Errors
     /// Fails if the document cannot be applied and a later retry would not help.
@@ -119,6 +121,7 @@ impl DeclarativeConfig {
         store: &Arc<ConfigStore>,
         plugins: &Arc<Plugins>,
         is_new: bool,
+        admin: impl FnOnce() -> Arc<Admin>,
     ) -> Result<Option<Reloader>> {
         let name = self.source.name();
         // Listen for SIGHUP now, so that a signal during startup causes a reload afterwards.
@@ -164,7 +167,7 @@ impl DeclarativeConfig {
             // Leave the file to the reloader, so that restarting nodes with a new file does not bypass its rollout.
             pending = Some(self.text.clone());
         } else {
-            while let Some(error) = apply_once(&writer, &name, &self.text).await? {
+            while let Some(error) = apply_once(&writer, &name, &self.text, None).await? {
                 if writer.has_configuration()? {
                     tracing::warn!(%error, "declarative_config not applied yet; starting with the stored configuration");
                     pending = Some(self.text.clone());
@@ -187,6 +190,8 @@ impl DeclarativeConfig {
             },
             rolled_out: None,
             is_requested_by_signal: false,
+            has_consent: true,
+            admin: self.watched.is_some().then(admin),
             reloads,
             watched: self.watched,
             pending,
@@ -244,15 +249,24 @@ fn remember(last: &Path, text: &str) -> Result<()> {
 }
 
 /// Makes one attempt to apply the document. Returns `Some` with a temporary error if the attempt should be retried, and
-/// `None` if it is done.
-async fn apply_once(writer: &DocumentWriter, name: &str, text: &str) -> Result<Option<ChangeError>> {
-    match writer.apply(text.to_owned()).await {
+/// `None` if it is done. `check` is set if nobody has consented to the document.
+async fn apply_once(
+    writer: &DocumentWriter,
+    name: &str,
+    text: &str,
+    check: Option<Arc<dyn AccessCheck>>,
+) -> Result<Option<ChangeError>> {
+    let is_checked = check.is_some();
+    match writer.apply_checked(text.to_owned(), check).await {
         Ok(DocumentResult::Invalid(error)) => bail!("{name} is invalid: {}", error.report()),
         Ok(result) => {
             report(name, result);
             Ok(None)
         }
         Err(error) if error.is_temporary() => Ok(Some(error)),
+        Err(ChangeError::Conflict(reason)) if is_checked => {
+            bail!("{name}: {reason}. If that is intended, send SIGHUP to the node")
+        }
         Err(error) => Err(error).with_context(|| format!("{name} cannot be applied")),
     }
 }
@@ -292,6 +306,10 @@ pub struct Reloader {
     rolled_out: Option<Revision>,
     /// Whether SIGHUP triggered this attempt. If so, a file whose rollout was aborted is rolled out again.
     is_requested_by_signal: bool,
+    /// Whether an operator has asked for this attempt, with SIGHUP or by starting the node.
+    has_consent: bool,
+    /// Checks the changes of a watched file. It is `None` if the file is not watched.
+    admin: Option<Arc<Admin>>,
 }
 
 impl Reloader {
@@ -319,10 +337,12 @@ impl Reloader {
     /// Waits for SIGHUP or for a change of the watched file.
     async fn wait(&mut self) {
         let mut seen = self.watched;
+        self.has_consent = false;
         loop {
             tokio::select! {
                 () = self.reloads.next() => {
                     self.is_requested_by_signal = true;
+                    self.has_consent = true;
                     return;
                 }
                 () = sleep(POLL_INTERVAL), if self.watched.is_some() || self.rolled_out.is_some() => {}
@@ -410,7 +430,9 @@ impl Reloader {
             }
         };
         if !self.joins_rollout(&text)? {
-            let applied = apply_once(&self.writer, name, &text).await;
+            let admin = self.admin.as_ref().filter(|_| !self.has_consent);
+            let check = admin.map(|admin| admin.access_check());
+            let applied = apply_once(&self.writer, name, &text, check).await;
             // Check again, to find the rollout that this attempt started or that another node started first.
             if !self.joins_rollout(&text)?
                 && let Some(error) = applied?

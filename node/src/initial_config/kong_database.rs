@@ -113,9 +113,9 @@ fn is_configured(store: &dyn Store, catalog: &Catalog) -> Result<bool> {
     Ok(read(store, |view| catalog.configured_at(view))?.is_some())
 }
 
-/// Creates an in-process Admin API without a listener. The proxy is not running yet, so a change counts as served as
+/// Creates an in-process Admin API without a listener. It does not know the proxy, so a change counts as served as
 /// soon as it is applied.
-fn admin(process: &Process<'_>, replica: &Replica) -> Arc<Admin> {
+pub fn admin(process: &Process<'_>, replica: &Replica) -> Arc<Admin> {
     let cluster = replica.admin_cluster(process, replica.records.applied(), None, None);
     let options = Options {
         body_size_max_bytes: u64::MAX,

@@ -49,7 +49,9 @@ impl Program for StartSteps<'_> {
         kong_database::import_once(self.process, replica, &plugins.all.catalog().load()).await?;
         if let Some(declarative_config) = self.declarative_config.take()
             && let Some(reloader) = declarative_config
-                .apply(&replica.records, &plugins.all, replica.is_joining)
+                .apply(&replica.records, &plugins.all, replica.is_joining, || {
+                    kong_database::admin(self.process, replica)
+                })
                 .await?
         {
             reloader.spawn(self.process.shutdown.clone(), &self.process.tasks);

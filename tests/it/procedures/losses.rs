@@ -92,7 +92,7 @@ fn a_deleted_consumer_returns_with_its_block_and_other_missing_blocks_are_named(
     run(&node, "consumer remove bob --yes").expecting(0);
 
     let said = node
-        .run_command(&["snapshot", "apply", &file])
+        .run_command(&["snapshot", "apply", &file, "--yes"])
         .expecting(0)
         .stderr;
     node.fetch("/hello?apikey=bob").expecting(403);

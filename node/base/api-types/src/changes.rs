@@ -5,6 +5,15 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The option of a change set or a batch with which the node refuses the commit if the change needs consent at that moment.
+pub const WITHOUT_CONSENT: &str = "without_consent";
+
+/// Returns whether a file or another source with `entities` entities has probably been cut off, because applying it deletes
+/// more than three times as many.
+pub fn deletes_nearly_all(deleted: usize, entities: usize) -> bool {
+    deleted > entities.saturating_mul(3)
+}
+
 /// The first line of the response to `/troop/records`. Each following line is one entity, as `[ENTITY, RECORD]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordsHead {

@@ -8,12 +8,18 @@ use serde_json::Value;
 /// The entity types whose changes the impact preview evaluates.
 pub const EVALUATED_ENTITIES: [&str; 5] = ["services", "routes", "plugins", "upstreams", "targets"];
 
+/// The maximum number of findings in the sentence of [`Impact::opening`], which must fit into an error message.
+const OPENINGS_NAMED_MAX: usize = 5;
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Impact {
     pub verdict: Verdict,
     /// How the change affects who is admitted, or `None` if the node has not computed that.
     #[serde(default)]
     pub access: Option<AccessChange>,
+    /// Whether a file may make the change only with its user's consent, or `None` if the node has not computed that.
+    #[serde(default)]
+    pub needs_consent: Option<bool>,
     /// The verdict in one sentence.
     pub summary: String,
     /// The effects of the change. Harmful ones come first, and each group is sorted by its share of the requests.
@@ -26,6 +32,50 @@ pub struct Impact {
 }
 
 impl Impact {
+    /// Returns the impact of a change that could not be previewed.
+    pub fn unknown(reason: &str) -> Self {
+        Impact {
+            verdict: Verdict::Unknown,
+            access: None,
+            needs_consent: None,
+            summary: format!("the impact is unknown: {reason}"),
+            findings: Vec::new(),
+            findings_omitted: 0,
+            caveats: Vec::new(),
+            sample: SampleSize::default(),
+        }
+    }
+
+    /// Returns a sentence that names what the change would open, if the change needs consent for that.
+    pub fn opening(&self) -> Option<String> {
+        use FindingKind::{LosesProtection, OpensAccess, RevivesCredential, UnknownAccess};
+        // During an upgrade, a node of the previous release reports only `access`.
+        if !self
+            .needs_consent
+            .unwrap_or(self.access > Some(AccessChange::Wider))
+        {
+            return None;
+        }
+        let is_relevant = |finding: &&Finding| {
+            matches!(
+                finding.kind,
+                LosesProtection | OpensAccess | RevivesCredential | UnknownAccess
+            )
+        };
+        let relevant = Vec::from_iter(self.findings.iter().filter(is_relevant));
+        let named = relevant.iter().take(OPENINGS_NAMED_MAX);
+        let mut parts = Vec::from_iter(named.map(|finding| finding.message.as_str()));
+        if relevant.len() > parts.len() || self.findings_omitted > 0 {
+            parts.push("the preview has more findings");
+        }
+        let verb = if self.access == Some(AccessChange::Open) {
+            "would"
+        } else {
+            "may"
+        };
+        Some(format!("the change {verb} open access: {}", parts.join("; ")))
+    }
+
     /// Returns whether the user must be told before the change is made: it is harmful, or it may let anybody in.
     pub fn needs_attention(&self) -> bool {
         self.verdict == Verdict::Harmful || self.access == Some(AccessChange::Unknown)

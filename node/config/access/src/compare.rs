@@ -3,7 +3,7 @@
 use crate::{
     caller::Callers,
     change::Change,
-    client_plugins,
+    client_plugins, consent,
     entities::ChangedEntities,
     gate::concerns_access,
     grants::Grants,
@@ -59,6 +59,7 @@ pub fn compare(proposal: &Proposal<'_>) -> Report {
     if proposal.entities.has_failed() {
         report.add_entity(What::Unreadable, "the", Uuid::nil(), || "change".to_owned());
     }
+    report.needs_consent = consent::is_needed(&sides, &report);
     report
 }
 

@@ -4,6 +4,7 @@
 //! | file | subject |
 //! |---|---|
 //! | `compare.rs`, `report.rs` | the entry point for a change, and its result |
+//! | `consent.rs` | which findings a file may cause only with consent |
 //! | `wording.rs` | the sentence for each finding |
 //! | `change.rs`, `entities.rs`, `caller.rs` | a change, the entities outside the model, and a consumer with its groups |
 //! | `fields.rs`, `lists.rs` | two versions of a configuration, by what their fields declare |
@@ -19,6 +20,7 @@ mod change;
 mod client_plugins;
 mod compare;
 mod conditions;
+mod consent;
 mod destinations;
 mod entities;
 mod fields;

@@ -173,10 +173,12 @@ pub struct Report {
     pub of_requests: BTreeMap<(Uuid, Uuid), Vec<Widening>>,
     /// The findings about other entities, each with the noun for them, such as "consumer".
     pub of_entities: BTreeMap<(Widening, &'static str), Subjects>,
+    /// Whether a file may make the change only with its user's consent.
+    pub needs_consent: bool,
 }
 
 impl What {
-    fn access(&self) -> AccessChange {
+    pub(crate) fn access(&self) -> AccessChange {
         match self {
             What::Field(_, change) => change.access(),
             What::Unrestricted(_)

@@ -38,6 +38,15 @@ pub struct ChangeSets {
     committing: Mutex<HashSet<String>>,
 }
 
+/// How long a change set keeps its writes of entities in memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeptWrites {
+    Never,
+    UntilPreview,
+    /// The commit checks their effect on access.
+    UntilCommit,
+}
+
 /// An RAII guard that marks a change set as being committed.
 pub struct Committing<'a> {
     sets: &'a ChangeSets,
@@ -63,6 +72,7 @@ pub struct OpenChangeSet {
     /// The name of the role that opened the change set. No other role may use it.
     role: String,
     pub is_dry_run: bool,
+    pub kept_writes: KeptWrites,
     touched: Mutex<Instant>,
     /// The changes collected so far, or `None` once the change set has been committed or discarded.
     work: tokio::sync::Mutex<Option<CollectedChanges>>,
@@ -72,7 +82,7 @@ struct CollectedChanges {
     bulk_write: BulkWrite,
     plan: Plan,
     count: usize,
-    /// The writes of entities so far, if the change set keeps them for a preview.
+    /// The writes of entities so far, if the change set keeps them.
     kept: Option<Vec<Op>>,
 }
 
@@ -98,21 +108,21 @@ struct RecordChange<'a> {
 
 impl ChangeSets {
     /// Opens a change set based on the state at revision `since`, and returns its id. Abandoned change sets are removed
-    /// first. Fails if too many are still open. With `keeps_writes`, its writes stay in memory for a preview.
+    /// first. Fails if too many are still open.
     pub fn open(
         &self,
         writer: &Writer,
         author: Author,
         since: Revision,
         selection: Selection,
-        keeps_writes: bool,
+        kept_writes: KeptWrites,
     ) -> Result<String, ChangeError> {
         let open = OpenChangeSet::new(
             writer,
             author,
             since,
             Reads::of_file(&writer.role, selection),
-            keeps_writes,
+            kept_writes,
         );
         let mut all = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         // A change set that a request still holds is not abandoned, however long that request takes.
@@ -251,7 +261,7 @@ impl ChangeSets {
 }
 
 impl OpenChangeSet {
-    fn new(writer: &Writer, author: Author, since: Revision, reads: Reads, keeps_writes: bool) -> Self {
+    fn new(writer: &Writer, author: Author, since: Revision, reads: Reads, kept_writes: KeptWrites) -> Self {
         let bulk_write = match reads.has_guards() {
             true => BulkWrite::new(now_ms()).guarded(),
             false => BulkWrite::new(now_ms()),
@@ -263,12 +273,13 @@ impl OpenChangeSet {
             since,
             role: writer.role.name.clone(),
             is_dry_run,
+            kept_writes,
             touched: Mutex::new(Instant::now()),
             work: tokio::sync::Mutex::new(Some(CollectedChanges {
                 bulk_write,
                 plan,
                 count: 0,
-                kept: keeps_writes.then(Vec::new),
+                kept: (kept_writes != KeptWrites::Never).then(Vec::new),
             })),
         }
     }
@@ -289,10 +300,14 @@ impl OpenChangeSet {
         ))
     }
 
-    /// Takes the writes of entities that the change set has kept so far. It keeps no later ones.
+    /// Returns the writes of entities that the change set has kept so far, for a preview.
     pub async fn take_kept(&self) -> Result<Option<Vec<Op>>, ChangeError> {
         let mut work = self.work.lock().await;
-        Ok(work.as_mut().ok_or(ChangeError::NotOpen)?.kept.take())
+        let kept = &mut work.as_mut().ok_or(ChangeError::NotOpen)?.kept;
+        Ok(match self.kept_writes {
+            KeptWrites::Never | KeptWrites::UntilPreview => kept.take(),
+            KeptWrites::UntilCommit => kept.clone(),
+        })
     }
 
     /// Notes that a client still uses the change set.

@@ -4,25 +4,26 @@
 //! entity changes ([`loaded_fingerprint`]).
 
 use crate::{
+    access_check::AccessCheck,
     author::Author,
     config_store::ConfigStore,
     error::{ChangeError, check_whole, no_change},
     guards::{GuardRequest, PendingChange, StoredGuard},
     managed::has_controller,
-    plan::Plan,
+    plan::{Plan, changes_entity},
     reads::Reads,
     roles::{ADMIN, Role, VisibleView, is_sent_back_unchanged},
     write_order::sort_index_rows,
     writer::Writer,
 };
 use std::{sync::Arc, time::Duration};
-use troop_api_types::changes::Selection;
+use troop_api_types::changes::{Selection, deletes_nearly_all};
 use troop_catalog::{BulkWrite, Catalog, CatalogError, CurrentCatalog};
 use troop_declarative::{
     Change, ChangeStep, Dialect, Document, Format, LoadError, Loader, PackedDocument, Records, each_change,
 };
 use troop_runtime::blocking;
-use troop_schema::{Registry, WriteContext, managed::is_managed};
+use troop_schema::{Entity, Registry, WriteContext, managed::is_managed};
 use troop_stdx::{LargeChange, clock::now_ms};
 use troop_store::{Key, Op, ReadView, Revision, Store, ViewError, read};
 use uuid::Uuid;
@@ -140,6 +141,18 @@ impl DocumentWriter {
     /// # Errors
     /// After an error nothing was changed, unless the error is [`ChangeError::Unknown`].
     pub async fn apply(&self, text: String) -> Result<DocumentResult, ChangeError> {
+        self.apply_checked(text, None).await
+    }
+
+    /// Like [`DocumentWriter::apply`]. With `check`, nobody has consented to the document.
+    ///
+    /// # Errors
+    /// Fails with [`ChangeError::Conflict`] if the document does not pass `check`, or deletes nearly everything.
+    pub async fn apply_checked(
+        &self,
+        text: String,
+        check: Option<Arc<dyn AccessCheck>>,
+    ) -> Result<DocumentResult, ChangeError> {
         let writer = Writer::with_all_rights(&self.store, self.catalog.load());
         let author = Author {
             guard: self.rollout.map(|stage| GuardRequest {
@@ -150,6 +163,7 @@ impl DocumentWriter {
         };
         let mut attempts = DocumentAttempts::new(writer, Source::Settings(text), author, self.read_timeout);
         attempts.only_first = self.only_first;
+        attempts.check = check;
         loop {
             let planned = match attempts.next().await? {
                 Comparison::Refused(error) => return Ok(DocumentResult::Invalid(error)),
@@ -213,6 +227,23 @@ pub struct PlannedDocument {
     /// The pending rollouts that this document replaces. They would overwrite the document if they were committed
     /// later.
     replaced: Vec<StoredGuard>,
+    /// The writes and deletions of entities, if they were asked for.
+    entity_ops: Vec<Op>,
+    /// The number of deleted entities, apart from tokens and sessions.
+    deleted: usize,
+}
+
+impl PlannedDocument {
+    /// Fails if the document needs consent. Its plan conflicts with every later write, so the result holds for the commit.
+    async fn refuse_without_consent(&self, check: &dyn AccessCheck) -> Result<(), ChangeError> {
+        let (deleted, entities) = (self.deleted, self.document.records().len());
+        if deletes_nearly_all(deleted, entities) {
+            return Err(ChangeError::Conflict(format!(
+                "the change deletes {deleted} entities, and the file has only {entities}"
+            )));
+        }
+        check.check(&self.entity_ops).await
+    }
 }
 
 /// Plans a declarative configuration, and plans it again each time its commit conflicts with a concurrent write. The
@@ -223,6 +254,7 @@ pub struct DocumentAttempts {
     author: Author,
     read_timeout: Duration,
     only_first: bool,
+    check: Option<Arc<dyn AccessCheck>>,
     made: u32,
     _large: Option<LargeChange>,
 }
@@ -236,6 +268,7 @@ impl DocumentAttempts {
             author,
             read_timeout,
             only_first: false,
+            check: None,
             made: 0,
         }
     }
@@ -253,8 +286,14 @@ impl DocumentAttempts {
                 .map_err(no_change)?;
             let (source, author, only_first) =
                 (Arc::clone(&self.source), self.author.clone(), self.only_first);
-            let comparing = blocking::spawn(move || load_and_compare(&writer, &source, author, only_first));
-            let planned = match joined(comparing.await)? {
+            let keeps_ops = self.check.is_some();
+            let comparing =
+                blocking::spawn(move || load_and_compare(&writer, &source, author, only_first, keeps_ops));
+            let comparison = joined(comparing.await)?;
+            if let (Comparison::Planned(planned), Some(check)) = (&comparison, &self.check) {
+                planned.refuse_without_consent(&**check).await?;
+            }
+            let planned = match comparison {
                 Comparison::Planned(planned) if !planned.replaced.is_empty() && !self.author.is_dry_run => {
                     planned
                 }
@@ -279,6 +318,7 @@ fn load_and_compare(
     source: &Source,
     author: Author,
     only_first: bool,
+    keeps_ops: bool,
 ) -> Result<Comparison, ChangeError> {
     let (store, catalog) = (&*writer.store, &*writer.catalog);
     let mut random = rand::random::<[u8; 16]>;
@@ -293,7 +333,15 @@ fn load_and_compare(
         if only_first && let Some(same_text) = not_first(catalog, view, &fingerprint)? {
             return Ok(Comparison::NotFirst { same_text });
         }
-        compare(writer, view, (document, &fingerprint), author, &mut context).map(Comparison::Planned)
+        compare(
+            writer,
+            view,
+            (document, &fingerprint),
+            author,
+            keeps_ops,
+            &mut context,
+        )
+        .map(Comparison::Planned)
     })
 }
 
@@ -339,6 +387,7 @@ fn compare(
     view: &dyn ReadView,
     (document, fingerprint): (Document, &str),
     mut author: Author,
+    keeps_ops: bool,
     context: &mut WriteContext<'_>,
 ) -> Result<PlannedDocument, ChangeError> {
     let Writer { catalog, role, .. } = writer;
@@ -349,9 +398,13 @@ fn compare(
         bulk_write = bulk_write.guarded();
     }
     let (mut is_change, mut changes) = (false, Vec::new());
+    let mut deleted = 0;
     for change in each_change(catalog.registry(), &current, document.records()) {
         if is_real_change(catalog, role, &change) {
             is_change = true;
+            let entity = catalog.registry().entity(change.entity);
+            let is_configuration = entity.is_some_and(Entity::is_configuration);
+            deleted += usize::from(is_configuration && matches!(change.step, ChangeStep::Delete { .. }));
             changes.extend(author.is_dry_run.then(|| change.clone()));
             add(&mut bulk_write, catalog, view, change)?;
         }
@@ -359,6 +412,11 @@ fn compare(
     check_whole(&mut bulk_write, catalog, view)?;
     let mut ops = bulk_write.take_ops();
     sort_index_rows(&mut ops);
+    let entity_ops = ops
+        .iter()
+        .filter(|op| keeps_ops && changes_entity(op))
+        .cloned()
+        .collect();
     // Store the fingerprint only if the document replaces the whole configuration, because the fingerprint stands for
     // all entities.
     if reads == Reads::Everything && (is_change || stored_fingerprint(view)?.as_deref() != Some(fingerprint))
@@ -381,6 +439,8 @@ fn compare(
         changes,
         since: view.revision(),
         replaced,
+        entity_ops,
+        deleted,
     })
 }
 

@@ -3,6 +3,7 @@
 //! builds a [`Plan`], and nothing else can write an entity to the [`ConfigStore`]. This crate does not depend on HTTP,
 //! Raft or RocksDB.
 
+mod access_check;
 mod attempts;
 mod author;
 mod batch;
@@ -28,10 +29,11 @@ mod write_order;
 mod write_queues;
 mod writer;
 
+pub use access_check::AccessCheck;
 pub use attempts::{Prepared, write};
 pub use author::{Author, Origin};
 pub use batch::Batch;
-pub use change_sets::{ChangeSets, Committing, CompleteChangeSet, OpenChangeSet};
+pub use change_sets::{ChangeSets, Committing, CompleteChangeSet, KeptWrites, OpenChangeSet};
 pub use config_store::ConfigStore;
 pub use document::{
     Comparison, DocumentAttempts, DocumentResult, DocumentWriter, PlannedDocument, Source, joined,

@@ -8,6 +8,7 @@ mod dependencies;
 mod staging;
 
 use crate::{
+    access_check::{AccessCheck, CheckedWrites},
     author::Author,
     error::ChangeError,
     growth::Growth,
@@ -54,6 +55,7 @@ pub struct Plan {
     within: Duration,
     /// Whether some operations were refused. The rest of such a change must not be applied.
     is_refused: bool,
+    checked: Option<CheckedWrites>,
 }
 
 impl Writer {
@@ -92,6 +94,7 @@ impl Plan {
             replaced_rollouts: Vec::new(),
             within: COMMIT_TIMEOUT,
             is_refused: false,
+            checked: None,
             writer,
         }
     }
@@ -185,6 +188,12 @@ impl Plan {
         }
     }
 
+    /// Makes the commit fail if `ops`, the plan's writes, do not pass `check` in the state that they would be applied to. Two
+    /// changes that do not conflict can each be harmless alone, and open a route together.
+    pub fn require_access_check(&mut self, check: Arc<dyn AccessCheck>, ops: Vec<Op>) {
+        self.checked = Some(CheckedWrites { check, ops });
+    }
+
     /// Sets the commit timeout. It applies only to a change that fits into a single log entry.
     #[must_use]
     pub fn within(self, within: Duration) -> Self {
@@ -264,7 +273,8 @@ impl Plan {
         }
         txn.guards.append(&mut self.required);
         let is_guarded = has_conditions && self.dependencies.reads.has_guards();
-        if is_guarded && self.dependencies.reads == Reads::Guarded && self.approval.consulted.is_empty() {
+        let needs_history = !self.approval.consulted.is_empty() || self.checked.is_some();
+        if is_guarded && self.dependencies.reads == Reads::Guarded && !needs_history {
             self.add_conditions(&mut txn, take);
             let outcome = self.propose(txn).await?;
             return Ok(matches!(outcome, Outcome::Applied(_)).then(|| outcome.revision()));
@@ -332,6 +342,9 @@ impl Plan {
                 return Ok(None);
             };
             since = now;
+            if let Some(CheckedWrites { check, ops }) = &self.checked {
+                check.check(ops).await?;
+            }
             let is_strict = !is_guarded || attempt < STRICT_PROPOSALS;
             let mut proposed = txn.clone();
             if is_strict {
@@ -370,7 +383,7 @@ impl Plan {
     }
 }
 
-fn changes_entity(op: &Op) -> bool {
+pub(crate) fn changes_entity(op: &Op) -> bool {
     matches!(op, Op::Put { key, .. } | Op::Delete { key } if key.as_record().is_some())
 }
 

@@ -40,6 +40,7 @@ use troop_catalog::CurrentCatalog;
 use troop_schema::Registry;
 use troop_stdx::ClientAddr;
 use troop_store::Store;
+use troop_writer::AccessCheck;
 
 pub struct Admin {
     catalog: CurrentCatalog,
@@ -85,6 +86,11 @@ impl Admin {
 
     pub(crate) fn store(&self) -> Arc<dyn Store> {
         self.schemas().api.whole_store.clone()
+    }
+
+    /// Returns the check for a file that this node applies by itself. It uses the current schemas, so it must not be kept.
+    pub fn access_check(&self) -> Arc<dyn AccessCheck> {
+        Arc::new(self.schemas().api.clone())
     }
 
     /// Checks guarded changes (changes that are rolled back if traffic gets worse) once a second. This runs on every

@@ -10,6 +10,7 @@ use crate::{
     response::{self, Response},
     response_headers::ResponseInfo,
 };
+use futures_util::future::BoxFuture;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -22,7 +23,7 @@ use troop_impact::{
 use troop_runtime::blocking;
 use troop_stdx::clock::now_ms;
 use troop_store::{Op, read};
-use troop_writer::{Growth, joined};
+use troop_writer::{AccessCheck, ChangeError, Growth, joined};
 
 const OPTION: &str = "impact";
 /// The endpoints that support the `impact` option, in addition to the entity endpoints.
@@ -60,6 +61,16 @@ pub(crate) fn check_option(query: &Query, method: &Method, endpoint: &Endpoint) 
 impl ApiRequest {
     pub(crate) fn wants_impact(&self) -> bool {
         self.options.dry_run && self.query.is_on(OPTION)
+    }
+}
+
+impl AccessCheck for ApiContext {
+    fn check<'a>(&'a self, ops: &'a [Op]) -> BoxFuture<'a, Result<(), ChangeError>> {
+        Box::pin(async move {
+            let impact = self.impact_without_traffic(Change::of_ops(ops).collect()).await;
+            let impact = impact.map_err(|error| ChangeError::Unavailable(error.to_string()))?;
+            impact.opening().map(ChangeError::Conflict).map_or(Ok(()), Err)
+        })
     }
 }
 

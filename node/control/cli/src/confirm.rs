@@ -1,5 +1,5 @@
 //! Confirmation prompts for changes that are destructive or would break requests. In a non-interactive session, there
-//! is no prompt and the change proceeds.
+//! is no prompt. A command that names what it changes then proceeds, and `consent.rs` has the rule for files.
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -105,6 +105,13 @@ pub enum CommandError {
     HarmfulImpact,
     #[error("the impact of the change is unknown; nothing was changed (--allow-unknown-impact goes on)")]
     UnknownImpact,
+    /// A file, a snapshot or an import needs a consent that nobody can give at a prompt.
+    #[error("{reason}; nothing was changed. If that is intended, add --yes{other_way}")]
+    NoConsent {
+        reason: String,
+        other_way: &'static str,
+        code: u8,
+    },
     #[error(
         "the report may lack requests; start or remove the nodes that do not respond, and accept lost counts with --acknowledge"
     )]
@@ -169,7 +176,7 @@ impl CommandError {
             CommandError::HarmfulImpact => exit::HARMFUL_IMPACT,
             CommandError::UnknownImpact => exit::UNKNOWN_IMPACT,
             CommandError::Settings(_) | CommandError::Usage(_) => exit::USAGE,
-            CommandError::Guard { code, .. } => *code,
+            CommandError::Guard { code, .. } | CommandError::NoConsent { code, .. } => *code,
             CommandError::Unhealthy { code, .. } | CommandError::NotStarted { code, .. } => *code,
             CommandError::Unexpected { .. }
             | CommandError::Refused { .. }

@@ -37,11 +37,12 @@ exit_codes! {
     /// unknown](../operate/troubleshooting.md#the-outcome-of-a-change-is-unknown). The cluster continues a roll-out or
     /// a guarded change without the command.
     UNKNOWN = 7: "The change has not finished, or its outcome is unknown.",
-    /// [`--fail-on-impact`](preview.md#stop-a-pipeline) stopped the change, because the change would break requests or
-    /// remove a protection such as authentication.
-    HARMFUL_IMPACT = 8: "--fail-on-impact stopped a harmful change.",
-    /// `--fail-on-impact` stopped the change, because its effect on traffic could not be determined.
-    UNKNOWN_IMPACT = 9: "--fail-on-impact stopped a change whose effect is unknown.",
+    /// Nothing was changed. A file, a snapshot or an import would open access or delete most entities, and lacks your
+    /// [consent](consent.md). Or [`--fail-on-impact`](preview.md#stop-a-pipeline) stopped a harmful change.
+    HARMFUL_IMPACT = 8: "A harmful change lacks --yes, or --fail-on-impact stopped it.",
+    /// Nothing was changed. A file, a snapshot or an import could not be checked for what it opens, and lacks your consent.
+    /// Or `--fail-on-impact` stopped a change whose effect on traffic could not be determined.
+    UNKNOWN_IMPACT = 9: "An unchecked change lacks --yes, or --fail-on-impact stopped it.",
     /// A [roll-out](../guides/safe-changes.md) was aborted, or a guarded change was undone.
     UNDONE = 10: "A roll-out was aborted, or a guarded change was undone.",
     /// The automatic undo of a guarded change failed, so the change is still in effect.

@@ -140,7 +140,15 @@ fn run_command(
         }
         ["vault", "get"] => return Err(KongError::Usage("expected a vault reference".to_owned())),
         ["hybrid", ..] => return Err(KongError::NoHybridMode),
-        ["config", rest @ ..] => config::run(rest, &instance, &environment, tables, output, errors)?,
+        ["config", rest @ ..] => config::run(
+            rest,
+            arguments.has("--yes"),
+            &instance,
+            &environment,
+            tables,
+            output,
+            errors,
+        )?,
         [] => return Err(KongError::Usage("a command is missing".to_owned())),
         [other, ..] => return Err(KongError::Usage(format!("unknown command {other}"))),
     }

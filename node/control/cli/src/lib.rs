@@ -11,6 +11,7 @@ mod columns;
 mod command;
 mod confirm;
 mod connect;
+mod consent;
 mod daemon;
 mod download;
 mod edit;

@@ -41,6 +41,7 @@ pub struct Preview {
     triage: Triage,
     findings: Findings,
     access: AccessChange,
+    needs_consent: bool,
     /// The request sample, reduced to the requests that the role can see. It is `None` if it was not collected.
     sample: Option<ClusterSample>,
     is_replayed: bool,
@@ -98,6 +99,7 @@ impl Preview {
             sample: needs_sample(change.changes).then_some(sample),
             is_replayed,
             access: access.access(),
+            needs_consent: access.needs_consent,
             before,
             after,
             rules,
@@ -195,6 +197,7 @@ impl Preview {
         }
         let evidence = Evidence {
             access: self.access,
+            needs_consent: self.needs_consent,
             lacks_routers: self.lacks_routers,
             lacks_consumers,
             renames_consumer: self.triage.renames_consumer,

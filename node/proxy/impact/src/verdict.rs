@@ -17,6 +17,7 @@ use troop_traffic::ClusterLoad;
 /// What the findings rest on.
 pub(crate) struct Evidence<'a> {
     pub(crate) access: AccessChange,
+    pub(crate) needs_consent: bool,
     /// Whether the sampled requests were only checked for losing their route.
     pub(crate) lacks_routers: bool,
     /// Whether requests of the changed consumers may be missing from the counts.
@@ -88,6 +89,7 @@ impl Evidence<'_> {
         Impact {
             verdict,
             access: Some(self.access),
+            needs_consent: Some(self.needs_consent),
             summary,
             findings,
             findings_omitted,

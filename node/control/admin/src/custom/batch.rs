@@ -21,7 +21,7 @@ use crate::{
 use http::{HeaderMap, Method, StatusCode};
 use serde_json::{Value, json};
 use std::sync::Arc;
-use troop_api_types::changes::OperationResult;
+use troop_api_types::changes::{OperationResult, WITHOUT_CONSENT};
 use troop_impact::Change;
 use troop_schema::Record;
 use troop_store::{Guard, Revision, read};
@@ -54,9 +54,18 @@ struct Operation {
 
 async fn batch(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let body = request.payload.fields();
-    check_names(body, &["operations", "if_revision"]).map_err(ApiError::bad)?;
+    check_names(body, &["operations", "if_revision", WITHOUT_CONSENT]).map_err(ApiError::bad)?;
     let operations = operations(api, body)?;
     let if_revision = if_revision(body)?;
+    let is_without_consent = match body.get(WITHOUT_CONSENT) {
+        None | Some(Value::Null) => false,
+        Some(Value::Bool(value)) => *value,
+        Some(_) => {
+            return Err(ApiError::bad(
+                "invalid option (without_consent: expected a boolean)",
+            ));
+        }
+    };
     let writer = api.writer();
     for _ in 0..api.options.write_attempts_max {
         let within = api.options.write_timeout;
@@ -86,7 +95,10 @@ async fn batch(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         plan.require(if_revision.map(Guard::UnchangedSince));
         let batch = Arc::new(Batch::new(plan));
         let (results, warnings) = prepare_all(api, request, &operations, &batch).await?;
-        let (plan, ops) = batch.finish();
+        let (mut plan, ops) = batch.finish();
+        if is_without_consent {
+            plan.require_access_check(Arc::new(api.clone()), ops.clone());
+        }
         let mut record = Record::from_iter([("results".to_owned(), results.into())]);
         // With an `Idempotency-Key`, even an empty batch is committed to store its response. Otherwise a retry could
         // overwrite later writes.

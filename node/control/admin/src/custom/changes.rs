@@ -22,17 +22,18 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use troop_api_types::changes::{
-    AddedChanges, ChangeSetState, CommittedChangeSet, OpenedChangeSet, Selection,
+    AddedChanges, ChangeSetState, CommittedChangeSet, OpenedChangeSet, Selection, WITHOUT_CONSENT,
 };
 use troop_impact::Change;
 use troop_schema::Record;
 use troop_store::Revision;
-use troop_writer::{CompleteChangeSet, OpenChangeSet, applied_at, no_change};
+use troop_writer::{CompleteChangeSet, KeptWrites, OpenChangeSet, applied_at, no_change};
 
 // The protocol:
 // * `POST /troop/changes` with `{"revision": R, "comment": …, "selection": …}` opens a change set and returns `{"id":
 //   …}`. With `?dry_run=1`, the change set is validated as usual, but its commit writes nothing. With
-//   `&impact=1`, that commit also returns the `impact`.
+//   `&impact=1`, that commit also returns the `impact`. With `"without_consent": true`, the commit returns 409 if the
+//   changes need consent at that moment.
 // * `POST /troop/changes/{id}` with `{"changes": [{"entity", "id", "after"}]}` adds changes. `after` is the whole
 //   entity, or null to delete the entity.
 // * `POST /troop/changes/{id}/impact` returns the `impact` of the changes so far, and leaves the change set open. It works once,
@@ -81,12 +82,19 @@ async fn open(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         })?,
     };
     let has_preview = request.payload.fields().get("preview") == Some(&Value::Bool(true));
+    let kept_writes = if request.payload.fields().get(WITHOUT_CONSENT) == Some(&Value::Bool(true)) {
+        KeptWrites::UntilCommit
+    } else if request.wants_impact() || has_preview {
+        KeptWrites::UntilPreview
+    } else {
+        KeptWrites::Never
+    };
     let id = api.change_sets.open(
         &api.writer(),
         author,
         Revision::new(since),
         selection,
-        request.wants_impact() || has_preview,
+        kept_writes,
     )?;
     Ok(response::json(
         StatusCode::CREATED,
@@ -174,12 +182,15 @@ async fn state(api: &ApiContext, request: &ApiRequest) -> ApiResult {
 async fn commit(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let open = find(api, request)?;
     let CompleteChangeSet {
-        plan,
+        mut plan,
         count,
-        kept,
+        mut kept,
         conflict,
         committing,
     } = api.change_sets.complete(&api.writer(), &open).await?;
+    if let Some(ops) = kept.take_if(|_| open.kept_writes == KeptWrites::UntilCommit && !open.is_dry_run) {
+        plan.require_access_check(Arc::new(api.clone()), ops);
+    }
     let guard = plan.guard().cloned().filter(|_| !open.is_dry_run);
     let committed = api
         .commit_unserved(request, plan, (&Record::new(), Warnings::default()))

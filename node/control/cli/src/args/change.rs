@@ -23,7 +23,8 @@ pub(crate) struct ChangeArgs {
     /// Show the changes and their impact on recent requests, without applying them.
     #[arg(long, help_heading = "Change options")]
     pub(crate) dry_run: bool,
-    /// Do not ask for confirmation.
+    /// Do not ask for confirmation. Without a terminal, a rollback needs this flag, and so does a file or a snapshot that
+    /// opens access or deletes most entities.
     #[arg(long, help_heading = "Change options")]
     pub(crate) yes: bool,
     /// Reason for the change. The text is recorded in the configuration history.

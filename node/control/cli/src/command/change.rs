@@ -237,7 +237,7 @@ impl<'a> Changer<'a> {
                 status: 429 | 500..,
                 message,
                 ..
-            }) => Ok((send(&dry_run)?, impact::unknown(&message))),
+            }) => Ok((send(&dry_run)?, Impact::unknown(&message))),
             Err(error) => Err(error),
         }
     }

@@ -102,13 +102,14 @@ pub(super) fn run(
         } => {
             let texts = Texts::read(&file, errors)?;
             let mut has_warned = false;
-            apply(&change, &target, output, errors, |errors| {
+            let compare = |errors: &mut dyn Write| {
                 let (difference, warnings) = compare(&texts, tables, &target, keep_others, skip_consumers)?;
                 if !std::mem::replace(&mut has_warned, true) {
                     warn(&warnings, errors)?;
                 }
                 Ok(difference)
-            })?;
+            };
+            apply(&change, &target, output, errors, compare, |_, _| Ok(()))?;
             Ok(exit::OK)
         }
         ConfigCommand::FromOpenapi {

@@ -5,7 +5,7 @@
 use std::io::Write;
 
 use serde_json::{Value, json};
-use troop_api_types::impact::{Impact, SampleSize, Verdict, WithImpact};
+use troop_api_types::impact::{Impact, Verdict, WithImpact};
 use troop_stdx::escaped;
 
 use crate::args::{ChangeArgs, ImpactArgs, Output, Target};
@@ -32,28 +32,16 @@ pub(super) fn of_lines(target: &Target, lines: impl Iterator<Item = Value>) -> O
     }
     match target.post("/troop/impact", &json!({ "changes": changes })) {
         Ok(response) => Some(in_response(target, &response)),
-        Err(CommandError::Refused { status: 404, .. }) => Some(unknown(TOO_OLD)),
+        Err(CommandError::Refused { status: 404, .. }) => Some(Impact::unknown(TOO_OLD)),
         Err(CommandError::Refused { status: 413, .. }) => None,
-        Err(error) => Some(unknown(&error.to_string())),
+        Err(error) => Some(Impact::unknown(&error.to_string())),
     }
 }
 
 pub(super) fn in_response(target: &Target, response: &Value) -> Impact {
     match target.parse::<WithImpact>(response) {
-        Ok(WithImpact { impact }) => impact.unwrap_or_else(|| unknown(TOO_OLD)),
-        Err(error) => unknown(&error.to_string()),
-    }
-}
-
-pub(super) fn unknown(reason: &str) -> Impact {
-    Impact {
-        verdict: Verdict::Unknown,
-        access: None,
-        summary: format!("the impact is unknown: {reason}"),
-        findings: Vec::new(),
-        findings_omitted: 0,
-        caveats: Vec::new(),
-        sample: SampleSize::default(),
+        Ok(WithImpact { impact }) => impact.unwrap_or_else(|| Impact::unknown(TOO_OLD)),
+        Err(error) => Impact::unknown(&error.to_string()),
     }
 }
 

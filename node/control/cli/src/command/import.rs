@@ -81,5 +81,5 @@ fn copy(args: &ImportArgs, keeps_changes: bool) -> Result<Report, CommandError> 
 fn preview(args: &ImportArgs, report: &Report) -> Option<Impact> {
     report.changes().next()?;
     let impact = impact::of_lines(&args.target, report.changes());
-    Some(impact.unwrap_or_else(|| impact::unknown("the import is too large for one request")))
+    Some(impact.unwrap_or_else(|| Impact::unknown("the import is too large for one request")))
 }

@@ -95,7 +95,7 @@ fn dry_run(args: &RollbackArgs, body: &Value) -> Result<(Value, Impact), Command
     let (target, path) = (&args.target, format!("{PATH}?dry_run=1"));
     let (mut document, impact) = match target.post(&format!("{path}&impact=1"), body) {
         Err(error @ CommandError::Refused { status: 503, .. }) => {
-            (target.post(&path, body)?, impact::unknown(&error.to_string()))
+            (target.post(&path, body)?, Impact::unknown(&error.to_string()))
         }
         response => {
             let document = response?;

@@ -1,5 +1,5 @@
 //! `kong config`: the commands for declarative files, implemented with `troop config`. As in Kong, `db_import` deletes
-//! nothing.
+//! nothing. Unlike in Kong, it needs `--yes` for a file that opens access.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -40,6 +40,7 @@ _format_version: \"3.0\"
 
 pub(super) fn run(
     words: &[&str],
+    has_consent: bool,
     instance: &Instance,
     environment: &Environment,
     tables: Tables<'_>,
@@ -57,8 +58,10 @@ pub(super) fn run(
         ["db_import", file, ..] => {
             parse(file, errors)?;
             writeln!(output, "parse successful, beginning import")?;
-            // Kong: `db_import` never asks for confirmation.
-            let apply = ["config", "apply", "--keep-others", "--yes", "--", file];
+            // With JSON output, a question goes to standard error and not into the discarded output.
+            let mut apply = vec!["config", "apply", "--keep-others", "--output=json"];
+            apply.extend(has_consent.then_some("--yes"));
+            apply.extend(["--", file]);
             on_node(&apply, prefix, tables, &mut io::sink(), errors)?;
             writeln!(output, "import successful")?;
         }

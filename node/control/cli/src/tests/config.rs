@@ -304,6 +304,26 @@ fn a_file_is_compared_again_when_others_changed_the_configuration() {
 }
 
 #[test]
+fn a_preview_that_fails_is_no_consent() {
+    let file = TempFile::new("unchecked.yaml", ONE_SERVICE);
+    let cluster =
+        "{\"revision\":7}\n[\"services\",{\"id\":\"00000001-1111-4111-8111-111111111111\",\"name\":\"s\"}]\n";
+    let busy = (503, "{\"message\":\"this node is busy\"}");
+    let responses = vec![(200, cluster), busy, OPENED, ADDED, (200, "{\"revision\":7}")];
+    let (result, requests) = run(&["apply", file.path()], responses);
+    assert_eq!(result.code, exit::UNKNOWN_IMPACT, "{}", result.errors);
+    assert!(
+        result.errors.contains("is busy") && result.errors.contains("--yes"),
+        "{}",
+        result.errors
+    );
+    assert!(
+        requests[2..].iter().all(|request| request.contains("dry_run=1")),
+        "{requests:?}"
+    );
+}
+
+#[test]
 fn a_refused_change_set_is_deleted() {
     let file = TempFile::new("refused.yaml", ONE_SERVICE);
     let refused = (400, "{\"message\":\"operation 0: schema violation\"}");

@@ -1,11 +1,11 @@
 //! Applies a declarative file or a snapshot to a running cluster. The input is compared with the cluster's entities. If
-//! another client changes those entities before the commit, the comparison is repeated.
+//! another client changes those entities before the commit, the comparison is repeated, and so is the question of consent.
 
 use std::io::{self, Write};
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use troop_api_types::changes::{CommittedChangeSet, Selection};
+use troop_api_types::changes::{CommittedChangeSet, Selection, deletes_nearly_all};
 use troop_api_types::impact::Impact;
 use troop_declarative::ChangeSet;
 use troop_schema::Registry;
@@ -17,6 +17,7 @@ use crate::command::guard;
 use crate::command::impact;
 use crate::command::pending;
 use crate::confirm::{confirm, is_interactive};
+use crate::consent::Concerns;
 use crate::error::CommandError;
 
 /// The maximum number of attempts to compare and apply, when other clients change the configuration concurrently.
@@ -34,6 +35,10 @@ pub(crate) struct Difference {
     pub(crate) selection: Selection,
     /// The number of entities that were read from the cluster.
     pub(crate) records: usize,
+    /// The number of entities in the file.
+    pub(crate) wanted: usize,
+    /// Whether the cluster has entities that the caller's role cannot see or that Kubernetes manages.
+    pub(crate) is_partial: bool,
     /// Whether the cluster has a staged roll-out that is not committed yet.
     pub(crate) has_rollouts: bool,
     /// The pending roll-outs that would contradict the file if they were committed. Applying the file aborts them.
@@ -56,19 +61,52 @@ impl Difference {
             selection: &self.selection,
             comment,
             query,
+            is_rechecked: false,
         }
+    }
+
+    fn is_first_load(&self) -> bool {
+        self.records == 0 && !self.is_partial
+    }
+
+    /// Returns whether the commit succeeds although others have changed the entities that were not compared. Such a write
+    /// can turn a harmless change into one that opens access.
+    fn tolerates_other_writes(&self) -> bool {
+        !self.is_first_load() && (self.is_partial || self.selection != Selection::default())
+    }
+
+    /// Returns why the changes need consent. `impact` is `None` if they need no preview.
+    fn concerns(&self, impact: Option<&Impact>) -> Concerns {
+        // A first load has no protection to lose, so it goes on even if its preview has failed.
+        let impact = impact.filter(|impact| impact.access.is_some() || !self.is_first_load());
+        let mut concerns = impact.map(Concerns::from_impact).unwrap_or_default();
+        let (records, wanted) = (self.records, self.wanted);
+        let (_, _, deleted) = self.changes.counts();
+        if deleted > records / 2 {
+            concerns.add(format!(
+                "the change deletes {deleted} of the {records} entities of the cluster"
+            ));
+        } else if deletes_nearly_all(deleted, wanted) {
+            let deleted = troop_stdx::counted(deleted as u64, "entity");
+            concerns.add(format!(
+                "the change deletes {deleted}, and the file has only {wanted}"
+            ));
+        }
+        concerns
     }
 }
 
-/// Atomically applies the changes that `compare` returns.
+/// Atomically applies the changes that `compare` returns. `prepare` writes what must precede them. It is called only when the
+/// changes have all the consent that they need, and again for each further attempt.
 pub(crate) fn apply(
     args: &ChangeArgs,
     target: &Target,
     output: &mut dyn Write,
     errors: &mut dyn Write,
     mut compare: impl FnMut(&mut dyn Write) -> Result<Difference, CommandError>,
+    mut prepare: impl FnMut(&Difference, &mut dyn Write) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
-    let (mut attempts, mut confirmed) = (0, 0_usize);
+    let mut attempts = 0;
     loop {
         attempts += 1;
         let difference = compare(errors)?;
@@ -82,11 +120,11 @@ pub(crate) fn apply(
         let Difference {
             revision,
             ref changes,
-            records,
             ref conflicting_rollouts,
             ..
         } = difference;
         if changes.is_empty() && conflicting_rollouts.is_empty() {
+            prepare(&difference, errors)?;
             // Another command may have stored the same file a moment ago, as when a pipeline is retried.
             wait_until_served(target, revision)?;
             let (document, text) = report(changes, revision);
@@ -94,20 +132,12 @@ pub(crate) fn apply(
         }
         announce_aborts(conflicting_rollouts, errors)?;
         let query = guard::query(args.guard, target)?;
-        let envelope = difference.envelope(args.comment.as_deref(), &query);
+        let mut envelope = difference.envelope(args.comment.as_deref(), &query);
+        envelope.is_rechecked = !args.yes && difference.tolerates_other_writes();
         let mut review = match review(&difference, envelope, args, target, output, errors) {
             Err(CommandError::Refused { status: 409, .. }) if attempts < ATTEMPTS_MAX => continue,
             review => review?,
         };
-        let (_, _, deleted) = changes.counts();
-        if !args.yes && !review.is_confirmed && deleted > confirmed.max(records / 2) {
-            review.sent = None;
-            confirm(
-                &format!("This deletes {deleted} of the {records} entities of the cluster. Go on?"),
-                errors,
-            )?;
-            confirmed = deleted;
-        }
         if !conflicting_rollouts.is_empty() {
             // Do a dry run first, so that no roll-out is aborted for a file that the node would then refuse.
             match check(&difference, args, target, &mut io::sink()) {
@@ -132,6 +162,8 @@ pub(crate) fn apply(
                 }
             }
         }
+        prepare(&difference, errors)?;
+        envelope.is_rechecked &= !review.has_consent;
         let sent = match review.sent.take() {
             Some(sent) => sent.commit(),
             None => send(target, envelope, changes),
@@ -221,9 +253,11 @@ struct Review<'t> {
     sent: Option<SentChanges<'t>>,
     /// Whether the user has seen the changes and their impact, and confirmed them at the prompt.
     is_confirmed: bool,
+    /// Whether the changes needed consent, and the user has given it.
+    has_consent: bool,
 }
 
-/// Runs the preview, and asks before a harmful change. Fails if the change must not be made.
+/// Runs the preview, and asks before a harmful change. Fails if the change must not be made, or lacks consent.
 fn review<'t>(
     difference: &Difference,
     envelope: Envelope<'_>,
@@ -233,10 +267,7 @@ fn review<'t>(
     errors: &mut dyn Write,
 ) -> Result<Review<'t>, CommandError> {
     let Difference {
-        changes,
-        registry,
-        records,
-        ..
+        changes, registry, ..
     } = difference;
     let is_large = changes.changes().len() > LISTED_MAX_CHANGES;
     if is_large {
@@ -245,8 +276,11 @@ fn review<'t>(
             "troop: note: more than {LISTED_MAX_CHANGES} changes are listed only with --dry-run"
         )?;
     }
-    // The first load of a cluster can neither break nor open anything, and its preview would take as long as the load.
-    let is_skipped = is_large && *records == 0 && !args.impact.fail_on_impact;
+    // The first load of a new cluster can neither break nor open anything, and its preview would take as long as the load.
+    let is_skipped = is_large
+        && difference.is_first_load()
+        && !args.impact.fail_on_impact
+        && (args.yes || has_no_history(target));
     let (mut sent, mut impact) = (None, None);
     if !is_skipped && difference.conflicting_rollouts.is_empty() {
         (sent, impact) = SentChanges::with_impact(target, envelope, changes)?.unzip();
@@ -267,11 +301,32 @@ fn review<'t>(
             is_confirmed = true;
         }
     }
+    let concerns = difference.concerns(impact.as_ref());
+    let needs_consent = !concerns.is_empty();
+    if needs_consent && !args.yes && !is_confirmed {
+        sent = None;
+        if !Concerns::can_ask() {
+            // Advising `--yes` would mislead if the node refuses the changes anyway, or if the comparison is outdated.
+            check(difference, args, target, &mut io::sink())?;
+            if let Some(impact) = impact.as_ref().filter(|_| !is_large) {
+                show_with(impact, changes, registry, target.output, output)?;
+            }
+            return Err(concerns.refusal());
+        }
+        concerns.ask(errors)?;
+    }
     Ok(Review {
         impact,
         sent,
         is_confirmed,
+        has_consent: needs_consent,
     })
+}
+
+/// Returns whether the cluster is known to remember no change, and so no revoked credential.
+fn has_no_history(target: &Target) -> bool {
+    let page = target.get("/troop/history?size=1");
+    page.is_ok_and(|page| page["data"].as_array().is_some_and(Vec::is_empty))
 }
 
 impl Review<'_> {

@@ -1,6 +1,8 @@
 //! Compares declarative files with a cluster. It downloads as few entities as it can, and more whenever the outcome
 //! might depend on those that were left out.
 
+use std::cell::Cell;
+
 use troop_api_types::changes::{RecordsQuery, Selection};
 use troop_api_types::lint::Findings;
 use troop_declarative::{
@@ -30,6 +32,7 @@ pub(super) fn compare(
     keeps_others: bool,
     skips_consumers: bool,
 ) -> Result<(Difference, Vec<String>), CommandError> {
+    let wanted = Cell::new(0);
     let changes_of = |inventory: &Inventory| {
         let Inventory {
             registry, records, ..
@@ -46,6 +49,7 @@ pub(super) fn compare(
             lint(document, inventory, target)
         })?;
         let document = document.after_consumers(inventory.former_consumers.clone());
+        wanted.set(document.records().len());
         let is_excerpt = document.is_excerpt();
         let selection = Selection {
             select_tags: document.select_tags().to_vec(),
@@ -98,6 +102,8 @@ pub(super) fn compare(
         changes,
         selection,
         records: inventory.cluster_size,
+        wanted: wanted.get(),
+        is_partial: inventory.is_partial,
     };
     Ok((difference, warnings))
 }

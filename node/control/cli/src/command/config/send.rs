@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 use serde_json::{Value, json};
-use troop_api_types::changes::{ChangeSetState, CommittedChangeSet, OpenedChangeSet, Selection};
+use troop_api_types::changes::{
+    ChangeSetState, CommittedChangeSet, OpenedChangeSet, Selection, WITHOUT_CONSENT,
+};
 use troop_api_types::impact::Impact;
 use troop_declarative::{Change, ChangeSet, ChangeStep};
 use troop_schema::Record;
@@ -48,6 +50,8 @@ pub(super) struct Envelope<'a> {
     /// The query string with the `--guard` and `--rollout` options, including the leading `?`. It is empty if there are
     /// none.
     pub(super) query: &'a str,
+    /// Whether the node checks again at the commit that the changes need no consent.
+    pub(super) is_rechecked: bool,
 }
 
 pub(super) fn send(
@@ -89,7 +93,7 @@ impl<'t> SentChanges<'t> {
         let _progress = Ticker::start("checking the changes");
         let impact = match patient(target).post(&format!("{path}/impact"), &json!({})) {
             Ok(response) => impact::in_response(target, &response),
-            Err(error) => impact::unknown(&error.to_string()),
+            Err(error) => Impact::unknown(&error.to_string()),
         };
         Ok(Some((sent, impact)))
     }
@@ -141,11 +145,12 @@ pub(crate) fn impact_of(
             selection,
             comment: None,
             query: "?impact=1",
+            is_rechecked: false,
         };
         match dry_run_lines(target, envelope, lines) {
             Ok(Some(response)) => impact::in_response(target, &response),
-            Ok(None) => impact::unknown("the change is too large for one request"),
-            Err(error) => impact::unknown(&error.to_string()),
+            Ok(None) => Impact::unknown("the change is too large for one request"),
+            Err(error) => Impact::unknown(&error.to_string()),
         }
     })
 }
@@ -192,6 +197,9 @@ fn open(
     }
     if *envelope.selection != Selection::default() {
         body["selection"] = json!(envelope.selection);
+    }
+    if envelope.is_rechecked {
+        body[WITHOUT_CONSENT] = json!(true);
     }
     if wants_preview {
         body["preview"] = json!(true);

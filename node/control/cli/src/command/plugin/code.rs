@@ -6,6 +6,7 @@ use std::io::Write;
 use std::path::Path;
 
 use serde_json::json;
+use troop_api_types::impact::Impact;
 use troop_api_types::plugins::{PluginWithCode, UploadedPlugin};
 use troop_stdx::escaped;
 
@@ -99,7 +100,7 @@ pub(super) fn add(
     let changes = changed_files(old.as_ref(), plugin);
     // A plugin that is uploaded for the first time is not configured anywhere yet, so it cannot affect traffic.
     if old.is_some() && !changes.is_empty() {
-        impact::check(&impact::unknown("the preview does not run code"), args.impact)?;
+        impact::check(&Impact::unknown("the preview does not run code"), args.impact)?;
     }
     let query = match query.as_str() {
         _ if args.dry_run => "?dry_run=1",

@@ -37,10 +37,16 @@ pub(super) fn apply(
 ) -> Result<u8, CommandError> {
     let is_with_usage = counts.choice.with_usage;
     let replaces_lost_cluster = |current: &Records| current.is_empty() || is_with_usage;
-    let mut counts = (!args.dry_run).then_some(counts);
+    let mut counts = Some(counts);
+    // The counts go first, so that no request finds its route without its quota.
+    let send_counts = |difference: &Difference, errors: &mut dyn Write| match counts.take() {
+        Some(counts) => counts.apply(difference.records == 0, target, errors),
+        None => Ok(()),
+    };
     // The comparison is repeated after a conflict or an aborted roll-out, but each note is printed once.
     let mut printed = BTreeSet::new();
-    apply_changes(args, target, output, errors, |errors| {
+    let compare = |errors: &mut dyn Write| {
+        let wanted_count = Cell::new(0);
         let left_out_blocks = Cell::new(0);
         let changes_of = |Inventory {
                               registry,
@@ -65,6 +71,7 @@ pub(super) fn apply(
                 &mut wanted,
                 replaces_lost_cluster(records),
             ));
+            wanted_count.set(wanted.len());
             wanted.count_down_like(registry, records, now_ms());
             Ok(differences(registry, records, &wanted))
         };
@@ -82,10 +89,6 @@ pub(super) fn apply(
         for note in notes.into_iter().filter(|note| printed.insert(note.clone())) {
             writeln!(errors, "troop: {note}")?;
         }
-        // The counts go first, so that no request finds its route without its quota.
-        if let Some(counts) = counts.take() {
-            counts.apply(inventory.records.is_empty(), target, errors)?;
-        }
         Ok(Difference {
             changes,
             conflicting_rollouts: inventory.conflicting_rollouts(target, tables, changes_of)?,
@@ -93,9 +96,12 @@ pub(super) fn apply(
             has_rollouts: !inventory.rollouts.is_empty(),
             revision: inventory.revision,
             records: inventory.records.len(),
+            wanted: wanted_count.get(),
+            is_partial: inventory.is_partial,
             registry: inventory.registry,
         })
-    })?;
+    };
+    apply_changes(args, target, output, errors, compare, send_counts)?;
     Ok(exit::OK)
 }
 
