@@ -1,5 +1,7 @@
 //! `troop import` copies the configuration of a Kong.
 
+mod repeated;
+
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, fs, path::Path};
 use troop_tests::{admin::Admin, cluster::with_cluster, kong::FakeKong, node::Node};

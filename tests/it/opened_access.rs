@@ -1,8 +1,9 @@
-//! No change opens access unnoticed. The oracle of the property is the gateway itself, which is asked by generated callers
+//! No change opens access unnoticed, and no file or import opens it without consent. The oracle of the property is the gateway itself, which is asked by generated callers
 //! before and after each change.
 
 mod callers;
 mod changes;
+mod consent;
 mod destinations;
 mod examples;
 mod owners;
@@ -65,6 +66,8 @@ struct Run<'a> {
     /// The API keys that existed at some time.
     keys: BTreeSet<String>,
     story: Vec<String>,
+    /// Whether the last change came from a file or an import, and was made without `--yes`.
+    is_without_consent: bool,
 }
 
 #[derive(Debug, Default)]
@@ -75,11 +78,15 @@ struct Counts {
     revived: usize,
     plain: usize,
     unknown: usize,
+    /// How many files and imports were stopped for lack of consent, and how many were not.
+    stopped: usize,
+    passed: usize,
 }
 
 impl Run<'_> {
     /// Makes a change by one of the paths, and returns that path and the preview that the change had.
     fn step(&mut self, random: &mut StdRng, counts: &mut Counts) -> Option<(&'static str, Value)> {
+        self.is_without_consent = false;
         let earlier = self.earlier.choose(random).filter(|_| random.random_bool(0.2));
         let Some(Earlier { revision, file }) = earlier else {
             let change = self.generator.change(random);
@@ -101,8 +108,8 @@ impl Run<'_> {
             format!("http://{}", self.kong.addresses().admin),
         );
         let (path, arguments) = match random.random_range(0..3) {
-            0 => ("file", vec!["config", "apply", &file, "--yes"]),
-            1 => ("rollback", vec!["config", "rollback", "--to", &to, "--yes"]),
+            0 => ("file", vec!["config", "apply", &file]),
+            1 => ("rollback", vec!["config", "rollback", "--to", &to]),
             _ => {
                 self.kong
                     .run_command(&["config", "apply", &file, "--yes"])
@@ -115,9 +122,21 @@ impl Run<'_> {
             .node
             .run_command(&[&arguments[..], &["--dry-run", "--output", "json"]].concat());
         assert!(preview.code == Some(0) || path == "import", "{preview:?}");
-        let made = self.node.run_command(&arguments);
-        // An import deletes nothing, so some of its entities may conflict with those that stay. What it then leaves behind is
-        // not what it has previewed, and it says so with its exit code.
+        let state = self.node.admin().digest();
+        let mut made = self.node.run_command(&arguments);
+        if made.stderr.contains("add --yes") {
+            counts.stopped += usize::from(path != "rollback");
+            assert!(
+                made.code != Some(0) && self.node.admin().digest() == state,
+                "{made:?}"
+            );
+            made = self.node.run_command(&[&arguments[..], &["--yes"]].concat());
+        } else {
+            counts.passed += usize::from(path != "rollback");
+            self.is_without_consent = true;
+        }
+        // An import deletes only what an import has brought, so some of its entities may conflict with those that stay. It says
+        // so with its exit code.
         (made.code == Some(0)).then(|| (path, preview.json()["impact"].clone()))
     }
 
@@ -184,7 +203,15 @@ impl Run<'_> {
                     .filter(|(_, (old, new))| new.is_more_than(old))
                     .peekable();
                 *counts.opened.entry(path).or_default() += usize::from(flips.peek().is_some());
+                let strangers = counts.strangers;
                 flips.for_each(|(call, (old, new))| check(call, old, new, &impact, counts, &context));
+                // The one exception is a change whose effect cannot be computed, such as that of an edited script.
+                assert!(
+                    !self.is_without_consent
+                        || counts.strangers == strangers
+                        || impact["access"] == "unknown",
+                    "a stranger gets in without consent\n{context}"
+                );
                 for (_, consumer) in self
                     .valid_keys()
                     .iter()
@@ -194,7 +221,7 @@ impl Run<'_> {
                     let is_named =
                         messages(&impact, &["revives_credential"]).any(|text| text.contains(consumer));
                     assert!(
-                        is_named && impact["verdict"] == "harmful",
+                        is_named && impact["verdict"] == "harmful" && !self.is_without_consent,
                         "a key of {consumer} returns\n{context}"
                     );
                 }
@@ -258,6 +285,7 @@ fn a_request_that_was_refused_is_served_only_after_the_preview_has_said_so() {
             earlier: Vec::new(),
             keys: BTreeSet::new(),
             story: Vec::new(),
+            is_without_consent: false,
         };
         run.round(seed, &mut counts);
     }
@@ -270,6 +298,7 @@ fn a_request_that_was_refused_is_served_only_after_the_preview_has_said_so() {
                 .all(|path| opened(path) >= 3),
         "{counts:?}"
     );
+    assert!(counts.stopped >= 10 && counts.passed >= 5, "{counts:?}");
     assert!(counts.strangers >= 50 && counts.revived >= 3, "{counts:?}");
     assert!(
         counts.unknown * 20 <= counts.plain,

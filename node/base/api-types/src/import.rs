@@ -1,6 +1,11 @@
-//! The report of an import, as `troop import --output json` prints it and the console shows it.
+//! The report of an import, as `troop import --output json` prints it and the console shows it, and the cluster's record
+//! of what imports have brought.
 
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// The maximum number of origins in one request to `POST /troop/imports`.
+pub const ORIGINS_PER_REQUEST_MAX: usize = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImportReport {
@@ -8,13 +13,16 @@ pub struct ImportReport {
     pub from: String,
     pub version: String,
     pub dry_run: bool,
-    /// The counts for each entity type of which the source has at least one entity.
+    /// The counts for each entity type of which the source has or had at least one entity.
     pub entities: Vec<EntityCounts>,
     pub refused: Vec<RefusedRecord>,
     pub not_taken: Vec<SkippedCollection>,
     /// Configured plugins that the cluster cannot run as Kong does.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub plugins: Vec<LackingPlugin>,
+    /// In a dry run, the reasons why the import needs its user's consent.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub needs_consent: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +42,9 @@ pub struct EntityCounts {
     pub created: usize,
     pub changed: usize,
     pub unchanged: usize,
+    /// The entities that an earlier import brought and that the source no longer has.
+    #[serde(default)]
+    pub deleted: usize,
     pub refused: usize,
 }
 
@@ -51,4 +62,22 @@ pub struct RefusedRecord {
 pub struct SkippedCollection {
     pub path: String,
     pub records: usize,
+}
+
+/// One item of `data` in the response to `GET /troop/imports`, and in the body of `POST /troop/imports`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportedEntity {
+    pub entity: String,
+    pub id: Uuid,
+    /// In a request, `None` makes the cluster forget that the entity was imported.
+    pub origin: Option<Origin>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    /// A hash of the address from which the entity was last imported.
+    pub source: Uuid,
+    /// Whether the entity is known to have arrived. An import notes each entity before it writes it, because it may be
+    /// interrupted.
+    pub is_copied: bool,
 }

@@ -24,6 +24,7 @@ pub(crate) mod guards;
 mod health;
 mod history;
 mod impact;
+mod imports;
 mod key_rotations;
 mod lint;
 mod lists;
@@ -81,6 +82,7 @@ pub(crate) fn table() -> impl Iterator<Item = &'static EndpointDef> {
         health::ENDPOINTS,
         history::ENDPOINTS,
         impact::ENDPOINTS,
+        imports::ENDPOINTS,
         lists::ENDPOINTS,
         log_level::ENDPOINTS,
         lookup::ENDPOINTS,

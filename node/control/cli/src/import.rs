@@ -1,11 +1,13 @@
 //! Copies a Kong's configuration from its Admin API or its database into the cluster, through the node's Admin API.
 //! Entities keep their ids and are written after the entities that they refer to. Unchanged entities are skipped, so an
-//! interrupted import can be rerun, and nothing is deleted. Kong returns passwords as hashes, so entities are written
+//! interrupted import can be rerun. Only what an earlier import brought from the same source is deleted. Kong returns passwords as hashes, so entities are written
 //! with `transform=0` to prevent a second hashing.
 
+mod batches;
 mod copier;
 mod kong_2;
 mod kong_api;
+mod origins;
 mod paging;
 mod plugin_config;
 mod postgres;
@@ -13,6 +15,7 @@ mod report;
 mod retries;
 mod same_record;
 mod source;
+mod update;
 
 pub use kong_api::LocalAdminApi;
 pub use report::Report;
@@ -20,10 +23,12 @@ pub use report::Report;
 use crate::{args::ImportArgs, connect::Source, error::CommandError, start::StartArgs, start::environment};
 use copier::{Copier, Mode};
 use kong_api::KongApi;
+use origins::Origins;
 use postgres::{KongDatabase, PostgresAddress};
+use report::Outcome;
 use source::{ImportSource, Page};
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     time::{Duration, Instant},
 };
 use troop_api_types::import::LackingPlugin;
@@ -32,6 +37,7 @@ use troop_schema::{
     ownership::{self, Parent},
 };
 use troop_settings::{Secret, Settings};
+use update::{Review, Unlisted, Update, id_of};
 
 /// The connect and query timeout for the database import at a node's first start. Kong's own timeout is 5 s, but its
 /// queries are small.
@@ -44,6 +50,15 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
 /// A progress callback. After each page, it receives the entity type and the number of its entities read so far.
 type OnProgress<'a> = &'a mut dyn FnMut(&str, usize);
 
+/// What an import from the console does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ImportRun {
+    Dry,
+    /// The import fails if it needs consent.
+    WithoutConsent,
+    WithConsent,
+}
+
 /// Checks the options and the destination node, so that an import does not fail only after reading everything.
 pub(crate) fn check(args: &ImportArgs) -> Result<(), CommandError> {
     if args.conf.is_some() && args.from != Source::Settings {
@@ -54,22 +69,21 @@ pub(crate) fn check(args: &ImportArgs) -> Result<(), CommandError> {
     args.target.check_is_troop()
 }
 
-/// Imports what `args` describe. With `keeps_changes`, nothing is written, and the report has the changes for a preview.
+/// Imports what `args` describe. `review` is called before an import changes a cluster that has a configuration.
 pub(crate) fn copy(
     args: &ImportArgs,
-    keeps_changes: bool,
+    review: Review<'_>,
     on_progress: OnProgress<'_>,
 ) -> Result<Report, CommandError> {
     let (timeout, new) = (args.target.timeout, KongApi::target(&args.target));
     let selection = Selection {
         tags: &args.select_tag,
         dry_run: args.dry_run,
-        keeps_changes,
     };
     let address = match &args.from {
         Source::AdminApi { url, address } => {
             let old = KongApi::source(url, address, args.from_token.as_ref(), timeout);
-            return copy_from(&old, &new, &selection, on_progress);
+            return copy_from(&old, &new, &selection, Some(review), on_progress);
         }
         Source::Postgres(url) => PostgresAddress::from_url(url.expose())?,
         Source::Settings => {
@@ -84,6 +98,7 @@ pub(crate) fn copy(
         &KongDatabase::open(&address, timeout, &new)?,
         &new,
         &selection,
+        Some(review),
         on_progress,
     )
 }
@@ -100,12 +115,13 @@ pub fn import_database(settings: &Settings, local: LocalAdminApi) -> Result<Repo
     let selection = Selection {
         tags: &[],
         dry_run: false,
-        keeps_changes: false,
     };
     copy_from(
         &KongDatabase::open(&address, QUERY_TIMEOUT, &new)?,
         &new,
         &selection,
+        // The node serves nothing yet, so there is nothing to open.
+        None,
         &mut |_, _| {},
     )
 }
@@ -120,7 +136,7 @@ pub fn import_from_api(
     url: &str,
     token: Option<&str>,
     local: LocalAdminApi,
-    dry_run: bool,
+    run: ImportRun,
     time_max: Duration,
 ) -> Result<Report, CommandError> {
     let refused = |reason: &str| CommandError::Usage(format!("the address {reason}"));
@@ -133,8 +149,7 @@ pub fn import_from_api(
         Instant::now() + time_max,
         Selection {
             tags: &[],
-            dry_run,
-            keeps_changes: false,
+            dry_run: run == ImportRun::Dry,
         },
     );
     let token = token.map(Secret::new);
@@ -142,7 +157,14 @@ pub fn import_from_api(
     // each entity only after many retries.
     let old = KongApi::source(&url, &address, token.as_ref(), RESPONSE_TIMEOUT).until(end);
     let new = KongApi::local(local).until(end);
-    copy_from(&old, &new, &selection, &mut |_, _| {}).map_err(|error| match error {
+    let has_consent = run == ImportRun::WithConsent;
+    let review: Review<'_> = &mut |_, concerns| {
+        if has_consent || concerns.is_empty() {
+            return Ok(has_consent);
+        }
+        Err(CommandError::Inapplicable(concerns.reasons().join("; ")))
+    };
+    copy_from(&old, &new, &selection, Some(review), &mut |_, _| {}).map_err(|error| match error {
         CommandError::OutOfTime => CommandError::Unfinished(format!(
             "this takes longer than {} seconds and was stopped; run `troop import --from {url}`, which has no limit",
             time_max.as_secs()
@@ -154,66 +176,193 @@ pub fn import_from_api(
 struct Selection<'a> {
     tags: &'a [String],
     dry_run: bool,
-    keeps_changes: bool,
 }
 
 fn copy_from(
     old: &dyn ImportSource,
     new: &KongApi,
     selection: &Selection<'_>,
+    review: Option<Review<'_>>,
     on_progress: OnProgress<'_>,
 ) -> Result<Report, CommandError> {
     let registry =
         Registry::new(Vec::new()).expect("invariant: a registry without plugins has no duplicate names");
-    let mut report = Report::new(old.name(), old.version()?, selection.dry_run);
-    let mut configured = BTreeMap::<String, usize>::new();
-    let mode = match (selection.dry_run, selection.keeps_changes) {
-        (true, _) => Mode::Validate,
-        (false, true) => Mode::Compare,
-        (false, false) => Mode::Write,
+    let report = Report::new(old.name(), old.version()?, selection.dry_run);
+    let origins = Origins::read(new, &old.name())?;
+    let is_first = origins.is_empty() && !new.has_any("/routes")? && !new.has_any("/consumers")?;
+    let mut reader = SourceReader {
+        tags: selection.tags,
+        mode: if is_first && !selection.dry_run {
+            Mode::Write
+        } else {
+            Mode::Validate
+        },
+        update: (!is_first).then(Update::default),
+        origins,
+        report,
+        selected: BTreeSet::new(),
+        configured: BTreeMap::new(),
     };
-    // The ids of the selected entities so far, to which untagged entities can belong.
-    let mut selected = BTreeSet::<String>::new();
     for entity in in_order(&registry) {
-        let copier = Copier::new(new, &registry, entity, mode);
-        let existing = copier.inventory()?;
-        let entity_report = report.entity(entity.name());
-        if selection.keeps_changes {
-            entity_report.keep_changes();
-        }
-        let mut count = 0;
-        old.each_page(&registry, entity, &mut |page| {
-            let Page {
-                mut records,
-                mut unusable,
-            } = page;
-            records.retain(|record| is_selected(entity, record, selection.tags, &selected));
-            unusable.retain(|(record, _)| is_selected(entity, record, selection.tags, &selected));
-            if !selection.tags.is_empty() {
-                selected.extend(
-                    records
-                        .iter()
-                        .filter_map(|record| Some(record.get("id")?.as_str()?.to_owned())),
-                );
-            }
-            if entity.name() == "plugins" {
-                let all = records.iter().chain(unusable.iter().map(|(record, _)| record));
-                for name in all.filter_map(|record| record.get("name")?.as_str()) {
-                    *configured.entry(name.to_owned()).or_default() += 1;
-                }
-            }
-            for (record, reason) in unusable {
-                entity_report.add(&record, report::Outcome::Refused(reason));
-            }
-            count += records.len();
-            copier.copy(records, &existing, entity_report)?;
-            on_progress(entity.name(), count);
-            Ok(())
-        })?;
+        reader.read(
+            old,
+            &registry,
+            Copier::new(new, &registry, entity, reader.mode),
+            on_progress,
+        )?;
     }
+    let SourceReader {
+        update,
+        mut origins,
+        mut report,
+        configured,
+        ..
+    } = reader;
     report.skip(old.unsupported(&registry)?);
     report.set_plugins(lacking_plugins(new, configured)?);
+    let Some(update) = update else {
+        return Ok(report);
+    };
+    let mut steps = update.into_steps(old, &mut origins, &mut report)?;
+    if selection.dry_run {
+        if let Some((impact, concerns)) = steps.preview(new, &origins)? {
+            report.impact = Some(impact);
+            report.needs_consent = concerns.reasons();
+        }
+        steps.conclude(&mut origins, &mut report);
+        return Ok(report);
+    }
+    let mut has_consent = true;
+    if let Some(review) = review
+        && let Some((impact, concerns)) = steps.preview(new, &origins)?
+    {
+        has_consent = review(&impact, &concerns)?;
+    }
+    steps.commit(new, &mut origins, has_consent)?;
+    steps.conclude(&mut origins, &mut report);
+    origins.save()?;
     Ok(report)
+}
+
+/// Reads a source once, type by type, and compares it with the cluster.
+struct SourceReader<'a> {
+    tags: &'a [String],
+    mode: Mode,
+    /// The changes so far. It is `None` for the first import into an empty cluster, which writes each page as it arrives and so
+    /// needs little memory.
+    update: Option<Update<'a>>,
+    origins: Origins<'a>,
+    report: Report,
+    /// The ids of the selected entities so far, to which untagged entities can belong.
+    selected: BTreeSet<String>,
+    /// The number of instances of each plugin.
+    configured: BTreeMap<String, usize>,
+}
+
+impl<'a> SourceReader<'a> {
+    /// Reads all entities of the copier's type.
+    fn read(
+        &mut self,
+        old: &dyn ImportSource,
+        registry: &Registry,
+        copier: Copier<'a>,
+        on_progress: OnProgress<'_>,
+    ) -> Result<(), CommandError> {
+        let entity = copier.entity;
+        let mut existing = copier.inventory()?;
+        // This gives the type its place in the report.
+        self.report.entity(entity.name());
+        let mut listed = HashSet::new();
+        let listing = old.each_page(registry, entity, &mut |page| {
+            let all = page
+                .records
+                .iter()
+                .chain(page.unusable.iter().map(|(record, _)| record));
+            for id in all.filter_map(id_of) {
+                listed.insert(id);
+                self.origins.count_listed(entity.name(), id);
+            }
+            self.copy(copier, page, &existing)?;
+            on_progress(entity.name(), listed.len());
+            Ok(())
+        })?;
+        let unlisted = Vec::from_iter(self.origins.ids(entity.name()).filter(|id| !listed.contains(id)));
+        for id in unlisted {
+            let record = existing.remove(&id.to_string());
+            if record.as_ref().is_none_or(|record| self.select(entity, record))
+                && let Some(update) = &mut self.update
+            {
+                update.add_unlisted(Unlisted {
+                    copier,
+                    id,
+                    record,
+                    listing,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    fn copy(
+        &mut self,
+        copier: Copier<'a>,
+        page: Page,
+        existing: &HashMap<String, Record>,
+    ) -> Result<(), CommandError> {
+        let (entity, name) = (copier.entity, copier.entity.name());
+        let Page {
+            mut records,
+            mut unusable,
+        } = page;
+        records.retain(|record| self.select(entity, record));
+        unusable.retain(|(record, _)| is_selected(entity, record, self.tags, &self.selected));
+        if name == "plugins" {
+            let all = records.iter().chain(unusable.iter().map(|(record, _)| record));
+            for plugin in all.filter_map(|record| record.get("name")?.as_str()) {
+                *self.configured.entry(plugin.to_owned()).or_default() += 1;
+            }
+        }
+        for (record, reason) in unusable {
+            self.report.entity(name).add(&record, Outcome::Refused(reason));
+        }
+        if self.mode == Mode::Write {
+            for id in records.iter().filter_map(id_of) {
+                self.origins.note(name, id, false);
+            }
+            self.origins.save()?;
+        }
+        for (record, mut outcome) in copier.copy(records, existing)? {
+            let id = id_of(&record);
+            // A token that was refreshed or revoked in the cluster stays deleted. Clients do that all the time, so it cannot wait
+            // for consent.
+            let was_copied = id.is_some_and(|id| self.origins.was_copied(name, id));
+            if outcome == Outcome::Created && was_copied && entity.is_made_at_run_time() {
+                outcome = Outcome::Unchanged;
+            }
+            if let (Some(update), Outcome::Created | Outcome::Changed) = (&mut self.update, &outcome) {
+                let stored = existing.get(&copier::id(&record));
+                update.write(copier, record, stored);
+                continue;
+            }
+            if let Some(id) = id.filter(|_| !matches!(outcome, Outcome::Refused(_))) {
+                self.origins.note(name, id, true);
+            }
+            self.report.entity(name).add(&record, outcome);
+        }
+        if self.mode == Mode::Write {
+            self.origins.save()?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the import concerns an entity, and remembers that for the entity's children.
+    fn select(&mut self, entity: &Entity, record: &Record) -> bool {
+        let is_selected = is_selected(entity, record, self.tags, &self.selected);
+        if is_selected && !self.tags.is_empty() {
+            self.selected.insert(copier::id(record));
+        }
+        is_selected
+    }
 }
 
 /// Returns whether an entity has all `tags`, or has no tags and belongs to entities whose ids are `selected`. A group

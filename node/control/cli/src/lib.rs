@@ -43,7 +43,7 @@ use clap::{CommandFactory, Parser, error::ErrorKind};
 pub use command::{FoundPlugin, Inspect, LOG_FILE, Need, PluginCheck, PluginNeeds, set_commit};
 pub use connect::AdminAddress;
 pub use error::CommandError;
-pub use import::{LocalAdminApi, Report, import_database, import_from_api};
+pub use import::{ImportRun, LocalAdminApi, Report, import_database, import_from_api};
 pub use start::{SettingsFailure, StartArgs, environment};
 pub use start_document::StartDocument;
 pub use starter::Starter;

@@ -22,13 +22,14 @@ pub(crate) struct ImportArgs {
     /// File from which `--from postgres` reads the `pg_*` settings.
     #[arg(long, short = 'c', value_name = "FILE")]
     pub(crate) conf: Option<PathBuf>,
-    /// Show which entities would be imported or refused, without importing them.
+    /// Show which entities would be imported, deleted or refused, without importing them.
     #[arg(long)]
     pub(crate) dry_run: bool,
     /// Copy only entities with this tag, and the entities without tags that belong to them. If the flag is repeated, an entity must have all of the tags.
     #[arg(long, value_name = "TAG")]
     pub(crate) select_tag: Vec<String>,
-    /// Do not ask before an import that would do harm.
+    /// Do not ask before an import that would do harm. Without a terminal, an import that opens access or deletes most
+    /// entities needs this flag.
     #[arg(long)]
     pub(crate) yes: bool,
     #[command(flatten)]

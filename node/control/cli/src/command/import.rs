@@ -1,6 +1,7 @@
 //! `troop import`: copies the configuration of a running Kong into this cluster. An import into a cluster that already has
-//! routes or consumers is previewed like every other change, for which Kong is read twice.
+//! routes or consumers is previewed like every other change, and needs the same consent as a file.
 
+use std::cell::RefCell;
 use std::io::Write;
 
 use serde_json::json;
@@ -9,8 +10,9 @@ use troop_api_types::impact::Impact;
 use super::impact;
 use crate::args::{ChangeArgs, ImportArgs};
 use crate::columns::print;
+use crate::consent::Concerns;
 use crate::error::CommandError;
-use crate::import::{self, Report};
+use crate::import;
 use crate::progress::Progress;
 
 pub(super) fn run(
@@ -19,40 +21,44 @@ pub(super) fn run(
     errors: &mut dyn Write,
 ) -> Result<(), CommandError> {
     import::check(args)?;
-    // A node that cannot be asked is reported by the import itself.
-    let has_any = |path: &str| {
-        args.target
-            .get(path)
-            .is_ok_and(|page| page["data"].get(0).is_some())
-    };
-    let is_previewed = has_any("/routes?size=1") || has_any("/consumers?size=1");
-    let mut report = copy(args, is_previewed)?;
-    let impact = preview(args, &report);
-    if let Some(impact) = impact.as_ref().filter(|_| !args.dry_run) {
-        review(args, impact, output, errors)?;
-    }
-    if is_previewed && !args.dry_run {
-        report = copy(args, false)?;
-    }
+    let progress = RefCell::new(Some(Progress::start()));
+    let report = import::copy(
+        args,
+        &mut |impact, concerns| {
+            // The line of progress must be gone before a question.
+            drop(progress.take());
+            review(args, impact, concerns, output, errors)
+        },
+        &mut |entity, count| {
+            if let Some(progress) = &mut *progress.borrow_mut() {
+                progress.show(&format!("reading {entity}: {count} so far"));
+            }
+        },
+    )?;
+    drop(progress);
     let (mut document, mut text) = (json!(report.document()), report.text());
-    if let Some(impact) = impact.as_ref().filter(|_| args.dry_run) {
+    if let Some(impact) = &report.impact {
         text.push_str(&impact::text(impact));
         document["impact"] = json!(impact);
     }
     print(args.target.output, &document, |_| text, output)?;
     match report.not_taken() {
-        0 => impact.map_or(Ok(()), |impact| impact::check(&impact, args.impact)),
+        0 => report
+            .impact
+            .map_or(Ok(()), |impact| impact::check(&impact, args.impact)),
         count => Err(CommandError::Incomplete { count }),
     }
 }
 
-/// Asks before a harmful import, or warns of it. Fails if the import must not be made.
+/// Asks before a harmful import, or warns of it. Fails if the import must not be made, and otherwise returns whether the user
+/// has consented to its `concerns`.
 fn review(
     args: &ImportArgs,
     impact: &Impact,
+    concerns: &Concerns,
     output: &mut dyn Write,
     errors: &mut dyn Write,
-) -> Result<(), CommandError> {
+) -> Result<bool, CommandError> {
     if let Err(stopped) = impact::check(impact, args.impact) {
         errors.write_all(impact::text(impact).trim_start().as_bytes())?;
         return Err(stopped);
@@ -61,25 +67,16 @@ fn review(
         yes: args.yes,
         ..ChangeArgs::default()
     };
-    match impact::needs_question(impact, &asking, args.target.output) {
-        true => impact::ask(impact, output),
-        false => impact::warn(impact, errors),
+    if !args.yes && !concerns.is_empty() {
+        if !Concerns::can_ask() {
+            return Err(concerns.refusal());
+        }
+        errors.write_all(impact::text(impact).trim_start().as_bytes())?;
+        concerns.ask(errors)?;
+    } else if impact::needs_question(impact, &asking, args.target.output) {
+        impact::ask(impact, output)?;
+    } else {
+        impact::warn(impact, errors)?;
     }
-}
-
-fn copy(args: &ImportArgs, keeps_changes: bool) -> Result<Report, CommandError> {
-    let (mut progress, verb) = (
-        Progress::start(),
-        if keeps_changes { "comparing" } else { "copying" },
-    );
-    import::copy(args, keeps_changes, &mut |entity, count| {
-        progress.show(&format!("{verb} {entity}: {count} so far"));
-    })
-}
-
-/// Returns the impact of the changes that the report has kept, or `None` if it has none.
-fn preview(args: &ImportArgs, report: &Report) -> Option<Impact> {
-    report.changes().next()?;
-    let impact = impact::of_lines(&args.target, report.changes());
-    Some(impact.unwrap_or_else(|| Impact::unknown("the import is too large for one request")))
+    Ok(args.yes || !concerns.is_empty())
 }

@@ -5,7 +5,7 @@
 
 use super::{
     kong_api::KongApi,
-    report::{EntityReport, Outcome},
+    report::Outcome,
     retries::with_retries,
     same_record::{self, TTL},
 };
@@ -14,7 +14,7 @@ use crate::{
     error::CommandError,
     http::{Request, Response},
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::{
     collections::HashMap,
     sync::{
@@ -36,14 +36,13 @@ pub(super) enum Mode {
     Write,
     /// The node validates the entity, as in a dry run.
     Validate,
-    /// Nothing is sent to the node.
-    Compare,
 }
 
+#[derive(Clone, Copy)]
 pub(super) struct Copier<'a> {
     new: &'a KongApi,
     registry: &'a Registry,
-    entity: &'a Entity,
+    pub(super) entity: &'a Entity,
     mode: Mode,
     started: Instant,
 }
@@ -83,38 +82,31 @@ impl<'a> Copier<'a> {
         }
     }
 
-    /// Writes one page of entities to the cluster and records the outcomes. `records` must be freshly read, so that
-    /// their TTLs are current.
+    /// Writes or validates one page of entities. Returns each entity in the form that the node takes, with its outcome.
+    /// `records` must be freshly read, so that their TTLs are current.
     pub(super) fn copy(
         &self,
         mut records: Vec<Record>,
         existing: &HashMap<String, Record>,
-        entity_report: &mut EntityReport,
-    ) -> Result<(), CommandError> {
+    ) -> Result<Vec<(Record, Outcome)>, CommandError> {
         for record in &mut records {
             self.count_from_start(record);
         }
         let next = AtomicUsize::new(0);
-        let progress = Mutex::new((entity_report, None));
+        let results = Mutex::new(Vec::new());
         let work = || {
             while let Some(record) = records.get(next.fetch_add(1, Ordering::Relaxed)) {
-                let outcome = self.copy_record(record, existing.get(&id(record)));
-                let mut progress = progress
-                    .lock()
-                    .expect("invariant: no thread panics while holding the lock");
-                match outcome {
-                    Ok(outcome) => {
-                        if matches!(outcome, Outcome::Created | Outcome::Changed) {
-                            progress.0.keep_change(existing.get(&id(record)), record);
-                        }
-                        progress.0.add(record, outcome);
-                    }
-                    Err(error) => {
-                        // The other threads stop before their next record.
-                        next.store(records.len(), Ordering::Relaxed);
-                        progress.1 = Some(error);
-                    }
+                let stored = existing.get(&id(record));
+                let mut record = record.clone();
+                let outcome = self.copy_record(&mut record, stored);
+                if outcome.is_err() {
+                    // The other threads stop before their next record.
+                    next.store(records.len(), Ordering::Relaxed);
                 }
+                results
+                    .lock()
+                    .expect("invariant: no thread panics while holding the lock")
+                    .push(outcome.map(|outcome| (record, outcome)));
             }
         };
         thread::scope(|scope| {
@@ -122,22 +114,21 @@ impl<'a> Copier<'a> {
                 scope.spawn(work);
             }
         });
-        let (_, error) = progress
+        let results = results
             .into_inner()
             .expect("invariant: no thread panics while holding the lock");
-        error.map_or(Ok(()), Err)
+        results.into_iter().collect()
     }
 
-    fn copy_record(&self, record: &Record, existing: Option<&Record>) -> Result<Outcome, CommandError> {
-        let mut record = record.clone();
+    fn copy_record(&self, record: &mut Record, existing: Option<&Record>) -> Result<Outcome, CommandError> {
         // A certificate's SNIs are dropped here, because they are copied as separate entities.
         if let Some(names) = self.entity.names() {
             record.remove(names.field);
         }
         if self.entity.name() == "consumers" {
-            drop_enterprise_fields(&mut record);
+            drop_enterprise_fields(record);
         }
-        if existing.is_some_and(|existing| same_record::is_same_record(&record, existing)) {
+        if existing.is_some_and(|existing| same_record::is_same_record(record, existing)) {
             return Ok(Outcome::Unchanged);
         }
         let outcome = if existing.is_some() {
@@ -145,14 +136,11 @@ impl<'a> Copier<'a> {
         } else {
             Outcome::Created
         };
-        if self.mode == Mode::Compare {
-            return Ok(outcome);
-        }
-        let mut response = self.send(&record, existing.is_some())?;
+        let mut response = self.send(record, existing.is_some())?;
         if let Some(reason) = &response
-            && drop_unknown(&mut record, &reason.fields)
+            && drop_unknown(record, &reason.fields)
         {
-            response = self.send(&record, existing.is_some())?;
+            response = self.send(record, existing.is_some())?;
         }
         Ok(response.map_or(outcome, |rejection| Outcome::Refused(rejection.message)))
     }
@@ -174,13 +162,33 @@ impl<'a> Copier<'a> {
     }
 
     fn write(&self, record: &Record, exists: bool) -> Result<Response, CommandError> {
-        let (method, path) = self.endpoint(record, exists);
+        let mut body = self.body(record);
+        let (method, path) = match self.mode {
+            Mode::Write => {
+                let (method, path) = self.endpoint(record, exists);
+                (method, format!("{path}?transform=0"))
+            }
+            Mode::Validate => {
+                // The TTL is a write option and not a schema field, so it is left out of the validation request.
+                body.remove(TTL);
+                ("POST", format!("/schemas/{}/validate", self.entity.name()))
+            }
+        };
         self.new.ask(Request {
             method,
             path: &path,
-            body: Some(&self.body(record)),
+            body: Some(&Value::Object(body).to_string()),
             comment: None,
         })
+    }
+
+    /// Returns the operation of a batch that has `outcome` for an entity.
+    pub(super) fn operation(&self, record: &Record, outcome: &Outcome) -> Value {
+        let (method, path) = self.endpoint(record, *outcome != Outcome::Created);
+        match outcome {
+            Outcome::Deleted => json!({"method": "DELETE", "path": path}),
+            _ => json!({"method": method, "path": path, "body": self.body(record)}),
+        }
     }
 
     /// Returns the method and the path for writing an entity. Existing entities are updated with `PATCH`, because
@@ -189,9 +197,6 @@ impl<'a> Copier<'a> {
     /// Kong: targets can be created only with `POST`.
     fn endpoint(&self, record: &Record, exists: bool) -> (&'static str, String) {
         let (entity, id) = (self.entity, id(record));
-        if self.mode != Mode::Write {
-            return ("POST", format!("/schemas/{}/validate", entity.name()));
-        }
         let collection = match self.parent(record) {
             Some((path, parent)) if !entity.is_top_level() => {
                 format!("/{path}/{parent}/{}", entity.nested_path())
@@ -199,9 +204,9 @@ impl<'a> Copier<'a> {
             _ => format!("/{}", entity.admin_path()),
         };
         match (exists, entity.is_top_level()) {
-            (true, _) => ("PATCH", format!("{collection}/{id}?transform=0")),
-            (false, true) => ("PUT", format!("{collection}/{id}?transform=0")),
-            (false, false) => ("POST", format!("{collection}?transform=0")),
+            (true, _) => ("PATCH", format!("{collection}/{id}")),
+            (false, true) => ("PUT", format!("{collection}/{id}")),
+            (false, false) => ("POST", collection),
         }
     }
 
@@ -214,12 +219,8 @@ impl<'a> Copier<'a> {
         })
     }
 
-    fn body(&self, record: &Record) -> String {
+    fn body(&self, record: &Record) -> Record {
         let mut record = record.clone();
-        if self.mode != Mode::Write {
-            // The TTL is a write option and not a schema field, so it is left out of the validation request.
-            record.remove(TTL);
-        }
         if let Some(ttl) = record.get_mut(TTL)
             && let Some(end) = ttl.as_f64()
         {
@@ -227,7 +228,7 @@ impl<'a> Copier<'a> {
             let remaining = (end - self.started.elapsed().as_secs_f64()).round().max(1.0);
             *ttl = Value::from(remaining as u64);
         }
-        Value::Object(record).to_string()
+        record
     }
 }
 
@@ -240,7 +241,7 @@ fn drop_enterprise_fields(consumer: &mut Record) {
     }
 }
 
-fn id(record: &Record) -> String {
+pub(super) fn id(record: &Record) -> String {
     record
         .get("id")
         .and_then(Value::as_str)
@@ -316,7 +317,6 @@ fn is_empty(record: &Record, path: &[String]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
     use std::{sync::Arc, time::Duration};
 
     const ID: &str = "00000000-0000-4000-8000-000000000007";
@@ -353,9 +353,9 @@ mod tests {
         let mut found = record(&shown(3_400));
         copier.count_from_start(&mut found);
         copier.started -= Duration::from_secs(600);
-        let copied = copier.copy_record(&found, existing.get(ID)).unwrap();
+        let copied = copier.copy_record(&mut found, existing.get(ID)).unwrap();
         assert_eq!(copied, Outcome::Unchanged);
-        assert_eq!(copier.copy_record(&found, None).unwrap(), Outcome::Created);
+        assert_eq!(copier.copy_record(&mut found, None).unwrap(), Outcome::Created);
         let last = lines.lock().unwrap().pop().unwrap();
         let (_, ttl) = last.split_once("\"ttl\":").unwrap();
         let ttl: String = ttl.chars().take_while(char::is_ascii_digit).collect();
@@ -379,7 +379,10 @@ mod tests {
         ] {
             let (api, lines) = api(responses);
             let copier = Copier::new(&api, &registry, registry.entity("targets").unwrap(), Mode::Write);
-            assert_eq!(copier.copy_record(&target, None).unwrap(), Outcome::Created);
+            assert_eq!(
+                copier.copy_record(&mut target.clone(), None).unwrap(),
+                Outcome::Created
+            );
             let lines = lines.lock().unwrap();
             let sent: Vec<&str> = lines.iter().filter_map(|line| line.split(' ').next()).collect();
             assert_eq!(sent, methods);
@@ -394,10 +397,10 @@ mod tests {
             |kind: u64| record(&json!({"id": ID, "username": "Ann", "username_lower": "ann", "type": kind}));
         let (api, lines) = api(vec![(200, json!({})), (200, json!({}))]);
         let copier = Copier::new(&api, &registry, consumers, Mode::Write);
-        assert_eq!(copier.copy_record(&found(0), None).unwrap(), Outcome::Created);
-        assert_eq!(copier.copy_record(&found(2), None).unwrap(), Outcome::Created);
+        assert_eq!(copier.copy_record(&mut found(0), None).unwrap(), Outcome::Created);
+        assert_eq!(copier.copy_record(&mut found(2), None).unwrap(), Outcome::Created);
         let existing = record(&json!({"id": ID, "username": "Ann"}));
-        let again = copier.copy_record(&found(0), Some(&existing)).unwrap();
+        let again = copier.copy_record(&mut found(0), Some(&existing)).unwrap();
         assert_eq!(again, Outcome::Unchanged);
         let lines = lines.lock().unwrap();
         assert!(

@@ -4,7 +4,7 @@
 use super::{
     kong_2, paging,
     retries::with_retries,
-    source::{self, ImportSource, Page},
+    source::{self, ImportSource, Listing, Page},
 };
 use crate::{
     args::Target,
@@ -21,6 +21,7 @@ use std::{
 use troop_schema::{Entity, MEMBERSHIPS, Record, Registry};
 use troop_settings::Secret;
 use troop_web::query::encoded;
+use uuid::Uuid;
 
 /// The maximum size of a response, which allows for a page of entities of 128 KiB each. A larger response does not come
 /// from a Kong.
@@ -168,16 +169,17 @@ impl KongApi {
         registry: &Registry,
         entity: &Entity,
         visit: &mut Visit<'_>,
-    ) -> Result<(), CommandError> {
+    ) -> Result<Listing, CommandError> {
         if entity.is_top_level() {
             return self.each_page_of(&format!("/{}", entity.admin_path()), visit);
         }
         let parents = entity
             .foreigns()
             .filter_map(|foreign| registry.entity(foreign.reference));
+        let mut listing = Listing::Complete;
         for parent in parents.filter(|parent| parent.is_top_level()) {
             let mut ids = Vec::new();
-            self.each_page_of(&format!("/{}", parent.admin_path()), &mut |records| {
+            let of_parents = self.each_page_of(&format!("/{}", parent.admin_path()), &mut |records| {
                 ids.extend(
                     records
                         .iter()
@@ -185,21 +187,27 @@ impl KongApi {
                 );
                 Ok(())
             })?;
+            listing = listing.max(of_parents);
             for id in ids {
-                self.each_page_of(
+                let of_children = self.each_page_of(
                     &format!("/{}/{id}/{}", parent.admin_path(), entity.nested_path()),
                     visit,
                 )?;
+                listing = listing.max(of_children);
             }
         }
-        Ok(())
+        Ok(listing)
     }
 
     /// Reads the consumer group memberships. Kong has no list of memberships, so they are built from the consumers of
     /// each group.
-    fn each_page_of_members(&self, memberships: &Entity, visit: &mut Visit<'_>) -> Result<(), CommandError> {
+    fn each_page_of_members(
+        &self,
+        memberships: &Entity,
+        visit: &mut Visit<'_>,
+    ) -> Result<Listing, CommandError> {
         let mut groups = Vec::new();
-        self.each_page_of("/consumer_groups", &mut |records| {
+        let mut listing = self.each_page_of("/consumer_groups", &mut |records| {
             groups.extend(
                 records
                     .iter()
@@ -221,17 +229,18 @@ impl KongApi {
                 record.insert("id".to_owned(), id.to_string().into());
                 record
             };
-            self.each_page_of(
+            let of_members = self.each_page_of(
                 &format!("/consumer_groups/{}/consumers", encoded(&group)),
                 &mut |consumers| visit(consumers.iter().map(membership).collect()),
             )?;
+            listing = listing.max(of_members);
         }
-        Ok(())
+        Ok(listing)
     }
 
     /// Calls `visit` for each page of a collection. A 404 for the first page means that this Kong does not have the
-    /// collection, which counts as empty. A failure on a later page is an error.
-    fn each_page_of(&self, path: &str, visit: &mut Visit<'_>) -> Result<(), CommandError> {
+    /// collection. A failure on a later page is an error.
+    pub(super) fn each_page_of(&self, path: &str, visit: &mut Visit<'_>) -> Result<Listing, CommandError> {
         let mut offset = None::<String>;
         loop {
             let start = offset
@@ -240,16 +249,34 @@ impl KongApi {
             let path = format!("{path}?size={PAGE_SIZE}{}", start.unwrap_or_default());
             let response = self.get_with_retries(&path)?;
             if response.status == 404 && offset.is_none() {
-                return Ok(());
+                return Ok(Listing::Missing);
             }
             let page = self.read(response)?;
             let unexpected = |reason| self.unexpected(&format!("GET {path} {reason}"));
             visit(paging::rows(&page).map_err(unexpected)?)?;
             offset = paging::next_offset(&page, offset.as_deref()).map_err(unexpected)?;
             if offset.is_none() {
-                return Ok(());
+                return Ok(Listing::Complete);
             }
         }
+    }
+
+    pub(super) fn has_any(&self, path: &str) -> Result<bool, CommandError> {
+        let page = self.read(self.get_with_retries(&format!("{path}?size=1"))?)?;
+        Ok(page["data"].get(0).is_some())
+    }
+
+    /// Sends a `POST` request, with retries.
+    pub(super) fn post(&self, path: &str, body: &Value) -> Result<Response, CommandError> {
+        let body = body.to_string();
+        with_retries(|_| {
+            self.ask(Request {
+                method: "POST",
+                path,
+                body: Some(&body),
+                comment: None,
+            })
+        })
     }
 
     /// Returns the non-empty collections that troop does not support, each with its number of entities.
@@ -321,14 +348,14 @@ impl KongApi {
         with_retries(|_| self.get(path))
     }
 
-    fn read(&self, response: Response) -> Result<Value, CommandError> {
+    pub(super) fn read(&self, response: Response) -> Result<Value, CommandError> {
         if response.status != 200 {
             return Err(self.refused(&response));
         }
         serde_json::from_slice(&response.body).map_err(|_| self.unexpected("the body is not JSON"))
     }
 
-    fn refused(&self, response: &Response) -> CommandError {
+    pub(super) fn refused(&self, response: &Response) -> CommandError {
         if let Transport::Target(target) = &self.transport {
             return target.error_of(response);
         }
@@ -373,7 +400,7 @@ impl KongApi {
         })
     }
 
-    fn unexpected(&self, reason: &str) -> CommandError {
+    pub(super) fn unexpected(&self, reason: &str) -> CommandError {
         CommandError::Unexpected {
             address: self.name.clone(),
             reason: reason.to_owned(),
@@ -395,7 +422,7 @@ impl ImportSource for KongApi {
         registry: &Registry,
         entity: &Entity,
         visit: &mut source::Visit<'_>,
-    ) -> Result<(), CommandError> {
+    ) -> Result<Listing, CommandError> {
         let is_kong_2 = kong_2::has_old_form(entity.name())
             && kong_2::is_version(&self.version_in(self.get_with_retries("/")?)?);
         let mut take = |mut records: Vec<Record>| {
@@ -412,6 +439,22 @@ impl ImportSource for KongApi {
             MEMBERSHIPS => self.each_page_of_members(entity, &mut take),
             _ => self.each_collection(registry, entity, &mut take),
         }
+    }
+
+    /// A list that changes while it is read can skip an entity, and so can a proxy or a cache in front of the Admin API.
+    fn check_is_deleted(&self, entity: &Entity, id: Uuid) -> Result<(), CommandError> {
+        if !entity.is_top_level() || entity.name() == MEMBERSHIPS {
+            return Ok(());
+        }
+        let path = format!("/{}/{id}", entity.admin_path());
+        let response = self.get_with_retries(&path)?;
+        if response.status == 404 {
+            return Ok(());
+        }
+        self.read(response)?;
+        Err(self.unexpected(&format!(
+            "{path} exists but was not listed; nothing was changed, so repeat the import"
+        )))
     }
 
     fn unsupported(&self, registry: &Registry) -> Result<Vec<(String, usize)>, CommandError> {

@@ -14,7 +14,7 @@ pub(super) use address::PostgresAddress;
 use super::{
     kong_api::KongApi,
     plugin_config,
-    source::{ImportSource, Page, Visit},
+    source::{ImportSource, Listing, Page, Visit},
 };
 use crate::error::CommandError;
 use connection::Connection;
@@ -23,6 +23,7 @@ use serde_json::Value;
 use std::{cell::RefCell, collections::HashMap, time::Duration};
 use tables::{Table, Tables};
 use troop_schema::{Entity, MEMBERSHIPS, Record, Registry};
+use uuid::Uuid;
 
 /// The number of rows per query, the same as for an import from an Admin API. With certificates of 10 KB each, a page
 /// is 5 MB.
@@ -165,10 +166,10 @@ impl ImportSource for KongDatabase<'_> {
         registry: &Registry,
         entity: &Entity,
         visit: &mut Visit<'_>,
-    ) -> Result<(), CommandError> {
+    ) -> Result<Listing, CommandError> {
         let Some(table) = self.tables.of_entity(entity.name()) else {
             // Kong creates the tables of a plugin when it loads the plugin for the first time.
-            return Ok(());
+            return Ok(Listing::Missing);
         };
         let reader = RowReader::new(registry, entity, self.tables.is_before_3());
         let mut after: Option<String> = None;
@@ -182,13 +183,18 @@ impl ImportSource for KongDatabase<'_> {
             }
             visit(page)?;
             if rows.len() < PAGE_SIZE {
-                return Ok(());
+                return Ok(Listing::Complete);
             }
             after = rows
                 .into_iter()
                 .next_back()
                 .and_then(|mut row| row.swap_remove(0));
         }
+    }
+
+    /// All pages come from one snapshot of the database, so none can have skipped a row.
+    fn check_is_deleted(&self, _: &Entity, _: Uuid) -> Result<(), CommandError> {
+        Ok(())
     }
 
     fn unsupported(&self, registry: &Registry) -> Result<Vec<(String, usize)>, CommandError> {

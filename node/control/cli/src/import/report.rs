@@ -3,6 +3,7 @@
 use crate::columns;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use troop_api_types::impact::Impact;
 use troop_api_types::import::{EntityCounts, ImportReport, LackingPlugin, RefusedRecord, SkippedCollection};
 use troop_schema::Record;
 use troop_stdx::escaped;
@@ -16,6 +17,10 @@ pub(super) enum Outcome {
     Changed,
     Unchanged,
     Refused(String),
+    /// An earlier import brought the entity, and the source no longer has it.
+    Deleted,
+    /// The entity should have been deleted, and stays for this reason.
+    NotDeleted(String),
 }
 
 /// The foreign key fields through which a plugin can be attached to another entity.
@@ -35,36 +40,20 @@ pub(super) struct EntityReport {
     created: usize,
     changed: usize,
     unchanged: usize,
+    deleted: usize,
     refused: Vec<RefusedRecord>,
     refused_active_plugins: Vec<RefusedPlugin>,
-    /// The entities as they are after the import, if they are kept for a preview.
-    changes: Option<Vec<Record>>,
 }
 
 impl EntityReport {
-    pub(super) fn keep_changes(&mut self) {
-        self.changes = Some(Vec::new());
-    }
-
-    pub(super) fn keep_change(&mut self, existing: Option<&Record>, record: &Record) {
-        if let Some(changes) = &mut self.changes {
-            changes.push(
-                existing
-                    .into_iter()
-                    .flatten()
-                    .chain(record)
-                    .map(|(name, value)| (name.clone(), value.clone()))
-                    .collect(),
-            );
-        }
-    }
-
     pub(super) fn add(&mut self, record: &Record, outcome: Outcome) {
-        self.found += 1;
+        self.found += usize::from(!matches!(outcome, Outcome::Deleted | Outcome::NotDeleted(_)));
         match outcome {
             Outcome::Created => self.created += 1,
             Outcome::Changed => self.changed += 1,
             Outcome::Unchanged => self.unchanged += 1,
+            Outcome::Deleted => self.deleted += 1,
+            Outcome::NotDeleted(reason) => self.refuse(record, format!("not deleted: {reason}")),
             Outcome::Refused(reason) => {
                 if self.entity == "plugins" && record.get("enabled") != Some(&json!(false)) {
                     let parent = |field| Some(record.get(field)?.get("id")?.as_str()?.to_owned());
@@ -74,14 +63,18 @@ impl EntityReport {
                             .into_owned(),
                     });
                 }
-                self.refused.push(RefusedRecord {
-                    entity: self.entity.to_owned(),
-                    id: record.get("id").and_then(Value::as_str).map(str::to_owned),
-                    name: name(record).map(str::to_owned),
-                    reason,
-                });
+                self.refuse(record, reason);
             }
         }
+    }
+
+    fn refuse(&mut self, record: &Record, reason: String) {
+        self.refused.push(RefusedRecord {
+            entity: self.entity.to_owned(),
+            id: record.get("id").and_then(Value::as_str).map(str::to_owned),
+            name: name(record).map(str::to_owned),
+            reason,
+        });
     }
 
     fn row(&self) -> EntityCounts {
@@ -91,6 +84,7 @@ impl EntityReport {
             created: self.created,
             changed: self.changed,
             unchanged: self.unchanged,
+            deleted: self.deleted,
             refused: self.refused.len(),
         }
     }
@@ -103,7 +97,7 @@ fn heading(record: &RefusedRecord) -> String {
 }
 
 /// Returns a human-readable name of the entity. It never returns an API key or another secret.
-fn name(record: &Record) -> Option<&str> {
+pub(super) fn name(record: &Record) -> Option<&str> {
     ["name", "username", "custom_id", "target", "prefix", "group"]
         .into_iter()
         .find_map(|field| record.get(field)?.as_str())
@@ -117,17 +111,13 @@ pub struct Report {
     entities: Vec<EntityReport>,
     skipped: Vec<(String, usize)>,
     plugins: Vec<LackingPlugin>,
+    /// The preview of a dry run, if the cluster has a configuration and the import would change it.
+    pub(crate) impact: Option<Impact>,
+    /// In a dry run, the reasons why the import needs consent.
+    pub(super) needs_consent: Vec<String>,
 }
 
 impl Report {
-    /// Returns the changes that were kept for a preview, in the form `{"entity", "id", "after"}`.
-    pub(crate) fn changes(&self) -> impl Iterator<Item = Value> {
-        self.entities.iter().flat_map(|report| {
-            let records = report.changes.iter().flatten();
-            records.map(|record| json!({"entity": report.entity, "id": record.get("id"), "after": record}))
-        })
-    }
-
     pub(super) fn new(from: String, version: String, dry_run: bool) -> Self {
         Report {
             from,
@@ -136,19 +126,24 @@ impl Report {
             entities: Vec::new(),
             skipped: Vec::new(),
             plugins: Vec::new(),
+            impact: None,
+            needs_consent: Vec::new(),
         }
     }
 
     pub(super) fn entity(&mut self, entity: &'static str) -> &mut EntityReport {
+        if let Some(at) = self.entities.iter().position(|report| report.entity == entity) {
+            return &mut self.entities[at];
+        }
         self.entities.push(EntityReport {
             entity,
             found: 0,
             created: 0,
             changed: 0,
             unchanged: 0,
+            deleted: 0,
             refused: Vec::new(),
             refused_active_plugins: Vec::new(),
-            changes: None,
         });
         self.entities.last_mut().expect("invariant: one was pushed")
     }
@@ -169,7 +164,7 @@ impl Report {
     /// Lists how many entities of each type were imported or already present, as in `services 12, routes 31`.
     pub fn copied(&self) -> String {
         let copied = self.seen().filter_map(|entity_report| {
-            let count = entity_report.found - entity_report.refused.len();
+            let count = entity_report.created + entity_report.changed + entity_report.unchanged;
             (count > 0).then(|| format!("{} {count}", entity_report.entity))
         });
         copied.collect::<Vec<_>>().join(", ")
@@ -216,6 +211,7 @@ impl Report {
             version: self.version.clone(),
             dry_run: self.dry_run,
             plugins: self.plugins.clone(),
+            needs_consent: self.needs_consent.clone(),
             entities: self.seen().map(EntityReport::row).collect(),
             refused: self.refused().cloned().collect(),
             not_taken: skipped
@@ -225,9 +221,9 @@ impl Report {
     }
 
     fn seen(&self) -> impl Iterator<Item = &EntityReport> {
-        self.entities
-            .iter()
-            .filter(|entity_report| entity_report.found > 0)
+        self.entities.iter().filter(|entity_report| {
+            entity_report.found + entity_report.deleted + entity_report.refused.len() > 0
+        })
     }
 
     fn refused(&self) -> impl Iterator<Item = &RefusedRecord> {
@@ -247,6 +243,7 @@ impl Report {
                 ("CREATED", "created"),
                 ("CHANGED", "changed"),
                 ("UNCHANGED", "unchanged"),
+                ("DELETED", "deleted"),
                 ("REFUSED", "refused"),
             ],
             &rows,
@@ -272,6 +269,9 @@ impl Report {
             ));
         }
         text.extend(self.plugins.iter().map(lacking));
+        for reason in &self.needs_consent {
+            text.push_str(&format!("\nneeds consent: {}\n", escaped(reason)));
+        }
         text
     }
 }

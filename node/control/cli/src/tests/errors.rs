@@ -94,14 +94,12 @@ fn a_kong_that_asks_for_a_token_is_not_taken_for_the_own_node() {
     let from = format!("http://{kong}");
     check_failure(
         &["import", "--from", &from],
-        vec![VERSION, (200, r#"{"healthy":true}"#), NO_ENTITIES, NO_ENTITIES],
+        vec![VERSION, (200, r#"{"healthy":true}"#)],
         exit::FAILED,
         "KONG_ADMIN_TOKEN",
     );
     assert_eq!(old.join().unwrap(), ["GET /"]);
 }
-
-const NO_ENTITIES: (u16, &str) = (200, r#"{"data":[]}"#);
 
 /// A response to `GET /` that could come from either Kong or troop.
 const VERSION: (u16, &str) = (200, r#"{"version":"3.9.1"}"#);

@@ -13,13 +13,15 @@ use maud::{Html, html};
 use std::time::Duration;
 use tokio::{sync::Semaphore, task::spawn_blocking};
 use troop_api_types::import::ImportReport;
-use troop_cli::import_from_api;
+use troop_cli::{ImportRun, import_from_api};
 
 /// An Admin API path that only the role `admin` may read. Requesting it tests whether the user may import.
 const ADMIN_ONLY_PATH: &str = "/troop/admin-tokens";
 /// The time limit of an import from the console. Users do not wait longer for a page.
 const TIME_MAX: Duration = Duration::from_secs(60);
 const REFUSED_SHOWN: usize = 50;
+/// The value of the button that copies, if the page has shown why the import needs consent.
+const CONSENT: &str = "anyway";
 
 /// Allows only one import at a time, because each holds a thread and a page of the source's entities.
 static IMPORT_SLOT: Semaphore = Semaphore::const_new(1);
@@ -78,11 +80,16 @@ async fn import(request: &PageRequest) -> Result<Result<ImportReport, String>, R
     };
     let url = service_url::completed(request.form.get("url").unwrap_or_default());
     let token = request.form.get("token").map(str::to_owned);
-    let (local_api, is_dry) = (request.api.blocking(), is_dry(request));
+    let local_api = request.api.blocking();
+    let run = match request.form.get("copy") {
+        _ if is_dry(request) => ImportRun::Dry,
+        Some(CONSENT) => ImportRun::WithConsent,
+        _ => ImportRun::WithoutConsent,
+    };
     let importing = spawn_blocking(move || {
         // The thread holds the permit, because the import continues even if the browser disconnects.
         let _turn = turn;
-        import_from_api(&url, token.as_deref(), local_api, is_dry, TIME_MAX)
+        import_from_api(&url, token.as_deref(), local_api, run, TIME_MAX)
     });
     Ok(match importing.await {
         Ok(Ok(report)) => Ok(report.document()),
@@ -101,14 +108,16 @@ fn shown(report: &ImportReport) -> Html {
                 div.scroll { table {
                     thead { tr {
                         th scope="col" { "Kind" } th.number scope="col" { "Found" } th.number scope="col" { "New" } th.number scope="col" { "Changed" }
-                        th.number scope="col" { "Already here" } th.number scope="col" { "Refused" }
+                        th.number scope="col" { "Already here" } th.number scope="col" { "Deleted" } th.number scope="col" { "Refused" }
                     } }
                     tbody { @for row in entities { tr {
                         th scope="row" { (titles::many(&row.entity, &row.entity)) }
-                        @for count in [row.found, row.created, row.changed, row.unchanged, row.refused] { td.number { (count) } }
+                        @for count in [row.found, row.created, row.changed, row.unchanged, row.deleted, row.refused] { td.number { (count) } }
                     } } }
                 } }
-                @if is_dry { button name="copy" value="1" { "Copy it" } }
+                @for reason in &report.needs_consent { p.error role="alert" { "Take care: " (reason) "." } }
+                @if !report.needs_consent.is_empty() { button.danger name="copy" value=(CONSENT) { "Copy it anyway" } }
+                @else if is_dry { button name="copy" value="1" { "Copy it" } }
                 @else { p { a href="/routing" { "Look at the routes" } } }
             }
         }
