@@ -161,7 +161,7 @@ finding_kinds! {
     /// clients as an anonymous consumer. They may also go to another route that lacks the plugin. This is harmful.
     LosesProtection = "loses_protection",
     /// A restriction would vanish or admit everybody, as when the last host or origin is removed from a list. A check may
-    /// also be turned off, or a cache may share private responses. This is harmful.
+    /// also be turned off. This is harmful.
     OpensAccess = "opens_access",
     /// A key, password or secret that was deleted, replaced or set to expire would be valid again. This is harmful.
     RevivesCredential = "revives_credential",
