@@ -61,19 +61,17 @@ pub fn ssl_verify() -> Field {
     ssl_verify_since(4)
 }
 
-/// The `ssl_verify` field of a plugin that has it from this feature level on. Read it as an `Option<bool>`.
-///
-/// The field declares no default, so that both values are stored. An unlisted field drops its default, and nodes of 0.6
-/// do not verify unless they find a stored `true`.
+/// The `ssl_verify` field of a plugin that has it from this feature level on. Read it as an `Option<bool>`, so that only
+/// an explicit false turns verification off.
 pub fn ssl_verify_since(level: u32) -> Field {
     let about = "Whether the server's certificate is verified against the CAs in the node setting \
-                 `trusted_certificates`. If null, it is verified.";
+                 `trusted_certificates`.";
     Field::boolean()
+        .default(true)
         .unlisted()
         .since(level)
         .describe(about)
         .protects_when(true)
-        .protects_when(serde_json::Value::Null)
 }
 
 /// The field `anonymous` of authentication plugins.

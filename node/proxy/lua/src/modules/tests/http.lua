@@ -131,7 +131,7 @@ tests["credentials follow a redirect only to the same server"] = function()
     local parts = {}
     require("socket.http").request({
       url = base .. "/redirect?" .. location, sink = require("ltn12").sink.table(parts),
-      headers = { Authorization = "a", ["X-Key"] = "k", Accept = "text/plain" },
+      headers = { Authorization = "a", ["X-Key"] = "k", Accept = "text/plain" }, verify = "none",
     })
     local answer = cjson.decode(table.concat(parts))
     return { header(answer, "Authorization") or "", header(answer, "X%-Key") or "", header(answer, "Accept") }
