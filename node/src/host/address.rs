@@ -11,7 +11,7 @@ use troop_cluster::advertise::{known_elsewhere, outbound_ip};
 use troop_raft_store::RaftStore;
 use troop_runtime::{BoundListener as Socket, SocketFile, bind_udp, close_unused_sockets, inherited_tcp};
 use troop_settings::{HostPort, Listen, Loaded, Settings, StreamListen};
-use troop_stdx::{ListenAddr, own_connections};
+use troop_stdx::ListenAddr;
 
 /// The file mode of the Admin API's Unix socket. Only the node's own user may connect, because access to the socket
 /// gives full control of the cluster.
@@ -93,9 +93,8 @@ fn bind_each(settings: &Settings) -> Result<BoundListeners> {
     };
     let consoles = apis.console.iter().map(|(_, listener)| listener);
     let listeners = apis.admin.iter().chain(&apis.status).chain(consoles);
-    for address in listeners.filter_map(|listener| listener.bound_address().ip()) {
-        own_connections::watch_port(address.port());
-    }
+    troop_client::announce_apis(listeners.filter_map(|listener| listener.bound_address().ip()))
+        .context("cannot announce the addresses of the APIs to the nodes of this machine")?;
     Ok(BoundListeners { peer, apis })
 }
 

@@ -21,6 +21,16 @@ fn protect(node: &Node, name: &str, address: SocketAddr, matching: Value) {
         .expecting(201);
 }
 
+/// Adds a stream route from the node's listener `from` to the server `to`.
+fn relay(node: &Node, from: SocketAddr, to: SocketAddr) {
+    let admin = node.admin();
+    admin
+        .put("/services/tcp", &json!({"url": format!("tcp://{to}")}))
+        .expecting(200);
+    let route = json!({"protocols": ["tcp"], "destinations": [{"port": from.port()}]});
+    admin.put("/services/tcp/routes/tcp", &route).expecting(200);
+}
+
 #[track_caller]
 fn wait_for_error(node: &Node, text: &str) {
     eventually(DEADLINE, text, || {
@@ -212,14 +222,7 @@ fn no_route_or_script_reaches_the_admin_api_without_a_token() {
     let drain = Request::new("POST", "/status-port/status/ready").json(&json!({"status": "draining"}));
     node.proxy(&drain).expecting(401);
 
-    admin
-        .put(
-            "/services/tcp",
-            &json!({"url": format!("tcp://{}", addresses.admin)}),
-        )
-        .expecting(200);
-    let route = json!({"protocols": ["tcp"], "destinations": [{"port": stream.port()}]});
-    admin.put("/services/tcp/routes/tcp", &route).expecting(200);
+    relay(&node, stream, addresses.admin);
     send(stream, &Request::get("/key-auths")).unwrap().expecting(401);
 
     let script = format!(
@@ -235,7 +238,12 @@ fn no_route_or_script_reaches_the_admin_api_without_a_token() {
 fn the_route_of_another_node_on_the_machine_needs_a_token_unless_admin_auth_is_off() {
     for (settings, status) in [(&[][..], 401), (&[("admin_auth", "off")], 200)] {
         let other = Node::single(settings);
-        let node = node_with(&[], other.addresses().admin);
+        let stream = ports::free();
+        let node = node_with(&[("stream_listen", &stream.to_string())], other.addresses().admin);
         node.fetch("/key-auths").expecting(status);
+        relay(&node, stream, other.addresses().admin);
+        send(stream, &Request::get("/key-auths"))
+            .unwrap()
+            .expecting(status);
     }
 }

@@ -4,7 +4,7 @@
 use crate::{
     connector::Host,
     egress::Egress,
-    local::machine_addresses,
+    local_apis::required_source,
     names::{connector, resolve},
     race::race,
     reuse::Peer,
@@ -13,17 +13,14 @@ use crate::{
 use futures_util::future::BoxFuture;
 use std::{
     io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
     path::Path,
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpSocket, TcpStream, UdpSocket, UnixDatagram, UnixStream},
 };
-use troop_stdx::{
-    descriptors::checked,
-    own_connections::{self, Announcement},
-};
+use troop_stdx::descriptors::checked;
 
 pub trait ServerStream: AsyncRead + AsyncWrite + Unpin + Send {}
 
@@ -80,39 +77,23 @@ pub(crate) async fn connect_any(addresses: &[SocketAddr]) -> io::Result<TcpStrea
     race(|tried| addresses.get(tried.len()).copied(), connect_address).await
 }
 
-pub async fn connect_address(address: SocketAddr) -> io::Result<TcpStream> {
+pub async fn connect_address(mut address: SocketAddr) -> io::Result<TcpStream> {
     let socket = match address {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
         SocketAddr::V6(_) => TcpSocket::new_v6()?,
     };
     // The file descriptor limit is checked before connecting, because connecting may hang.
     let socket = checked(socket)?;
-    let announcement = announce(&socket, address)?;
-    let stream = socket.connect(address).await?;
-    if let Some(announcement) = announcement {
-        announcement.keep();
+    if let Some(source) = required_source(address)? {
+        socket.bind(SocketAddr::new(source, 0))?;
+        // For a bound socket, the unspecified address would mean the source address.
+        if address.ip().is_unspecified() {
+            address.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
     }
+    let stream = socket.connect(address).await?;
     stream.set_nodelay(true)?;
     Ok(stream)
-}
-
-/// Announces a connection that may reach an API of this node. The socket is bound first, so that its source address is known
-/// before the API can accept it.
-fn announce(socket: &TcpSocket, address: SocketAddr) -> io::Result<Option<Announcement>> {
-    if !own_connections::is_watched(address.port()) {
-        return Ok(None);
-    }
-    let ip = address.ip().to_canonical();
-    let source = match (ip, address) {
-        // The kernel takes the unspecified address for loopback.
-        (IpAddr::V4(Ipv4Addr::UNSPECIFIED), SocketAddr::V4(_)) => Ipv4Addr::LOCALHOST.into(),
-        (IpAddr::V4(Ipv4Addr::UNSPECIFIED), SocketAddr::V6(_)) => Ipv4Addr::LOCALHOST.to_ipv6_mapped().into(),
-        (IpAddr::V6(Ipv6Addr::UNSPECIFIED), _) => Ipv6Addr::LOCALHOST.into(),
-        _ if ip.is_loopback() || machine_addresses().contains(&ip) => address.ip(),
-        _ => return Ok(None),
-    };
-    socket.bind(SocketAddr::new(source, 0))?;
-    Ok(Some(Announcement::new(socket.local_addr()?)))
 }
 
 pub async fn connect_unix(path: impl AsRef<Path>) -> io::Result<UnixStream> {

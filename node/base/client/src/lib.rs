@@ -36,6 +36,7 @@ mod http_connection;
 mod http_proxy;
 mod http_route;
 mod local;
+mod local_apis;
 mod names;
 mod provider;
 mod race;
@@ -63,6 +64,7 @@ pub use http_client::{
 pub use http_connection::{HttpConnection, Protocol, SpeaksTls};
 pub use http_proxy::{HttpProxy, Proxies, authority};
 pub use local::{is_local, machine_addresses};
+pub use local_apis::announce_apis;
 pub use names::{lookup_counts, lookup_failure, name_servers, resolve, set_connector};
 pub use provider::tls_provider;
 pub use rejection::{Rejection, Remedies, tls_error};

@@ -54,6 +54,10 @@ impl fmt::Display for ClientAddr {
     }
 }
 
+/// The source address from which a node connects to an API of any node on its machine, for a route, a plugin or a script.
+/// Other programs have no reason to use this loopback address.
+pub const RELAY_SOURCE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(127, 116, 114, 112));
+
 const UNIX: &str = "unix:";
 
 /// An address to listen on or to connect to.

@@ -15,7 +15,6 @@
 //! | `masked_urls.rs` | [`masked_url`]: a URL with asterisks for its secrets |
 //! | `memory.rs` | [`memory`]: the size of each cache, history and buffer, and what it holds |
 //! | `network.rs` | [`Network`]: an IP address or a range of addresses |
-//! | `own_connections.rs` | [`own_connections`]: the connections that the node opens to its own APIs |
 //! | `pem.rs` | [`PemSource`]: a certificate or key, as a file or as text |
 //! | `plural.rs` | [`counted`]: a number with its noun |
 //! | `spelling.rs` | [`nearest`]: the name that a misspelt one means |
@@ -33,13 +32,12 @@ mod large_change;
 mod masked_urls;
 pub mod memory;
 mod network;
-pub mod own_connections;
 mod pem;
 mod plural;
 mod spelling;
 mod units;
 
-pub use crate::addr::{ClientAddr, ListenAddr};
+pub use crate::addr::{ClientAddr, ListenAddr, RELAY_SOURCE};
 pub use crate::backoff::Backoff;
 pub use crate::causes::with_causes;
 pub use crate::escape::{escaped, escaped_lines};
