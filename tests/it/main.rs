@@ -69,6 +69,7 @@ mod guarded_changes;
 mod hanging_disks;
 mod harmless_verdicts;
 mod header_spellings;
+mod hidden_credentials;
 mod history;
 mod http3_restarts;
 mod identity_providers;

@@ -136,7 +136,7 @@ impl LimitBy {
                 None
             }
             LimitBy::Group(id) => Some(id.as_bytes()),
-            LimitBy::Header(name) => exchange.request.first_header(name.as_str()),
+            LimitBy::Header(name) => exchange.distinguishing_header(name.as_str()),
             LimitBy::Path(path) => is_path(exchange.request.raw_path(), path).then_some(path.as_bytes()),
         };
         found.map_or_else(|| clients.identifier(exchange), Identifier::Borrowed)

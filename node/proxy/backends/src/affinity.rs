@@ -5,11 +5,11 @@
 
 use http::{HeaderName, HeaderValue};
 use percent_encoding::percent_decode_str;
-use std::borrow::Cow;
+use std::{borrow::Cow, sync::Arc};
 use troop_balancer::hash_key;
 use troop_entities::HashingRecord;
-use troop_http::HeaderOverlay;
-use troop_plugin_api::{Identity, UriCapture, hash_value::HashValue};
+use troop_http::{ClientRequest, HeaderOverlay};
+use troop_plugin_api::{Identity, UriCapture, hash_value::HashValue, is_credential};
 use troop_stdx::ClientAddr;
 use troop_web::{
     cookie,
@@ -44,6 +44,9 @@ pub struct HashInputs<'a> {
     pub address: ClientAddr,
     /// The request headers as they are sent to the upstream.
     pub headers: HeaderOverlay<'a>,
+    /// The request as it arrived, with the names in which the route's plugins expect credentials. Those plugins may have
+    /// removed a credential or a cookie on which the upstream hashes.
+    pub arrived: Option<(&'a ClientRequest, &'a Arc<Vec<String>>)>,
     /// The normalized request path.
     pub path: &'a str,
     /// The query string, without the leading question mark.
@@ -114,7 +117,8 @@ impl Affinity {
             return hashed(key, None);
         }
         let inputs = [&self.first, &self.second];
-        if let Some(key) = inputs.into_iter().find_map(|input| input.read(hash_inputs)) {
+        let read = |input: &HashSource| input.read(hash_inputs).or_else(|| input.read_hidden(hash_inputs));
+        if let Some(key) = inputs.into_iter().find_map(read) {
             return hashed(&key, None);
         }
         for input in inputs {
@@ -147,6 +151,21 @@ impl HashSource {
             HashSource::UriCapture(name) => capture_key((hash_inputs.captures)(), name)?.into(),
         };
         Some(key)
+    }
+
+    /// Returns this source's value if it is a credential or a cookie that a plugin has kept from the service.
+    #[cold]
+    fn read_hidden<'a>(&self, hash_inputs: &HashInputs<'a>) -> Option<Cow<'a, [u8]>> {
+        let (request, secrets) = hash_inputs.arrived?;
+        let headers = HeaderOverlay::unedited(&request.headers);
+        match self {
+            HashSource::Header(name) if is_credential(name.as_str(), secrets) => header_key(headers, name),
+            HashSource::Cookie { name, .. } => cookie_key(headers, name).map(Cow::from),
+            HashSource::QueryArg(name) if is_credential(name, secrets) => {
+                query_key(request.target().split_once('?')?.1, name).map(Cow::from)
+            }
+            _ => None,
+        }
     }
 }
 

@@ -18,6 +18,12 @@ use troop_stdx::ClientAddr;
 use troop_telemetry::trace::RequestTrace;
 use uuid::Uuid;
 
+/// Whether the header or query argument `name` holds a credential on a route whose plugins have these
+/// [secrets](crate::Handler::secrets).
+pub fn is_credential(name: &str, secrets: &[String]) -> bool {
+    name.ends_with("authorization") || secrets.iter().any(|secret| secret.eq_ignore_ascii_case(name))
+}
+
 /// The client and its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Client {
@@ -247,6 +253,18 @@ impl<'a> Exchange<'a> {
             identity: self.identity.as_ref(),
             shared: &self.shared,
         }
+    }
+
+    /// Returns the value of a header by which requests are counted or hashed. A credential counts even if its plugin has
+    /// removed it from the request, so the value must not be passed on. `name` must be in lower case.
+    pub fn distinguishing_header(&self, name: &str) -> Option<&[u8]> {
+        let hidden = || {
+            self.request
+                .arrived()
+                .first(name)
+                .filter(|_| is_credential(name, self.secrets))
+        };
+        self.request.first_header(name).or_else(hidden)
     }
 
     /// Adds an external user, who is not a stored consumer, to the caller. The existing identity and the users from

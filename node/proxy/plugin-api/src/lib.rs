@@ -59,7 +59,9 @@ pub use cluster_event::ClusterEvent;
 pub use consumer_groups::{ConsumerGroup, ConsumerGroups};
 pub use edit::{Edit, EditKind, EditLine, Edits};
 pub use edited_head::EditedHead;
-pub use exchange::{Client, ClientTls, Exchange, Matched, Node, Peer, RequestInfo, Scheme, UriCapture};
+pub use exchange::{
+    Client, ClientTls, Exchange, Matched, Node, Peer, RequestInfo, Scheme, UriCapture, is_credential,
+};
 pub use exit::Exit;
 pub use grant::{Grant, Origin, token_family};
 pub use handler::{AccessResult, Chunk, Handler};

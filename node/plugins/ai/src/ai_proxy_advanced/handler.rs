@@ -115,7 +115,9 @@ impl BalancingProxy {
             query: edits.query.clone(),
             method: edits.method.clone(),
             tls_verify: edits.upstream.as_ref().and_then(|upstream| upstream.tls_verify),
-            hashed: header.and_then(|name| exchange.request.header(&name.to_ascii_lowercase())),
+            hashed: header
+                .and_then(|name| exchange.distinguishing_header(&name.to_ascii_lowercase()))
+                .map(<[u8]>::to_vec),
             access_rules: self.access_rules.of_request(exchange).await?,
         };
         let attempts = Attempts {

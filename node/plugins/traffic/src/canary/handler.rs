@@ -10,9 +10,7 @@ use std::{
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
-use troop_plugin_api::{
-    AccessResult, Action, Exchange, Handler, LookupError, Phases, PluginError, Request, gateway,
-};
+use troop_plugin_api::{AccessResult, Action, Exchange, Handler, LookupError, Phases, PluginError, gateway};
 use troop_plugins_shared::{destination, header_names::hyphenated};
 use troop_stdx::clock::since_1970;
 use uuid::Uuid;
@@ -98,7 +96,7 @@ impl Release {
     }
 
     async fn selects(&self, exchange: &Exchange<'_>) -> Result<bool, LookupError> {
-        let override_value = header(&exchange.request, self.config.canary_by_header_name.as_deref());
+        let override_value = header(exchange, self.config.canary_by_header_name.as_deref());
         match (override_value, self.config.hash) {
             (Some(b"always"), _) => Ok(true),
             (Some(b"never"), _) => Ok(false),
@@ -179,7 +177,7 @@ impl Release {
         let consumer = exchange.caller().consumer();
         let of_consumer = || consumer.map(|known| of(known.id.as_bytes())).or_else(of_address);
         match self.config.hash {
-            Selection::Header => header(&exchange.request, self.config.hash_header.as_deref())
+            Selection::Header => header(exchange, self.config.hash_header.as_deref())
                 .map(of)
                 .or_else(of_consumer),
             Selection::Consumer => of_consumer(),
@@ -200,11 +198,11 @@ fn grown(elapsed_s: f64, duration_s: f64, buckets: u64) -> u64 {
     }
 }
 
-fn header<'r>(request: &'r Request<'_>, name: Option<&str>) -> Option<&'r [u8]> {
+fn header<'r>(exchange: &'r Exchange<'_>, name: Option<&str>) -> Option<&'r [u8]> {
     let name = name?;
-    request
-        .first_header(name)
-        .or_else(|| request.first_header(hyphenated(name)?.as_str()))
+    exchange
+        .distinguishing_header(name)
+        .or_else(|| exchange.distinguishing_header(hyphenated(name)?.as_str()))
 }
 
 #[cfg(test)]

@@ -53,6 +53,7 @@ impl TestRequest {
             identity: self.identity.as_ref(),
             address: ClientAddr::Ip([10, 1, 2, 3].into()),
             headers: HeaderOverlay::unedited(&self.headers),
+            arrived: None,
             path: "/a%2Fb/c",
             query: self.query,
             captures: &captures,

@@ -309,6 +309,7 @@ impl StreamSession {
             identity: None,
             address: self.client,
             headers: HeaderOverlay::unedited(&headers),
+            arrived: None,
             path: "",
             query: "",
             captures: &Vec::new,

@@ -298,6 +298,7 @@ impl RequestCopy {
                 identity: None,
                 address: head.address,
                 headers,
+                arrived: None,
                 path: &head.path,
                 query: &head.query,
                 captures: &Vec::new,

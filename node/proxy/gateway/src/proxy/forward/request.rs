@@ -85,6 +85,7 @@ impl<'c> RequestState<'c> {
                 identity: self.identity.as_ref(),
                 address: self.address,
                 headers,
+                arrived: Some((routed.request, &self.chain.secrets)),
                 path: &routed.target.path,
                 query: edits
                     .query
