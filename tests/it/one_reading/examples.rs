@@ -111,6 +111,22 @@ fn an_ambiguous_path_is_refused_only_where_it_could_get_past_a_protection() {
 }
 
 #[test]
+fn a_path_in_other_letter_case_meets_the_limit_of_the_same_page_and_is_served() {
+    let origin = Origin::start("origin");
+    let node = node_with(&[], origin.address());
+    let admin = node.admin();
+    let route = json!({"name": "search", "paths": ["/search"], "strip_path": false});
+    admin.post("/services/r/routes", &route).expecting(201);
+    let limit = json!({"name": "rate-limiting", "config": {"year": 2}});
+    admin.post("/routes/search/plugins", &limit).expecting(201);
+    for path in ["/SearchEngines", "/SEARCH"] {
+        assert_eq!(node.fetch(path).expecting(200).json()["target"], path);
+    }
+    node.fetch("/Search").expecting(429);
+    node.fetch("/Other").expecting(200);
+}
+
+#[test]
 fn a_path_cannot_leave_the_path_of_its_service() {
     let origin = Origin::start("origin");
     let node = node_with(&[], origin.address());

@@ -17,7 +17,7 @@ use crate::proxy::{
 use http::HeaderName;
 use std::{net::SocketAddr, sync::Arc};
 use troop_compiled::{CompiledConfig, Route};
-use troop_http::{ClientRequest, ProxyError, Refusal};
+use troop_http::{Ambiguity, ClientRequest, ProxyError, Refusal};
 use troop_plugin_api::Head as _;
 use troop_router::{Match, RequestHead, Router, Tls, UNSPECIFIED_ADDRESS, has_parent_segment};
 
@@ -47,6 +47,7 @@ impl RequestState<'_> {
         else {
             return Err(self.why_no_route(config, request, target));
         };
+        let readings = self.resolve_readings(config, request, target, &mut found);
         self.routing.route = found.payload.settings.id;
         if let Some(service) = &found.payload.service {
             self.routing.service = service.id;
@@ -62,17 +63,11 @@ impl RequestState<'_> {
         if let Err(error) = target.check_host() {
             return Err(self.refuse_unseen(found.payload, config, error));
         }
+        if let Err(ambiguity) = readings {
+            return Err(self.refuse_unseen(found.payload, config, ambiguity.into()));
+        }
         if found.payload.settings.has_rare_settings {
             self.use_rare_settings(found.payload, config, target.raw_path)?;
-        }
-        let path = MatchedPath {
-            config,
-            found: &found,
-            raw: target.raw_path,
-            normalized: &target.path,
-        };
-        if path.may_be_ambiguous() {
-            self.refuse_ambiguous(&path, request, target)?;
         }
         if self.exchange_trace.is_some() || self.client.worker.names_routes.get() {
             self.name_route(found.payload, request);
@@ -87,17 +82,28 @@ impl RequestState<'_> {
         Ok(found)
     }
 
-    #[inline(never)]
-    fn refuse_ambiguous(
-        &mut self,
-        path: &MatchedPath<'_>,
+    /// Checks the other readings of the request's path, which may replace `found` with a better protected route.
+    #[inline(always)]
+    pub(super) fn resolve_readings<'p>(
+        &self,
+        config: &'p CompiledConfig,
         request: &ClientRequest,
         target: &RequestTarget<'_>,
-    ) -> Result<(), ProxyError> {
-        let tls = self.client.route_tls();
-        let checked =
-            path.check(&|other| Some(self.find_route(path.config, request, target, other, tls)?.route));
-        checked.map_err(|ambiguity| self.refuse_unseen(path.found.payload, path.config, ambiguity.into()))
+        found: &mut Match<'p, Route>,
+    ) -> Result<(), Ambiguity> {
+        let path = MatchedPath {
+            config,
+            found,
+            raw: target.raw_path,
+            normalized: &target.path,
+        };
+        if path.may_be_ambiguous()
+            && let Some(other) =
+                path.check(&|path| self.find_route(config, request, target, path, self.client.route_tls()))?
+        {
+            *found = other;
+        }
+        Ok(())
     }
 
     /// Keeps the credentials that the route's plugins expect out of the logs, for a request that is refused before those

@@ -41,6 +41,8 @@ impl RequestState<'_> {
         let found = found.and_then(|(config, target)| {
             let mut found =
                 self.find_route(config, request, target, &target.path, self.client.route_tls())?;
+            // A request that was refused as ambiguous keeps the route that it has matched.
+            _ = self.resolve_readings(config, request, target, &mut found);
             found.payload = self.backend_of(found.payload);
             Some((config, target, found))
         });

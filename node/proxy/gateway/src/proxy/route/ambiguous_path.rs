@@ -1,14 +1,14 @@
 //! Refuses a path that the service might read differently than the router, if the difference matters: the path hides a `..`
 //! segment, or another reading of it belongs to a route that protects the same server with a plugin that this route lacks.
-//! Every other path is forwarded with its escapes, as in `/projects/group%2Fname`.
+//! If only letter case differs, the request takes that route where it can. Every other path is forwarded with its escapes, as in `/projects/group%2Fname`.
 
 use std::{borrow::Cow, collections::BTreeSet};
 use troop_compiled::{CompiledConfig, Route};
 use troop_http::Ambiguity;
 use troop_model::{Model, Plugin, Server, Share};
 use troop_router::{
-    Match, can_be_folded, hides_parent_segment, normalize_path, other_readings, path_after_authority,
-    preserved_path,
+    Match, PathMatch, can_be_folded, hides_parent_segment, normalize_path, other_readings,
+    path_after_authority, preserved_path,
 };
 use troop_schema::Effect;
 use uuid::Uuid;
@@ -31,11 +31,15 @@ impl MatchedPath<'_> {
             || (!self.config.instances.is_empty() && can_be_folded(self.normalized, &self.found.path))
     }
 
-    /// Checks the other readings of the path. `route_of` returns the route that the same request would get with another path.
+    /// Checks the other readings of the path. `route_of` finds the route that the same request would get with another path.
+    /// Returns a better protected route if the request must take that one instead of its own.
     #[inline(never)]
-    pub fn check(&self, route_of: &dyn Fn(&str) -> Option<Uuid>) -> Result<(), Ambiguity> {
+    pub fn check<'r>(
+        &self,
+        route_of: &dyn Fn(&str) -> Option<Match<'r, Route>>,
+    ) -> Result<Option<Match<'r, Route>>, Ambiguity> {
         if self.found.payload.settings.record.allow_ambiguous_paths == Some(true) {
-            return Ok(());
+            return Ok(None);
         }
         if self.hides_parent_segment() {
             return Err(Ambiguity::ParentSegment);
@@ -45,12 +49,42 @@ impl MatchedPath<'_> {
             readings.extend(other_readings(&shorter, &self.found.path));
             readings.push(shorter);
         }
+        let model = &self.config.model;
         let own = self.found.route;
-        let mut others = readings.iter().filter_map(|reading| route_of(reading));
-        if others.any(|other| other != own && is_bypassed(&self.config.model, other, own)) {
-            return Err(Ambiguity::ProtectedPath);
+        let others = readings.iter().filter_map(|reading| route_of(reading));
+        let mut bypassed = others.filter(|other| other.route != own && is_bypassed(model, other.route, own));
+        let Some(first) = bypassed.next() else {
+            return Ok(None);
+        };
+        if bypassed.all(|other| other.route == first.route) && self.can_take(&first) {
+            return Ok(Some(first));
         }
-        Ok(())
+        Err(Ambiguity::ProtectedPath)
+    }
+
+    /// Whether the request can take the route `other`: its path differs only in letter case, the service would get the same
+    /// request, and no protection is lost. So `/Search` is served by a server that minds case, even if `/search` has a limit.
+    fn can_take(&self, other: &Match<'_, Route>) -> bool {
+        let forwarding = |found: &Match<'_, Route>| {
+            let Route {
+                settings,
+                service,
+                policy,
+                ..
+            } = &**found.payload;
+            let keeps_path = !settings.strip_path || found.path.length() <= 1;
+            let service = service.as_ref().filter(|_| keeps_path && policy.is_none())?;
+            Some((
+                service.id,
+                settings.preserved_hosts.is_some(),
+                settings.path_handling,
+            ))
+        };
+        matches!(
+            (self.normalized, &other.path),
+            (Cow::Borrowed(_), PathMatch::Prefix { .. })
+        ) && forwarding(other).is_some_and(|same| Some(same) == forwarding(self.found))
+            && !is_bypassed(&self.config.model, self.found.route, other.route)
     }
 
     /// Looks at the whole path, and at the parts that `strip_path` or a rewrite can move to the start of a segment.

@@ -58,7 +58,8 @@ pub(crate) fn explain(
         let listener = listener_port.find(&server_name(Some(authority.host())))?;
         config.listeners.router(listener).filter(|_| listener.serves())
     });
-    let head = RequestHead {
+    let lower_case = path.to_ascii_lowercase();
+    let mut head = RequestHead {
         method: &request.method.to_ascii_uppercase(),
         host: authority.as_str(),
         port: of_listeners.map_or(port, |listener_port| listener_port.settings.public_port),
@@ -78,7 +79,12 @@ pub(crate) fn explain(
             raw: url.path(),
             normalized: &path,
         };
-        matched.check(&|path| Some(router.find(&RequestHead { path, ..head })?.route))?;
+        if matched
+            .check(&|path| router.find(&RequestHead { path, ..head }))?
+            .is_some()
+        {
+            head.path = &lower_case;
+        }
     }
     let routes = router.map(|router| router.explain(&head, ROUTES_MAX));
     Ok(routes.into_iter().flatten().map(explain_result).collect())
