@@ -411,7 +411,7 @@ impl Upstream {
         self.shared_backends.refresh();
         match change {
             HealthChange::WentDown => {
-                tracing::warn!(upstream = %self.name, %peer, %reason, "backend unhealthy; it gets no more requests");
+                tracing::warn!(upstream = %self.name, %peer, %reason, "backend unhealthy; it is left out until it recovers");
             }
             HealthChange::CameUp => tracing::info!(upstream = %self.name, %peer, "backend healthy again"),
         }
