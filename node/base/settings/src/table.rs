@@ -274,7 +274,7 @@ settings! {
         /// A declarative configuration as a string. `declarative_config` takes precedence.
         declarative_config_string: Option<Secret> = "", kong "declarative_config_string", secret true;
         /// Watches the file `declarative_config` and applies changes within seconds, for example when Kubernetes
-        /// updates a ConfigMap. Requires `database = off`.
+        /// updates a ConfigMap. Requires `database = off`. A file that opens access or deletes nearly everything waits for SIGHUP.
         declarative_config_watch: bool = "off";
         /// Applies changes of `declarative_config` in three stages: on one node, on up to half of the nodes, and on
         /// all nodes. The value is the duration of each stage, from 5s to 30m. With 0, all nodes serve a change
