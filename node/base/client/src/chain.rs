@@ -99,7 +99,7 @@ impl Chain {
     ) -> Result<(), CertificateError> {
         let leaf = EndEntityCert::try_from(leaf).map_err(|_| CertificateError::BadEncoding)?;
         let OtherNames { hosts, uris, .. } = &self.other_names;
-        let requested = Some(requested).filter(|_| !self.other_names.is_exclusive);
+        let requested = (!self.other_names.is_exclusive).then_some(requested);
         let is_named = requested.is_some_and(|name| leaf.verify_is_valid_for_subject_name(name).is_ok())
             || hosts.iter().any(|host| is_for_host(&leaf, host))
             || leaf

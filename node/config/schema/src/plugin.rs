@@ -25,6 +25,8 @@ use crate::{
 use serde_json::{Value, json};
 use std::{borrow::Borrow, sync::Arc};
 
+type InputCheck = fn(&Value) -> Result<(), FieldErrors>;
+
 /// The protocols that a plugin supports if it does not declare any.
 pub(crate) const HTTP_PROTOCOLS: [&str; 4] = ["grpc", "grpcs", "http", "https"];
 
@@ -49,7 +51,7 @@ pub struct PluginSchema {
     is_scripted: bool,
     descriptor: Option<Descriptor>,
     pub(crate) last_check: Option<Function<Value, Result<(), FieldErrors>>>,
-    pub(crate) input_check: Option<fn(&Value) -> Result<(), FieldErrors>>,
+    pub(crate) input_check: Option<InputCheck>,
 }
 
 impl Descriptors {
