@@ -127,7 +127,7 @@ fn a_trusted_proxy_decides_scheme_and_port_and_the_rest_only_if_configured() {
     for (route, expected, url) in [
         (
             "own",
-            "https|444|inner.test|/own||127.0.0.1",
+            "https|444|inner.test|/own||192.0.2.1",
             "https://inner.test/own",
         ),
         (
