@@ -24,13 +24,8 @@ use crate::{
         OF_INGRESS, RoutedSession, SessionBytes, SessionEnd, StreamError, StreamSession, Transport,
     },
     upstream::{
-        connect::Dial,
-        http1::send::UpstreamError,
-        io::UpstreamIo,
-        picker::PickedBackend,
-        pool::ConnectionKey,
-        proxy_protocol::send_header,
-        server_names::{SentName, tls_key},
+        connect::Dial, context::SentName, http1::send::UpstreamError, io::UpstreamIo, picker::PickedBackend,
+        pool::ConnectionKey, proxy_protocol::send_header, server_names::tls_key,
     },
 };
 use std::{

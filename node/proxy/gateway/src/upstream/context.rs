@@ -9,7 +9,6 @@ use crate::{
         },
         http2::pool::Http2Pool,
         pool::{ClientPool, Http1Pool},
-        server_names::SentName,
     },
 };
 use http::Method;
@@ -46,6 +45,25 @@ pub(crate) struct UpstreamRequest<'a> {
     pub client_pool: &'a ClientPool,
     /// The values that an upstream with hash-based load balancing can hash on.
     pub hash_inputs: HashInputs<'a>,
+}
+
+/// A name that the backend is told in the place of its own.
+#[derive(Clone, Copy)]
+pub(crate) enum SentName<'a> {
+    /// A `Host` header that a plugin or a filter has set.
+    Edited(&'a str),
+    /// The client's `Host` header, with the hosts of the route that preserves it.
+    ClientHost(&'a str, &'a RouteHosts),
+    /// The SNI of a stream's client, with the `snis` of the route that preserves it.
+    ClientSni(&'a str, &'a RouteHosts),
+}
+
+impl<'a> SentName<'a> {
+    pub fn text(self) -> &'a str {
+        match self {
+            SentName::Edited(text) | SentName::ClientHost(text, _) | SentName::ClientSni(text, _) => text,
+        }
+    }
 }
 
 impl UpstreamRequest<'_> {

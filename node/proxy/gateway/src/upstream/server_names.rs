@@ -4,6 +4,7 @@
 //! troop and the backend would send a request for a name of their own, and show their valid certificate for it.
 
 use crate::upstream::{
+    context::SentName,
     picker::{PickedBackend, Picker},
     pool::TlsKey,
 };
@@ -13,18 +14,6 @@ use troop_backends::UpstreamTls;
 use troop_client::TrustGeneration;
 use troop_compiled::Service;
 use troop_http::host::host_name;
-use troop_router::RouteHosts;
-
-/// A name that the backend is told in the place of its own.
-#[derive(Clone, Copy)]
-pub(crate) enum SentName<'a> {
-    /// A `Host` header that a plugin or a filter has set.
-    Edited(&'a str),
-    /// The client's `Host` header, with the hosts of the route that preserves it.
-    ClientHost(&'a str, &'a RouteHosts),
-    /// The SNI of a stream's client, with the `snis` of the route that preserves it.
-    ClientSni(&'a str, &'a RouteHosts),
-}
 
 /// Returns the TLS part of the connection pool key, or `None` for a service without TLS.
 #[inline(always)]
@@ -101,14 +90,6 @@ fn verified_names(
         return (name.into(), Box::default());
     }
     (name.into(), configured.map(str::to_owned).collect())
-}
-
-impl<'a> SentName<'a> {
-    fn text(self) -> &'a str {
-        match self {
-            SentName::Edited(text) | SentName::ClientHost(text, _) | SentName::ClientSni(text, _) => text,
-        }
-    }
 }
 
 /// Removes the port and the brackets from a `Host` value.
