@@ -265,7 +265,7 @@ impl<'c> RequestState<'c> {
             // future of `attempt` reuses the same memory.
             pin!(self.access(&routed, &mut body)).await?;
         }
-        self.withhold_identity_family(request);
+        self.withhold_family_from_service(request);
         let service = found.payload.service.as_deref().ok_or(ProxyError::NoService)?;
         let mut first = None;
         if self.can_attempt_at_once(&routed, service, &mut body)? {
@@ -373,13 +373,7 @@ impl<'c> RequestState<'c> {
         if self.chain.is_contended() && self.chain.has_throttled_from(0) {
             boxed(|| self.wait_for_plugins(route)).await?;
         }
-        if self.has_forged_family(routed.request) {
-            identity_headers::withhold_family(
-                &routed.request.headers,
-                &self.chain.secrets,
-                &mut self.edits.headers,
-            );
-        }
+        self.withhold_family_from_plugins(routed.request);
         let captures = || routed.captures();
         let id = self.id;
         let service = route.service.as_deref();
@@ -460,7 +454,14 @@ impl<'c> RequestState<'c> {
     }
 
     #[inline(always)]
-    fn withhold_identity_family(&mut self, request: &ClientRequest) {
+    fn withhold_family_from_plugins(&mut self, request: &ClientRequest) {
+        if self.has_forged_family(request) {
+            identity_headers::withhold_family(&request.headers, &self.chain.secrets, &mut self.edits.headers);
+        }
+    }
+
+    #[inline(always)]
+    fn withhold_family_from_service(&mut self, request: &ClientRequest) {
         if self.has_forged_family(request) {
             identity_headers::withhold_family(&request.headers, &[], &mut self.edits.headers);
         }

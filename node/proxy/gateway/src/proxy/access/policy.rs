@@ -76,7 +76,7 @@ impl RequestState<'_> {
                 body.reserve_trailers(|| self.chain.identity_headers.with_edited(&self.edits.headers));
             }
         }
-        self.withhold_identity_family(routed.request);
+        self.withhold_family_from_service(routed.request);
         let body = self.start_mirrors(config, routed, policy, body);
         self.forward_in_time(routed, service, policy, body).await
     }
