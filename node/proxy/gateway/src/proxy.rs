@@ -74,7 +74,7 @@ pub(crate) async fn serve(client: &Rc<Client>, request: ClientRequest, body: Opt
         has_response: false,
     };
     let OpenRequest { state, request, .. } = &mut open;
-    if request.headers.has_seen(&[KnownHeader::Identity]) && !client.trusted.get() {
+    if request.headers.has_seen(&[KnownHeader::Identity]) && !client.may_send_identity() {
         identity_headers::remove_forged(&mut request.headers);
     }
     let outcome = if overloaded {
@@ -469,7 +469,7 @@ impl<'c> RequestState<'c> {
 
     #[inline(always)]
     fn has_forged_family(&self, request: &ClientRequest) -> bool {
-        request.headers.has_seen(&[KnownHeader::IdentityFamily]) && !self.client.trusted.get()
+        request.headers.has_seen(&[KnownHeader::IdentityFamily]) && !self.client.may_send_identity()
     }
 
     /// Returns the client address that a trusted proxy reports, or the proxy's address if it reports none.

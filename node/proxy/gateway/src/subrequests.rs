@@ -200,8 +200,7 @@ fn client_like(worker: &Rc<Worker>, parent: &RequestInfo<'_>, subrequest: &Subre
         number = worker.next_connection();
     }
     let mut client = Client::new(Rc::clone(worker), source, listener, tls, number);
-    // The client address is already final, so no header of the subrequest may override it.
-    client.distrust();
+    client.mark_as_subrequest();
     client.withheld_token = subrequest.withheld_token.clone().map(Box::new);
     match settings {
         // The certificate counts as not yet verified, because the host may belong to a different listener than the

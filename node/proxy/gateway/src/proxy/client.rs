@@ -72,7 +72,8 @@ pub(crate) struct Client {
     pub address_text: Rc<str>,
     /// Whether `X-Forwarded-*` headers from this client address are trusted.
     pub trusted: Cell<bool>,
-    may_be_trusted: bool,
+    /// Whether a plugin sends the requests on behalf of its client.
+    is_subrequest: bool,
     /// For a subrequest, a token that the route's plugins may check but that is not forwarded to the service. It is
     /// boxed, because real connections never have one.
     pub withheld_token: Option<Box<bytes::Bytes>>,
@@ -188,7 +189,7 @@ impl Client {
         };
         Client {
             trusted: Cell::new(worker.options.is_trusted(remote)),
-            may_be_trusted: true,
+            is_subrequest: false,
             withheld_token: None,
             options_seen: worker.options.clone(),
             forwarded_address: source.forwarded_address.map(|address| address.ip()),
@@ -255,7 +256,7 @@ impl Client {
             remote_port: self.remote_port,
             address_text: Rc::clone(&self.address_text),
             trusted: self.trusted.clone(),
-            may_be_trusted: self.may_be_trusted,
+            is_subrequest: self.is_subrequest,
             withheld_token: None,
             options_seen: self.options_seen.clone(),
             forwarded_address: self.forwarded_address,
@@ -286,10 +287,17 @@ impl Client {
         }
     }
 
-    /// Marks the client as untrusted, regardless of the current options and of later reloads.
-    pub fn distrust(&mut self) {
-        self.may_be_trusted = false;
+    /// Marks the connection as that of a subrequest. Its client's address is final, so no header may override it, regardless
+    /// of the current options and of later reloads.
+    pub fn mark_as_subrequest(&mut self) {
+        self.is_subrequest = true;
         self.trusted.set(false);
+    }
+
+    /// Whether the identity headers of this connection are accepted. Those of a subrequest come from the plugins of its parent.
+    #[inline]
+    pub fn may_send_identity(&self) -> bool {
+        self.trusted.get() || self.is_subrequest
     }
 
     /// Applies the worker's options to this connection if they have been reloaded. Call this between requests.
@@ -303,7 +311,7 @@ impl Client {
     fn apply_options(&self) {
         let options = &self.worker.options;
         self.trusted
-            .set(self.may_be_trusted && options.is_trusted(self.remote));
+            .set(!self.is_subrequest && options.is_trusted(self.remote));
         self.min_rate.set_limits(&options.limits);
         if self.cache.requests_max.get() != 0 {
             self.cache
