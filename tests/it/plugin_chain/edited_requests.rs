@@ -122,14 +122,18 @@ fn zipkin_has_the_tags_that_a_script_left() {
 #[test]
 fn the_access_log_has_changed_headers() {
     let gateway = Gateway::start();
-    gateway.route(
-        "a",
-        &json!({"request-transformer": {"add": {"headers": ["User-Agent:of-plugin"]}}}),
-    );
+    // A value from a transformer's configuration may be a secret, and is not logged.
+    let plugins = json!({
+        "pre-function": {"access": ["kong.service.request.set_header('User-Agent', 'of-' .. 'plugin')"]},
+        "request-transformer": {"add": {"headers": ["Referer:of-transformer"]}},
+    });
+    gateway.route("a", &plugins);
     gateway.get("/a", &[]).expecting(200);
     eventually(DEADLINE, "the request is logged", || {
         let lines = gateway.node.access_log();
-        let is_logged = lines.iter().any(|line| line.contains("of-plugin"));
+        let is_logged = lines
+            .iter()
+            .any(|line| line.contains("of-plugin") && !line.contains("of-transformer"));
         is_logged.then_some(()).ok_or_else(|| lines.join("\n"))
     });
 }

@@ -177,8 +177,8 @@ fn a_function_that_a_plugin_calls_gets_none_of_them() {
 }
 
 #[test]
-fn headers_that_no_plugin_of_the_chain_sets_pass() {
-    let gateway = Gateway::start();
+fn a_trusted_proxy_can_send_the_headers_that_no_plugin_of_the_chain_sets() {
+    let gateway = Gateway::with(&[("trusted_ips", "127.0.0.1")]);
     gateway.route("a", &json!({"correlation-id": {}}));
     let headers = [
         ("X-Consumer-ID", "1"),
