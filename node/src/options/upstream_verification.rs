@@ -15,7 +15,7 @@ pub fn read(settings: &Settings) -> Result<UpstreamVerification> {
     Ok(UpstreamVerification {
         https: VerificationDefaults {
             verify: settings.upstream_tls_verify,
-            depth: settings.upstream_tls_verify_depth,
+            depth: Some(settings.upstream_tls_verify_depth),
             authorities: authorities(
                 settings.upstream_tls_trusted_certificates.as_ref(),
                 &settings.data_dir,
@@ -24,7 +24,7 @@ pub fn read(settings: &Settings) -> Result<UpstreamVerification> {
         },
         tls: VerificationDefaults {
             verify: settings.stream_tls_verify,
-            depth: settings.stream_tls_verify_depth,
+            depth: Some(settings.stream_tls_verify_depth),
             authorities: authorities(
                 settings.stream_tls_trusted_certificates.as_ref(),
                 &settings.data_dir,

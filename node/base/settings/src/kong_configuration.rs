@@ -46,6 +46,13 @@ pub fn kong_configuration(loaded: &Loaded) -> Map<String, Value> {
             all.insert(name.to_owned(), json!(text));
         }
     }
+    // Without a setting of their own, services trust the system's CAs, beside those in `lua_ssl_trusted_certificate`.
+    for name in [
+        "nginx_http_proxy_ssl_trusted_certificate",
+        "nginx_stream_proxy_ssl_trusted_certificate",
+    ] {
+        all.entry(name).or_insert(json!("system"));
+    }
     for (name, value) in numbers_and_booleans(&loaded.settings) {
         if !value.is_null() {
             all.insert(name.to_owned(), value);

@@ -608,8 +608,8 @@ settings! {
         /// Verifies the certificates of `https`, `wss` and `grpcs` services whose `tls_verify` is null.
         upstream_tls_verify: bool = "on", kong "nginx_http_proxy_ssl_verify";
         /// Maximum number of intermediate certificates for `https`, `wss` and `grpcs` services whose
-        /// `tls_verify_depth` is null. By default, a chain may have six, which is the most that troop supports.
-        upstream_tls_verify_depth: Option<usize> = "", kong "nginx_http_proxy_ssl_verify_depth";
+        /// `tls_verify_depth` is null. Six is the most that troop supports.
+        upstream_tls_verify_depth: usize = "6", kong "nginx_http_proxy_ssl_verify_depth";
         /// Certificate authorities for verifying `https`, `wss` and `grpcs` services that have no `ca_certificates`.
         /// The default is the system's CAs together with `trusted_certificates`. The certificates are read at
         /// startup. A relative path is resolved against `data_dir`.
@@ -617,8 +617,8 @@ settings! {
         /// Verifies the certificates of services with the protocol `tls` whose `tls_verify` is null.
         stream_tls_verify: bool = "on", kong "nginx_stream_proxy_ssl_verify";
         /// Maximum number of intermediate certificates for services with the protocol `tls` whose
-        /// `tls_verify_depth` is null. By default, a chain may have six, which is the most that troop supports.
-        stream_tls_verify_depth: Option<usize> = "", kong "nginx_stream_proxy_ssl_verify_depth";
+        /// `tls_verify_depth` is null. Six is the most that troop supports.
+        stream_tls_verify_depth: usize = "6", kong "nginx_stream_proxy_ssl_verify_depth";
         /// Certificate authorities for verifying services with the protocol `tls` that have no `ca_certificates`.
         /// The default is the system's CAs together with `trusted_certificates`. The certificates are read at
         /// startup. A relative path is resolved against `data_dir`.
