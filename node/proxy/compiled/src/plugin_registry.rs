@@ -283,11 +283,11 @@ impl PluginRegistry {
             None => plugin.configure(&setup),
         });
         let (references, values): (Vec<String>, Vec<String>) = resolved.into_iter().unzip();
-        let mut secrets = schema.traced_secrets(config);
         let handler = configured.map_err(|error| {
             let hide = |reason: String, value: &String| reason.replace(value.trim(), "******");
             let reason = values.iter().fold(error.reason, hide);
             // The error may also quote part of a resolved value, or a secret written directly in the configuration.
+            let secrets = schema.traced_secrets(config.clone());
             let mask = MessageMask::new(secrets.iter().map(String::as_str)).without_plain_words();
             let reason = format!("config.{}: {}", error.field, mask.apply(&reason));
             if references.is_empty() {
@@ -296,6 +296,14 @@ impl PluginRegistry {
                 format!("{reason} (with {})", references.join(", "))
             }
         })?;
+        // A plugin that observes or identifies callers sends its secrets only to its own servers, and some of these plugins
+        // have hundreds of fields to search.
+        let adds_secrets = !plugin.only_observes() && handler.identity_headers().is_empty();
+        let mut secrets = if adds_secrets {
+            schema.traced_secrets(config)
+        } else {
+            Vec::new()
+        };
         secrets.retain(|secret| is_searched_in_logs(secret));
         Ok(Configured {
             handler,
