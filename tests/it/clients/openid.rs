@@ -247,6 +247,8 @@ fn a_certified_provider_knows_a_client_by_the_keys_of_the_cluster() {
     let provider = Provider::start_with(&[], &[("JWKS_URI", &keys)]);
     let config = provider.config(json!({
         "auth_methods": "introspection", "client_id": "signer", "client_auth": "private_key_jwt", "client_alg": "ES256",
+        // The token is that of the provider's other client.
+        "verify_audience": false,
     }));
     protect(&node, "signed", &config);
     let token = format!("Bearer {}", provider.token(""));
