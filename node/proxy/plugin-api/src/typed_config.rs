@@ -8,7 +8,7 @@ use serde::de::{
 use serde_json::Value;
 use std::{cell::OnceCell, fmt::Display, slice};
 use thiserror::Error;
-use troop_schema::{Field, Kind, PluginSchema, Record, tidy};
+use troop_schema::{Field, Kind, PluginSchema, Record, Shape, tidy};
 
 const MISSING: &str = "missing";
 const MISTYPED: &str = "has another type or range than the plugin reads";
@@ -71,17 +71,28 @@ impl<'a> Place<'a> {
     }
 
     fn member(self, name: &str) -> Option<&'a Field> {
-        let shape = match self {
-            Place::Config(built, build) => built.get_or_init(build).config(),
-            _ => match self.field()?.kind() {
-                Kind::Record(shape) => shape.as_ref(),
-                _ => return None,
-            },
-        };
-        shape
+        self.shape()?
             .fields()
             .find(|(field_name, _)| *field_name == name)
             .map(|(_, field)| field)
+    }
+
+    /// Returns the defaults of those members that turn a protection on.
+    fn protective_defaults(self) -> Vec<(&'static str, &'a Value)> {
+        let fields = self.shape().into_iter().flat_map(Shape::fields);
+        fields
+            .filter_map(|(name, field)| Some((name, field.protective_default()?)))
+            .collect()
+    }
+
+    fn shape(self) -> Option<&'a Shape> {
+        match self {
+            Place::Config(built, build) => Some(built.get_or_init(build).config()),
+            _ => match self.field()?.kind() {
+                Kind::Record(shape) => Some(shape.as_ref()),
+                _ => None,
+            },
+        }
     }
 }
 
@@ -91,6 +102,8 @@ struct Fields<'a> {
     place: Place<'a>,
     names: slice::Iter<'static, &'static str>,
     current: (&'static str, &'a Value),
+    /// They are collected at the first null, because a search for each null would take quadratic time.
+    protective_defaults: Option<Vec<(&'static str, &'a Value)>>,
 }
 
 impl<'a> Fields<'a> {
@@ -100,6 +113,7 @@ impl<'a> Fields<'a> {
             place,
             names: [].iter(),
             current: ("config", &Value::Null),
+            protective_defaults: None,
         }
     }
 }
@@ -136,10 +150,13 @@ impl<'de> MapAccess<'de> for Fields<'_> {
             let default = || Some(place.member(field)?.declared_default().unwrap_or(&Value::Null));
             // Null would otherwise be read as false or as an empty list, and turn a protection off.
             let stored = record.get(field).map(|value| match value {
-                Value::Null => place
-                    .member(field)
-                    .and_then(Field::protective_default)
-                    .unwrap_or(value),
+                Value::Null => {
+                    let defaults = self
+                        .protective_defaults
+                        .get_or_insert_with(|| place.protective_defaults());
+                    let found = defaults.iter().find(|(name, _)| *name == field);
+                    found.map_or(value, |(_, default)| *default)
+                }
                 value => value,
             });
             if let Some(value) = stored.or_else(default) {
