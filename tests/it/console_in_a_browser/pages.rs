@@ -144,6 +144,7 @@ fn the_form_of_a_plugin_begins_with_its_scope_and_essentials_and_has_every_field
         browser.fill("#service", "shop");
         browser.click("input[name='config.methods'][value=TRACE]");
         browser.click("[id='config.credentials']");
+        browser.fill("[id='config.origins']", "*");
         browser.fill("#comment", "for the app");
         browser.click(".save button");
         browser.wait_text("main", "any-origin");
