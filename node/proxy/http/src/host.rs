@@ -1,6 +1,11 @@
 //! Validates the value of the `Host` header and splits it into its parts.
 
-use std::{borrow::Cow, cell::RefCell, net::Ipv6Addr, rc::Rc};
+use std::{
+    borrow::Cow,
+    cell::RefCell,
+    net::{Ipv4Addr, Ipv6Addr},
+    rc::Rc,
+};
 use troop_router::port_number;
 
 /// Kong: this is the value of nginx's `$host` for a request without a host.
@@ -93,7 +98,9 @@ fn has_one_spelling(name: &str) -> bool {
     if name.ends_with('.') || name.contains('%') {
         return false;
     }
-    if !name.starts_with(|first: char| first.is_ascii_digit() || first == '[') {
+    let may_be_address = name.starts_with(|first: char| first.is_ascii_digit() || first == '[');
+    // The standard library accepts only the usual form of an IPv4 address, and unlike `url` does not allocate.
+    if !may_be_address || name.parse::<Ipv4Addr>().is_ok() {
         return true;
     }
     match url::Host::parse(name) {
