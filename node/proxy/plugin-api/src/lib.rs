@@ -38,7 +38,6 @@ pub mod phase;
 pub mod plugin;
 pub mod records;
 mod refused;
-mod renamed;
 pub mod request;
 pub mod response;
 mod script_value;
@@ -47,7 +46,6 @@ pub mod session;
 pub mod shared;
 mod subject;
 mod typed_config;
-mod untyped_keys;
 pub mod upstream_failure;
 
 pub use action::{Action, PluginError, Reply, ReplyBody};
@@ -78,8 +76,6 @@ pub use phase::Phases;
 pub use plugin::{BackgroundTasks, Misconfigured, Plugin, Setup};
 pub use records::{KeyRotation, NoRecords, RecordError, RecordFuture, Records};
 pub use refused::{Reason, Refused};
-#[doc(hidden)]
-pub use renamed::*;
 pub use request::{
     BodyError, BodySource, Destination, Request, RequestEdits, UpstreamEdits, UpstreamTimeouts,
 };
