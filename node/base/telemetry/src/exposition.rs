@@ -3,7 +3,7 @@
 //! All samples of a family are written together, whatever the order in which they were added. Label values
 //! are escaped: some of them come from clients.
 
-use crate::metric::{DEPRECATED, Kind, Metric};
+use crate::metric::{Kind, Metric};
 use std::{
     borrow::Cow,
     fmt::{self, Display, Write as _},
@@ -97,7 +97,7 @@ impl Exposition {
         }
     }
 
-    /// Returns the text of all families. A family with a deprecated name is also written under that name.
+    /// Returns the text of all families.
     pub fn finish(self) -> String {
         self.into_pieces().collect()
     }
@@ -117,17 +117,11 @@ impl Family {
             samples,
             pages,
         } = self;
-        let whole = |name: &str, help: &str| {
-            format!(
-                "# HELP {name} {help}\n# TYPE {name} {}\n{}",
-                kind.as_str(),
-                named(name, &samples)
-            )
-        };
-        let old_names = DEPRECATED.iter().filter(|(_, metric)| metric.name == name);
-        let copies: Vec<String> = old_names
-            .map(|(old, _)| whole(old, &format!("Deprecated: use {name}.")))
-            .collect();
+        let first = format!(
+            "# HELP {name} {help}\n# TYPE {name} {}\n{}",
+            kind.as_str(),
+            named(name, &samples)
+        );
         let pages = pages.into_iter().flat_map(move |Pages(mut page)| {
             let mut has_more = true;
             iter::from_fn(move || {
@@ -137,7 +131,7 @@ impl Family {
                 Some(named(name, &part.families[0].samples))
             })
         });
-        iter::once(whole(name, help)).chain(pages).chain(copies)
+        iter::once(first).chain(pages)
     }
 }
 
@@ -162,18 +156,6 @@ fn escaped(value: &str) -> Cow<'_, str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_renamed_metric_is_also_written_under_its_deprecated_name() {
-        let mut text = Exposition::default();
-        text.metric(crate::metric::CONFIG_BUILD_SECONDS);
-        text.sample_of("_bucket", &[("le", "1")], 2);
-        let text = text.finish();
-        let expected = "troop_config_build_seconds_bucket{le=\"1\"} 2\n\
-             # HELP troop_plan_build_seconds Deprecated: use troop_config_build_seconds.\n\
-             # TYPE troop_plan_build_seconds histogram\ntroop_plan_build_seconds_bucket{le=\"1\"} 2\n";
-        assert!(text.ends_with(expected), "{text}");
-    }
 
     #[test]
     fn families_stay_together_and_labels_cannot_break_out() {

@@ -256,25 +256,6 @@ metrics! {
     PROXY_CACHE_BYTES: Gauge = "troop_proxy_cache_bytes";
 }
 
-/// Metric names from earlier releases, each with the metric that replaces it. Both names are exported, so that
-/// dashboards and alerts keep working.
-pub const DEPRECATED: &[(&str, Metric)] = &[
-    ("troop_plan_build_seconds", CONFIG_BUILD_SECONDS),
-    ("troop_peer_connections_idle", UPSTREAM_CONNECTIONS_IDLE),
-    ("troop_peer_connects_total", UPSTREAM_CONNECTS_TOTAL),
-    ("troop_connections_crowded_total", CONNECTIONS_REJECTED_TOTAL),
-    ("troop_tally_counts_told_total", RATE_LIMIT_COUNTS_SENT_TOTAL),
-    (
-        "troop_tally_sheets_undelivered_total",
-        RATE_LIMIT_SYNC_FAILURES_TOTAL,
-    ),
-    (
-        "troop_tally_counts_ignored_total",
-        RATE_LIMIT_COUNTS_IGNORED_TOTAL,
-    ),
-    ("troop_tally_cut_off", RATE_LIMIT_ISOLATED),
-];
-
 const HEAD: &str = "# Metrics
 
 `GET /metrics` on the status listener returns all metrics in Prometheus's text format. As in Kong, the Admin API has the same endpoint. For scraping and alerts see
@@ -326,15 +307,6 @@ There is no `kong_nginx_timers`. In place of `kong_data_plane_*`, each [edge nod
 `troop_raft_quorum`, `troop_served_revision` and `troop_certificate_expiry_timestamp_seconds`.
 ";
 
-const DEPRECATED_HEAD: &str = "
-## Deprecated names
-
-Some metrics have been renamed. troop still reports each of them under its old name too, with the same value.
-
-| metric | replacement |
-|---|---|
-";
-
 /// The reference page as Markdown.
 pub fn reference() -> String {
     let mut page = HEAD.to_owned();
@@ -354,9 +326,7 @@ pub fn reference() -> String {
         )
         .expect("invariant: writing to a String cannot fail");
     }
-    let deprecated = DEPRECATED.iter();
-    let deprecated = deprecated.map(|(name, metric)| format!("| `{name}` | `{}` |\n", metric.name));
-    page + KONG + DEPRECATED_HEAD + &deprecated.collect::<String>()
+    page + KONG
 }
 
 #[cfg(test)]
