@@ -20,7 +20,7 @@ use troop_admin::{Service, WithPluginEndpoints};
 use troop_gateway::Plugins;
 use troop_lua::InstallError;
 use troop_plugin_api::{AdminEndpoints, Plugin, PluginFiles};
-use troop_plugins::{AiMcpProxy, ClusterCounters, Spending};
+use troop_plugins::{ClusterCounters, Spending};
 use troop_schema::{Descriptors, Flavor, Registry};
 use troop_settings::{PluginNames, Settings, nearest_name};
 use troop_writer::ConfigStore;
@@ -48,13 +48,6 @@ pub fn allowed(
     lua: &Arc<troop_lua::Runtime>,
 ) -> Result<Allowed> {
     let mut plugins = troop_plugins::bundled_with(cluster_counters, spending, &troop_lua::scripts(lua));
-    if settings.mcp_legacy
-        && let Some(mcp) = plugins
-            .iter_mut()
-            .find(|candidate| candidate.name() == "ai-mcp-proxy")
-    {
-        *mcp = Arc::new(AiMcpProxy { is_legacy: true });
-    }
     plugins.extend(troop_lua::plugins(lua));
     let names = &settings.plugins;
     let bundled = descriptors(&plugins);

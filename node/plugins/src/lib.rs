@@ -25,7 +25,7 @@ use troop_plugins_traffic as traffic;
 use troop_plugins_transform as transform;
 use troop_schema::PluginSchema;
 
-pub use ai::{Spending, ai_mcp_proxy::AiMcpProxy, budget_file};
+pub use ai::{Spending, budget_file};
 pub use auth::{CodeFlow, IssuedTokens, TokenIssuer};
 pub use shared::limits::{
     cluster_counters::{ClusterCounters, earlier_releases::EarlierReleases, recall},
@@ -99,7 +99,7 @@ const CONSTRUCTORS: &[Constructor] = &[
     |_| Arc::new(auth::acl::Acl),
     |_| Arc::new(security::acme::Acme::default()),
     |node| Arc::new(ai::ai_budget::AiBudget::with(&node.spending)),
-    |_| Arc::new(AiMcpProxy { is_legacy: false }),
+    |_| Arc::new(ai::ai_mcp_proxy::AiMcpProxy),
     |_| Arc::new(ai::ai_prompt_decorator::AiPromptDecorator),
     |_| Arc::new(ai::ai_prompt_guard::AiPromptGuard),
     |_| Arc::new(ai::ai_prompt_template::AiPromptTemplate),

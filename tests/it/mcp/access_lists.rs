@@ -258,18 +258,3 @@ fn the_token_of_a_client_does_not_reach_the_api() {
         .expecting(200);
     assert_eq!(tokens("r-1"), 1);
 }
-
-#[test]
-fn a_node_can_keep_origins_and_tokens_as_they_were_during_an_upgrade() {
-    let (origin, provider) = (Origin::start("origin"), IdentityProvider::start(3600));
-    let node = Node::single(&[("mcp_legacy", "on")]);
-    let config = json!({"mode": "conversion-listener", "tools": [{"description": "d"}]});
-    add_route_with(&node, "r", origin.address(), PLUGIN, config);
-    let config = json!({"issuer": provider.issuer(), "auth_methods": ["bearer"], "verify_audience": false});
-    add_plugin(&node, "openid-connect", config);
-    let bearer = format!("Bearer {}", provider.token(json!({"sub": "ann"})));
-    let request = call("/r", "r-1", json!({}))
-        .header("Authorization", &bearer)
-        .header("Origin", "https://other.test");
-    assert_eq!(echoed(&echo(&node, &request), "authorization").len(), 1);
-}

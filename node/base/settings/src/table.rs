@@ -494,12 +494,6 @@ settings! {
         /// Counts the requests of the busiest client addresses in memory, for `troop top --by client`. With `off`, the
         /// node counts no addresses, and `troop tail` does not show them.
         count_client_addresses: bool = "on";
-        /// Makes `ai-mcp-proxy` behave as in older releases during an
-        /// [upgrade](../operate/upgrade-steps.md#from-91f41cf-to-020). While this setting is on, the plugin accepts
-        /// any origin by default and forwards clients' tokens to the APIs that its tools call. The plugin also does
-        /// not pin new sessions to one replica of the MCP server, so the requests of a session may reach different
-        /// replicas.
-        mcp_legacy: bool = "off";
         /// Charset that is added to the `Content-Type` of text responses that do not declare a charset. `off`
         /// leaves the header unchanged.
         response_charset: Charset = "UTF-8", kong "nginx_http_charset";

@@ -37,10 +37,7 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Unknown
     .properties(&[Property::ProtectsByBody])
     .lint(lint);
 
-pub struct AiMcpProxy {
-    /// The value of the node setting `mcp_legacy`.
-    pub is_legacy: bool,
-}
+pub struct AiMcpProxy;
 
 impl Plugin for AiMcpProxy {
     fn name(&self) -> &'static str {
@@ -61,18 +58,11 @@ impl Plugin for AiMcpProxy {
 
     fn configure(&self, setup: &Setup<'_>) -> Result<Arc<dyn Handler>, Misconfigured> {
         refuse_foreign(setup.config, self)?;
-        let mut options: Options = setup.read(self)?;
-        if self.is_legacy {
-            tracing::warn!(plugin = NAME, id = %setup.id, "mcp_legacy is on; turn it off after the upgrade");
-            options.forward_client_token = Some(true);
-            if options.allowed_origins.as_ref().is_none_or(Vec::is_empty) {
-                options.allowed_origins = Some(vec!["*".to_owned()]);
-            }
-        }
+        let options: Options = setup.read(self)?;
         let of_tools = |reason: String| wrong("tools", &reason);
         if options.mode == Mode::PassthroughListener {
             return Ok(Arc::new(
-                passthrough::Passthrough::new(&options, !self.is_legacy).map_err(of_tools)?,
+                passthrough::Passthrough::new(&options).map_err(of_tools)?,
             ));
         }
         let is_without_route = setup.scope.route.is_none() && !setup.background_tasks.is_for_validation();
@@ -93,7 +83,7 @@ fn validate_config(config: &Value) -> Result<(), FieldError> {
         Mode::Listener if options.server.tag.is_none() && options.tools().is_empty() => {
             Err("the mode 'listener' needs server.tag, or tools of its own".into())
         }
-        Mode::PassthroughListener => Ok(passthrough::Passthrough::new(&options, true).map(drop)?),
+        Mode::PassthroughListener => Ok(passthrough::Passthrough::new(&options).map(drop)?),
         _ => Ok(tool::compile_all(&options).map(drop)?),
     }
 }

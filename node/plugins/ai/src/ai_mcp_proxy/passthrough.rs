@@ -35,7 +35,6 @@ pub(super) struct Passthrough {
     has_acls: bool,
     subjects: Subjects,
     origins: Vec<String>,
-    pins_sessions: bool,
     logging: Logging,
     body_max_bytes: usize,
 }
@@ -57,7 +56,7 @@ fn state_of(shared: &Shared) -> Option<MutexGuard<'_, State>> {
 }
 
 impl Passthrough {
-    pub fn new(options: &Options, pins_sessions: bool) -> Result<Self, String> {
+    pub fn new(options: &Options) -> Result<Self, String> {
         let mut acls = HashMap::new();
         for (at, tool) in options.tools().iter().enumerate() {
             let Some(acl) = tool.acl.clone().filter(Acl::is_set) else {
@@ -77,7 +76,6 @@ impl Passthrough {
             default_acl,
             subjects: options.subjects(),
             origins: options.allowed_origins.clone().unwrap_or_default(),
-            pins_sessions,
             logging: options.logging,
             body_max_bytes: options.body_max_bytes(),
         })
@@ -176,7 +174,7 @@ impl Handler for Passthrough {
     }
 
     fn header_filter(&self, shared: &mut Shared, response: &mut Response<'_>) -> Result<(), PluginError> {
-        session::pin_response(shared, response, self.pins_sessions);
+        session::pin_response(shared, response);
         let Some(mut state) = state_of(shared) else {
             return Ok(());
         };

@@ -20,7 +20,7 @@ pub(super) fn pin_request(exchange: &mut Exchange<'_>) {
     exchange.request.edits_mut().upstream_mut();
 }
 
-pub(super) fn pin_response(shared: &Shared, response: &mut Response<'_>, pins_new: bool) {
+pub(super) fn pin_response(shared: &Shared, response: &mut Response<'_>) {
     let Some(id) = response.arrived().first(SESSION_ID) else {
         return;
     };
@@ -28,7 +28,7 @@ pub(super) fn pin_response(shared: &Shared, response: &mut Response<'_>, pins_ne
     // Servers echo the session id, and clients expect it not to change, so keep the pin that the client sent.
     let pin = match sent.and_then(split) {
         Some((pin, server_id)) if server_id.as_bytes() == id => Some(pin),
-        _ if sent == Some(id) || !pins_new => None,
+        _ if sent == Some(id) => None,
         _ => shared.value(keys::USED_BACKEND).copied(),
     };
     let pinned = pin.map(|pin| [format!("{PREFIX}{pin:08x}~").as_bytes(), id].concat());
