@@ -229,7 +229,7 @@ fn an_unconfirmed_change_is_undone_after_a_crash_of_all_nodes_and_a_confirmed_on
         cluster.start_stopped();
         let followed = cluster
             .node(2)
-            .run_command(&["guard", "follow", &forgotten])
+            .run_command(&["rollout", "follow", &forgotten])
             .expecting(10);
         assert!(
             followed.stderr.contains("not confirmed within 8 s"),
@@ -237,12 +237,12 @@ fn an_unconfirmed_change_is_undone_after_a_crash_of_all_nodes_and_a_confirmed_on
         );
         cluster
             .node(3)
-            .run_command(&["guard", "confirm", &kept])
+            .run_command(&["rollout", "confirm", &kept])
             .expecting(0);
         let node = cluster.node(1);
         node.admin().get("/services/forgotten").expecting(404);
         node.admin().get("/services/kept").expecting(200);
-        let listed = node.run_command(&["guard", "list"]).expecting(0).stdout;
+        let listed = node.run_command(&["rollout", "list"]).expecting(0).stdout;
         assert!(
             listed.contains("undone") && listed.contains("confirmed by"),
             "{listed}"

@@ -78,14 +78,14 @@ fn applying_the_old_file_again_ends_a_rollout_that_waits() {
         0,
         "1 created",
     );
-    check(&node, "guard list --pending", 0, "waits for a confirmation");
+    check(&node, "rollout list --pending", 0, "waits for a confirmation");
     check(
         &node,
         &format!("config apply {old} --keep-others"),
         0,
         "was aborted",
     );
-    check(&node, "guard list --pending", 0, "no guarded changes");
+    check(&node, "rollout list --pending", 0, "no guarded changes");
     assert_eq!(node.admin().get("/services/shop").json()["host"], "old.test");
 }
 
@@ -100,7 +100,7 @@ fn rotating_or_removing_a_key_ends_the_rollout_of_a_new_one() {
             .post("/consumers/ann/key-auth?rollout=30m", &json!({"key": "staged"}));
         let rollout = staged.expecting(202).required_header("X-Troop-Guard").to_owned();
         run(&node, command).expecting(0);
-        check(&node, &format!("guard follow {rollout}"), 10, "was aborted");
+        check(&node, &format!("rollout follow {rollout}"), 10, "was aborted");
     }
 }
 
@@ -163,7 +163,7 @@ fn a_watched_file_is_rolled_out_and_the_verdict_names_one_that_was_withdrawn() {
         publish(ports::free());
         wait_for("status --output json", "was withdrawn: stage ");
         publish(origins[1].address());
-        wait_for("guard list", "passed");
+        wait_for("rollout list", "passed");
     });
     assert_eq!(
         node.admin().get("/services/shop").json()["port"],

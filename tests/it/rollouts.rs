@@ -267,7 +267,7 @@ fn guard_at(node: &Node, revision: u64) -> Result<Value, String> {
 }
 
 fn follow(node: &Node, revision: u64) -> program::Finished {
-    node.run_command(&["guard", "follow", &revision.to_string(), "--timeout", "120s"])
+    node.run_command(&["rollout", "follow", &revision.to_string(), "--timeout", "120s"])
 }
 
 fn is_staged(node: &Node, guard: &Value) -> bool {

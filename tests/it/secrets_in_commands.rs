@@ -25,7 +25,7 @@ const READING: &str = "access; access --consumer ann; admin-role list; admin-tok
     plugin show openid-connect --route login; plugin show request-transformer --route app; \
     route explain GET http://localhost/login; route explain GET http://localhost/login --send; route list; \
     route show app; service list; service show app; snapshot save SNAPSHOT; status; target list; token list; \
-    top --once; top --once --by routes; top --once --by clients --route login; upstream list; upstream show pool; \
+    top --once; top --once --by route; top --once --by client --route login; upstream list; upstream show pool; \
     quota show ann; usage --by both";
 
 /// The command lines that change entities. They run as a role that may write.

@@ -172,7 +172,7 @@ fn the_verdict_names_the_service_whose_backend_has_died_and_every_check_still_pa
                     "--interval",
                     "100ms",
                     "--by",
-                    "targets",
+                    "target",
                     "--window",
                     "5m",
                 ]);

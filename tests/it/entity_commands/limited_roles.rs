@@ -28,7 +28,7 @@ fn a_team_publishes_balances_splits_and_watches_its_own_application() {
     as_team("consumer add anna");
     node.fetch("/a").expecting(200);
     node.fetch("/other").expecting(200);
-    let top = run(&node, &format!("top --once --interval 1s --by routes {token}"))
+    let top = run(&node, &format!("top --once --interval 1s --by route {token}"))
         .expecting(0)
         .stdout;
     assert!(

@@ -66,7 +66,7 @@ fn a_guarded_change_of_a_target_can_be_undone() {
         "remove u 127.0.0.1:1",
     ] {
         let made = done(&node, &format!("target {change} --confirm-within 1h"));
-        done(&node, &format!("guard undo {}", made["guard"]["revision"]));
+        done(&node, &format!("rollout undo {}", made["guard"]["revision"]));
         let targets = node.admin().get("/upstreams/u/targets").json()["data"].take();
         assert!(
             targets[0]["weight"] == 100 && targets[1].is_null(),

@@ -101,7 +101,7 @@ fn a_rollout_with_confirm_within_serves_no_stranger_before_the_confirmation() {
         let output = format!("{}{}", waiting.stdout, waiting.stderr);
         assert!(output.contains("troop rollout confirm"), "{waiting:?}");
         wait_for_more_requests(400);
-        run(&node, "guard list --pending --output json")
+        run(&node, "rollout list --pending --output json")
             .expecting(0)
             .json()["data"][0]["revision"]
             .clone()
@@ -111,7 +111,7 @@ fn a_rollout_with_confirm_within_serves_no_stranger_before_the_confirmation() {
         served, 0,
         "{served} of {sent} requests were served before the confirmation"
     );
-    run(&node, &format!("guard confirm {revision}")).expecting(0);
+    run(&node, &format!("rollout confirm {revision}")).expecting(0);
     eventually(DEADLINE, "the confirmed change serves strangers", || {
         let status = node.fetch("/api").status;
         (status == 200).then_some(()).ok_or(status)

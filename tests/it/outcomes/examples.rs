@@ -66,7 +66,7 @@ fn a_server_that_dies_within_its_responses_shows_in_every_view() {
             verdict.contains("service files fails") && verdict.contains(cause),
             "{verdict}"
         );
-        wait_top(&node, "services", cause);
+        wait_top(&node, "service", cause);
         let page = wire::send(console, &Request::get("/traffic"))
             .expect("a page")
             .text();
@@ -137,7 +137,7 @@ fn a_roll_out_of_a_timeout_that_cuts_websockets_is_aborted() {
         _ = socket.write_all(b"\x88\x80\0\0\0\0");
     };
     let ended = while_repeating([chat; 30], || {
-        wait_top(&node, "services", "chat");
+        wait_top(&node, "service", "chat");
         node.run_command(&["service", "set", "chat", "read_timeout=500", "--rollout", "5s"])
     });
     let ended = ended.expecting(10).stderr;
@@ -216,7 +216,7 @@ fn an_ipv6_network_is_one_client_in_reports_and_for_limits() {
                 && (1..9).all(|host| is_served(&format!("192.0.2.{host}")))
         );
     }
-    let text = wait_top(&node, "clients", "192.0.2.8");
+    let text = wait_top(&node, "client", "192.0.2.8");
     let mut rows = text.lines().skip_while(|line| !line.starts_with("CLIENT"));
     assert!(
         rows.nth(1)

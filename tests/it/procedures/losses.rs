@@ -113,7 +113,7 @@ fn a_snapshot_aborts_a_pending_rollout_only_after_asking() {
     let roll_out = "route set hello paths=/other --rollout 5s --confirm-within 1h --detach";
     run(&node, roll_out).expecting(0);
     let is_pending = || {
-        run(&node, "guard list --pending")
+        run(&node, "rollout list --pending")
             .expecting(0)
             .stdout
             .contains("pending")

@@ -97,7 +97,7 @@ fn the_figures_of_an_upstream_lack_the_requests_of_another_with_the_same_target(
     assert_eq!([requests("?upstream=one"), requests("?upstream=two")], [2, 5]);
     let top = run(
         &node,
-        "top --once --interval 100ms --window 5m --by routes --service one",
+        "top --once --interval 100ms --window 5m --by route --service one",
     );
     assert!(top.contains("\none ") && !top.contains("\ntwo "), "{top}");
 }
@@ -127,7 +127,7 @@ fn usage_and_access_are_sorted_and_unused_keys_come_first() {
     order("/access", &["zoo", "shop"]).unwrap();
     order("/access?sort=route&order=asc", &["shop", "zoo"]).unwrap();
     let file = node
-        .run_command(&["usage", "--by", "consumers", "--output", "csv"])
+        .run_command(&["usage", "--by", "consumer", "--output", "csv"])
         .expecting(0)
         .stdout;
     assert_eq!(console.get("/usage/csv").text(), file);

@@ -244,7 +244,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Config(ConfigCommand),
     /// Follow, confirm and undo the changes that were made with --rollout, --guard or --confirm-within.
-    #[command(subcommand, name = "rollout", alias = "guard")]
+    #[command(subcommand, name = "rollout")]
     Guard(GuardCommand),
     /// Save the state of the cluster as a file, restore it, and inspect snapshot files.
     #[command(subcommand)]
@@ -299,19 +299,19 @@ pub(crate) struct SettingsArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum TopRows {
     /// Show one row per service.
-    #[value(name = "service", alias = "services")]
+    #[value(name = "service")]
     Services,
     /// Show one row per route.
-    #[value(name = "route", alias = "routes")]
+    #[value(name = "route")]
     Routes,
     /// Show one row per upstream server address, and count each retry as a separate request.
-    #[value(name = "target", alias = "targets")]
+    #[value(name = "target")]
     Targets,
     /// Show the consumers with the most requests.
-    #[value(name = "consumer", alias = "consumers")]
+    #[value(name = "consumer")]
     Consumers,
     /// Show the client addresses with the most requests and sessions.
-    #[value(name = "client", alias = "clients")]
+    #[value(name = "client")]
     Clients,
 }
 

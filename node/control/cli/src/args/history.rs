@@ -35,7 +35,7 @@ pub(crate) enum HistoryCommand {
         /// The revision, as `config history` lists it.
         revision: u64,
         /// Show the values of secrets.
-        #[arg(long = "show-secrets", alias = "secrets")]
+        #[arg(long = "show-secrets")]
         secrets: bool,
         #[command(flatten)]
         target: Target,
@@ -51,7 +51,7 @@ pub(crate) enum HistoryCommand {
         #[arg(long, value_name = "ENTITY")]
         entity: Option<String>,
         /// Show the values of secrets.
-        #[arg(long = "show-secrets", alias = "secrets")]
+        #[arg(long = "show-secrets")]
         secrets: bool,
         #[command(flatten)]
         target: Target,

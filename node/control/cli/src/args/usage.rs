@@ -1,6 +1,6 @@
 //! The arguments of `troop usage` and `troop quota`.
 
-use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::target_args::{Output, Target};
@@ -10,7 +10,7 @@ use crate::target_args::{Output, Target};
 pub(crate) struct UsageArgs {
     /// What gets a row of its own. Separate several with commas, as in consumer,route; `both` stands for consumer,service.
     #[arg(long, default_value = "consumer", value_delimiter = ',')]
-    #[arg(value_parser = subjects())]
+    #[arg(value_parser = ["consumer", "service", "route", "model", "both"])]
     pub(crate) by: Vec<String>,
     /// What one row covers.
     #[arg(long, default_value = "month", value_parser = ["day", "month"])]
@@ -38,18 +38,6 @@ pub(crate) struct UsageArgs {
     pub(crate) acknowledge: bool,
     #[command(flatten)]
     pub(crate) target: Target,
-}
-
-fn subjects() -> impl TypedValueParser<Value = String> {
-    let names = [
-        ("consumer", "consumers"),
-        ("service", "services"),
-        ("route", "routes"),
-        ("model", "models"),
-    ];
-    let values = names.map(|(name, plural)| PossibleValue::new(name).alias(plural));
-    PossibleValuesParser::new(values.into_iter().chain([PossibleValue::new("both")]))
-        .map(|name| name.trim_end_matches('s').to_owned())
 }
 
 fn with_csv() -> impl TypedValueParser<Value = Output> {

@@ -7,7 +7,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Command};
 
 /// The words that users know from other tools, each with the group in which they are typed and the commands that do their job.
-const JOBS: [(&str, &str, &[&str]); 22] = [
+const JOBS: [(&str, &str, &[&str]); 23] = [
     ("", "log logs", &["tail", "config history"]),
     ("", "backup backups", &["snapshot save FILE", "snapshot backup"]),
     (
@@ -21,6 +21,7 @@ const JOBS: [(&str, &str, &[&str]); 22] = [
     ("", "sync load reload", &["config apply FILE"]),
     ("", "dump", &["config export"]),
     ("", "undo revert", &["config rollback", "rollout undo"]),
+    ("", "guard guards", &["rollout"]),
     ("", "ban unban unblock", &["block add", "block lift"]),
     ("", "stats metrics traffic", &["top", "usage"]),
     (

@@ -111,7 +111,7 @@ fn no_change_is_sent_to_a_node_that_would_ignore_the_guard() {
 fn following_goes_on_at_another_node() {
     let (first, lost) = node(vec![(200, COMPARING), (503, r#"{"message":"no quorum"}"#)]);
     let (second, other) = node(vec![(200, UNDONE)]);
-    let result = run_command(&["guard", "follow", "8", "--admin", &format!("{first},{second}")]);
+    let result = run_command(&["rollout", "follow", "8", "--admin", &format!("{first},{second}")]);
     assert_eq!(result.code, exit::UNDONE, "{}", result.errors);
     assert_eq!((lost.join().unwrap().len(), other.join().unwrap().len()), (2, 1));
 }
