@@ -1,4 +1,5 @@
-//! Rules for the source tree: layers, manifests, names of files, length of functions, tests named in the guarantees.
+//! Rules for the source tree: layers, manifests, names of files, length of functions, tests named in the guarantees,
+//! releases named in the manual.
 //!
 //! Files are read as plain text. The root manifest lists the members, each below the comment with the number
 //! of its layer.
@@ -6,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use troop_tests::program;
+use troop_tests::{program, release};
 
 /// A longer function usually has several jobs.
 const FUNCTION_MAX_LINES: usize = 100;
@@ -424,6 +425,89 @@ fn every_guarantee_names_a_test() {
             "docs/internals/guarantee-tests.md names no test for: {guarantee}"
         );
     }
+}
+
+const PAGE_ABOUT_UPGRADING: &str = "docs/src/operate/upgrade.md";
+
+/// The generated pages bring the help texts and the descriptions of settings and fields under this rule.
+#[test]
+fn only_the_page_about_upgrading_names_a_release() {
+    let releases = names_of_releases();
+    let mut pages = vec![root().join("README.md")];
+    walk(&root().join("docs/src"), &mut |path| {
+        let is_text = path
+            .extension()
+            .is_some_and(|kind| kind == "md" || kind == "yaml");
+        if is_text && relative(path) != PAGE_ABOUT_UPGRADING {
+            pages.push(path.to_owned());
+        }
+    });
+    assert!(pages.len() > 100, "{pages:?}");
+    let mut found = Vec::new();
+    for page in pages {
+        // The chart pulls the image with the tag of its own version.
+        let text = read(&page).replace(concat!("/troop:", env!("CARGO_PKG_VERSION")), "");
+        let named = releases_named_in(&text, &releases);
+        found.extend(named.iter().map(|name| format!("{}: {name}", relative(&page))));
+    }
+    assert!(
+        found.is_empty(),
+        "describe today's product, and put upgrade steps into CHANGELOG.md: {found:#?}"
+    );
+}
+
+#[test]
+fn a_release_is_recognized_by_its_version_or_its_commit() {
+    let releases = names_of_releases();
+    for (text, expected) in [
+        ("Nodes of 0.5.0.", vec!["0.5.0"]),
+        ("(since v0.3.0)", vec!["0.3.0"]),
+        ("as in troop\n0.1 and Release 0.4", vec!["0.1", "0.4"]),
+        ("steps.md#from-91f41cf-to-020", vec!["91f41cf"]),
+        ("commit 2152601d", vec!["2152601d"]),
+        ("10.0.5.0/24 and 0.5 seconds", vec![]),
+        ("`kong-pdk` 0.6.0 and Kong 3.9.1", vec![]),
+    ] {
+        assert_eq!(releases_named_in(text, &releases), expected, "{text}");
+    }
+}
+
+/// Returns the versions in the headings of the changelog, and the commits of the recorded releases.
+fn names_of_releases() -> Vec<String> {
+    let changelog = read(&root().join("CHANGELOG.md"));
+    let versions = changelog
+        .lines()
+        .filter_map(|line| line.strip_prefix("## ")?.split(' ').next())
+        .filter(|name| name.contains('.'));
+    let mut names: Vec<String> = versions.map(str::to_owned).collect();
+    for folder in release::folders() {
+        names.push(folder.file_name().expect("a name").display().to_string());
+    }
+    names
+}
+
+/// A version that follows a name in backticks belongs to that program, and one that follows "troop" or "release" is always ours.
+fn releases_named_in<'a>(text: &'a str, releases: &[String]) -> Vec<&'a str> {
+    let mut named = Vec::new();
+    let mut previous = "";
+    for chunk in text.split_whitespace() {
+        let follows_program = previous.ends_with('`');
+        let follows_troop = ["troop", "release"].contains(&previous.to_lowercase().as_str());
+        for word in chunk.split(|c: char| !c.is_alphanumeric() && c != '.') {
+            let word = word.trim_matches('.').trim_start_matches('v');
+            let is_version = word.contains('.') && word.chars().all(|c| c.is_ascii_digit() || c == '.');
+            let is_named = if is_version {
+                follows_troop || (!follows_program && releases.iter().any(|release| release == word))
+            } else {
+                releases.iter().any(|commit| word.starts_with(commit))
+            };
+            if is_named {
+                named.push(word);
+            }
+        }
+        previous = chunk;
+    }
+    named
 }
 
 /// The root manifest with all its members.
