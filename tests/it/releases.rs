@@ -9,36 +9,23 @@ use troop_tests::{
     permits::ProcessPermits,
     program,
     release::{self, data, interface, ledger, plugin_api, trusted_time, voter_change},
+    removals,
     shifted_clock::ShiftedClock,
 };
 
-/// The second release renamed these fields. With both names, its own struct literals would not compile.
-const FIELDS_RENAMED_BY_176282F: [&str; 9] = [
-    "Exchange::facts",
-    "LogRecord::journey",
-    "LogRecord::peer_target",
-    "LogRecord::tries",
-    "Misconfigured::problem",
-    "SessionRecord::tries",
-    "Setup::backstage",
-    "Timing::peer_ms",
-    "Try::peer",
-];
-
 #[test]
 fn everything_that_a_release_offered_is_still_there() {
-    let mut current = interface::of(program::program(), &release::source_root());
-    current.extend(FIELDS_RENAMED_BY_176282F.map(|field| format!("plugin-api {field}")));
-    let mut gone = Vec::new();
-    for folder in release::folders() {
-        let recorded = fs::read_to_string(folder.join("interface.txt")).expect("a recorded interface");
-        assert!(recorded.contains("command troop start\n"), "{folder:?}");
-        let offered = recorded.lines().map(str::to_owned).collect();
-        interface::add_unlisted(program::program(), &offered, &mut current);
-        let lines = recorded.lines().filter(|line| !current.contains(*line));
-        gone.extend(lines.map(|line| format!("{}: {line}", folder.file_name().expect("a name").display())));
-    }
-    assert!(gone.is_empty(), "bring these back:\n{}", gone.join("\n"));
+    let root = release::source_root();
+    let latest = fs::read_to_string(release::latest_file()).expect("the latest release");
+    let recorded = release::folder(latest.trim()).join("interface.txt");
+    let recorded = fs::read_to_string(recorded).expect("a recorded interface");
+    assert!(recorded.contains("command troop start\n"));
+    let offered = recorded.lines().map(str::to_owned).collect();
+    let mut current = interface::of(program::program(), &root);
+    interface::add_unlisted(program::program(), &offered, &mut current);
+    let changelog = fs::read_to_string(root.join("CHANGELOG.md")).expect("the changelog");
+    let disagreements = removals::disagreements(&changelog, &offered, &current);
+    assert!(disagreements.is_empty(), "{}", disagreements.join("\n"));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! * [`node`], [`cluster`], [`program`]: processes under test
 //! * [`admin`], [`wire`], [`load`], [`browser`], [`cookie_jar`], [`curl`]: clients
-//! * [`release`]: what earlier releases offered and stored
+//! * [`release`], [`removals`]: what earlier releases offered and stored, and what the changelog has withdrawn
 //! * [`origin`], [`http_server`], [`tls_server`], [`kong`], [`postgres`], [`redis`], [`s3`], [`collector`],
 //!   [`identity_provider`], [`kubernetes`]: servers that nodes talk to
 //! * [`deadline`], [`background`], [`permits`], [`ports`], [`relay`], [`link`], [`hanging_disk`], [`shifted_clock`],
@@ -36,6 +36,7 @@ pub mod program;
 mod queued_log;
 pub mod relay;
 pub mod release;
+pub mod removals;
 pub mod s3;
 pub mod shifted_clock;
 pub mod tls_server;
