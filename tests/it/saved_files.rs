@@ -51,7 +51,7 @@ fn carriage_returns(text: &str) -> Vec<u8> {
     text.replace('\n', "\r").into_bytes()
 }
 
-const FORMS: [fn(&str) -> Vec<u8>; 4] = [marked, utf16, latin1, carriage_returns];
+const FORMS: [fn(&str) -> Vec<u8>; 3] = [marked, utf16, carriage_returns];
 
 struct Folder(TempDir);
 
@@ -92,9 +92,9 @@ fn settings_and_values_in_files() {
         assert!(words.contains("log_level = debug "), "{printed}");
         assert!(words.contains("node_name = blue "), "{printed}");
     }
-    let conf = folder.save("kong.conf", latin1("\nnode_name = Jörg\n"));
+    let conf = folder.save("kong.conf", latin1("\n# A comment, Jörg\n"));
     let refused = program::run(&["settings", "--conf", &conf]);
-    let cause = "kong.conf: line 2, column 14: a character is not in UTF-8";
+    let cause = "kong.conf: line 2, column 15: a character is not in UTF-8";
     assert!(
         refused.code != Some(0) && refused.stderr.contains(cause),
         "{refused:?}"
@@ -150,9 +150,9 @@ fn declarative_files_with_a_header_of_deck() {
         let node = Node::single(&[("database", "off"), ("declarative_config", &file)]);
         assert_eq!(usernames(&node), ["anna"]);
     }
-    let file = folder.save("kong.yml", latin1(&text.replace("anna", "Jörg")));
+    let file = folder.save("kong.yml", latin1(text));
     let refused = program::run(&["config", "validate", &file]);
-    let cause = "line 5, column 13: a character is not in UTF-8";
+    let cause = "kong.yml: line 1, column 4: a character is not in UTF-8";
     assert!(
         refused.code != Some(0) && refused.stderr.contains(cause),
         "{refused:?}"
@@ -229,7 +229,7 @@ fn lua_files() {
             .expecting(201);
         node.fetch("/shop").expecting(418);
     };
-    for form in [utf16, latin1] {
+    for form in FORMS {
         let folder = Folder::new();
         folder.save("kong/plugins/teapot/schema.lua", form(schema));
         let file = folder.save("kong/plugins/teapot/handler.lua", form(handler));
@@ -243,6 +243,22 @@ fn lua_files() {
         node.run_command(&["plugin", "add", &directory]).expecting(0);
         check(&node);
     }
+}
+
+#[test]
+fn a_lua_file_in_another_encoding_is_named_with_its_line() {
+    let folder = Folder::new();
+    folder.save(
+        "kong/plugins/teapot/schema.lua",
+        "return { name = 'teapot', fields = {} }",
+    );
+    let file = folder.save("kong/plugins/teapot/handler.lua", latin1("\n-- Jörg\nreturn {}"));
+    let directory = Path::new(&file).with_file_name("").display().to_string();
+    let node = Node::single(&[("lua_plugin_upload", "on")]);
+    let refused = node.run_command(&["plugin", "add", &directory]);
+    let is_named = ["handler.lua", "line 2, column 5", "save the text as UTF-8"]
+        .map(|part| refused.stderr.contains(part));
+    assert_eq!(is_named, [true; 3], "{refused:?}");
 }
 
 fn encryption_key(node: &Node) -> Value {

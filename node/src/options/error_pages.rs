@@ -42,7 +42,7 @@ fn template(path: &Path) -> Result<ErrorTemplate> {
     let file = File::open(path).context("the file cannot be opened")?;
     let bytes = troop_text::read_bytes(file, ERROR_TEMPLATE_MAX_BYTES as u64);
     let bytes = bytes.context("the file cannot be read")?;
-    Ok(troop_text::from_bytes(&bytes, troop_text::Syntax::Plain)?.parse()?)
+    Ok(troop_text::decode(&bytes)?.parse()?)
 }
 
 #[cfg(test)]

@@ -120,9 +120,12 @@ impl Environment {
             Some(below) => format!("{}/{below}", self.variable("HOME")?),
             None => file,
         };
-        let document = troop_text::read(&file, troop_text::Syntax::Conf);
+        let document = troop_text::read(&file);
         document
-            .inspect_err(|error| tracing::debug!(%file, %error, "a file of AWS is not read"))
+            .inspect_err(|error| match error.kind() {
+                std::io::ErrorKind::InvalidData => tracing::warn!(%file, %error, "a file of AWS is not read"),
+                _ => tracing::debug!(%file, %error, "a file of AWS is not read"),
+            })
             .ok()
     }
 }

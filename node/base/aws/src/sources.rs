@@ -324,8 +324,7 @@ fn failed(from: &'static str, reason: impl ToString) -> AwsError {
 }
 
 fn read(file: &str, from: &'static str) -> Result<String, AwsError> {
-    let text = troop_text::read(file, troop_text::Syntax::Plain)
-        .map_err(|error| failed(from, format!("{file}: {error}")))?;
+    let text = troop_text::read_value(file).map_err(|error| failed(from, format!("{file}: {error}")))?;
     Ok(text.trim().to_owned())
 }
 

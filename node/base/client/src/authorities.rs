@@ -77,7 +77,7 @@ pub fn read_authorities(system: bool, sources: &[PemSource]) -> io::Result<Vec<u
     let mut all = if system { system_authorities() } else { Vec::new() };
     for source in sources {
         let pem = match source {
-            PemSource::File(path) => troop_text::read(path, troop_text::Syntax::Pem).map(String::into_bytes),
+            PemSource::File(path) => troop_text::read(path).map(String::into_bytes),
             PemSource::Text(text) => Ok(text.as_bytes().to_vec()),
         };
         let pem = pem.and_then(|pem| match CertificateDer::from_pem_slice(&pem) {

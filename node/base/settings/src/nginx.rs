@@ -116,8 +116,8 @@ impl Inspector<'_> {
                 return Err(unknown(&path, "too many files are included"));
             }
             let read = self.sources.read_file.ok_or_else(|| unknown(&path, NOT_READ))?;
-            let text = read(&path).map_err(|reason| unknown(&path, &reason))?;
-            let text = troop_text::clean(&text, troop_text::Syntax::Conf);
+            let bytes = read(&path).map_err(|reason| unknown(&path, &reason))?;
+            let text = troop_text::decode_lines(&bytes);
             let text = text.map_err(|error| unknown(&path, &error.to_string()))?;
             let directives =
                 syntax::parse(&text).ok_or_else(|| unknown(&path, "it is not in the syntax of nginx"))?;

@@ -3,7 +3,6 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use troop_stdx::PemSource;
-use troop_text::Syntax;
 
 use crate::value::{Value, items};
 
@@ -18,13 +17,13 @@ impl Value for PemSource {
             return Err("is neither a path nor PEM text".to_owned());
         }
         if text.contains(BEGIN) {
-            return Ok(PemSource::Text(troop_text::pem(text).into()));
+            return Ok(PemSource::Text(troop_text::with_line_feeds(text).into()));
         }
         let encoded: String = text.split_whitespace().collect();
         let decoded = STANDARD.decode(encoded).ok();
         let decoded = decoded
             .as_deref()
-            .and_then(|bytes| troop_text::from_bytes(bytes, Syntax::Pem).ok());
+            .and_then(|bytes| troop_text::decode_lines(bytes).ok());
         Ok(match decoded.filter(|decoded| decoded.contains(BEGIN)) {
             Some(decoded) => PemSource::Text(decoded.into()),
             None => PemSource::File(text.into()),

@@ -4,10 +4,10 @@
 use crate::error::{SettingError, SettingOrigin};
 use crate::names;
 use crate::table::table;
-use troop_text::{NotText, Syntax, UNDECODABLE};
+use troop_text::NotText;
 
-/// A function that reads a whole file and decodes it with [`troop_text::decode`], or returns an error message.
-pub type ReadFile = fn(&str) -> Result<String, String>;
+/// A function that reads a whole file, or returns an error message.
+pub type ReadFile = fn(&str) -> Result<Vec<u8>, String>;
 
 /// A function that lists the file names in a directory, or returns an error message. A missing directory yields an
 /// empty list.
@@ -93,8 +93,8 @@ pub(crate) fn variables(
             });
             continue;
         }
-        let text = read.map_or_else(|| Err("files are not read here".to_owned()), |read| read(value));
-        match text.and_then(|text| value_of(setting.name, text).map_err(|error| error.to_string())) {
+        let bytes = read.map_or_else(|| Err("files are not read here".to_owned()), |read| read(value));
+        match bytes.and_then(|bytes| value_of(setting.name, &bytes).map_err(|error| error.to_string())) {
             Ok(text) if troop_text::without_bom(&text).trim().is_empty() && setting.is_sensitive() => {
                 errors.push(empty(format!("the file {value}")));
             }
@@ -115,20 +115,13 @@ pub(crate) fn variables(
 }
 
 /// Converts the contents of a `*_FILE` file into the value of `setting`, cleaning up the text where that is safe.
-fn value_of(setting: &str, text: String) -> Result<String, NotText> {
-    if setting == DOCUMENT {
-        return Ok(text);
+fn value_of(setting: &str, bytes: &[u8]) -> Result<String, NotText> {
+    if setting == DOCUMENT || KEY_TEXTS.contains(&setting) {
+        return Ok(troop_text::decode_verbatim(bytes)?.into_owned());
     }
-    if KEY_TEXTS.contains(&setting) {
-        return match text.find(UNDECODABLE) {
-            Some(at) => Err(NotText::undecodable(&text, at)),
-            None => Ok(text),
-        };
+    let text = troop_text::decode(bytes)?;
+    if text.contains(crate::pem::BEGIN) {
+        return Ok(troop_text::with_line_feeds(&text).into_owned());
     }
-    let syntax = if text.contains(crate::pem::BEGIN) {
-        Syntax::Pem
-    } else {
-        Syntax::Plain
-    };
-    Ok(troop_text::clean(&text, syntax)?.into_owned())
+    Ok(text.into_owned())
 }

@@ -1,95 +1,147 @@
-//! Decodes bytes to Unicode text. The encoding is UTF-8 unless a byte order mark selects another; it is never guessed.
+//! Converts bytes to text. The encoding is UTF-8, or UTF-16 if a byte order mark says so; it is never guessed. Errors
+//! never quote the text, which may be a secret.
 
-use std::borrow::Cow;
+use crate::lines::with_line_feeds;
+use encoding_rs::{Encoding, UTF_8};
+use std::{borrow::Cow, io};
+use thiserror::Error;
 
-/// The placeholder for bytes that cannot be decoded. It is a noncharacter, which Unicode reserves for internal use. The
-/// replacement character U+FFFD is unsuitable, because real files contain it.
-pub const UNDECODABLE: char = '\u{fdd0}';
+const OTHER_ENCODING: &str =
+    "a character is not in UTF-8, perhaps in Latin-1 or Windows-1252; save the text as UTF-8";
+const NUL: &str = "a NUL byte: the text is binary, in UTF-32, or in UTF-16 from here on, as PowerShell's >> appends it; \
+                   save it as UTF-8";
 
-/// The byte order marks of UTF-32 and UTF-16, each with `true` for little-endian. A mark is as long as a code unit.
-/// UTF-32 comes first, because its little-endian mark starts with that of UTF-16.
-const WIDE: [(&[u8], bool); 4] = [
-    (b"\xff\xfe\0\0", true),
-    (b"\0\0\xfe\xff", false),
-    (b"\xff\xfe", true),
-    (b"\xfe\xff", false),
-];
-
-/// Whether the bytes begin with the byte order mark of UTF-16 or UTF-32.
-pub fn is_wide(bytes: &[u8]) -> bool {
-    WIDE.iter().any(|(mark, _)| bytes.starts_with(mark))
+/// The position at which bytes cannot be decoded, and the remedy. The caller adds the name of the file.
+#[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
+#[error("line {line}, column {column}: {reason}")]
+pub struct NotText {
+    pub line: usize,
+    pub column: usize,
+    pub reason: &'static str,
 }
 
-/// Decodes bytes to text, replacing invalid sequences with [`UNDECODABLE`]. The caller must then call
-/// [`clean`](crate::clean()). Valid UTF-8 is returned unchanged, including its byte order mark, so that values derived
-/// from it stay the same.
-pub fn decode(bytes: &[u8]) -> Cow<'_, str> {
-    if let Ok(text) = str::from_utf8(bytes) {
-        return Cow::Borrowed(text);
+/// Decodes bytes, and drops their byte order mark. Line ends stay as they are.
+///
+/// # Errors
+/// Returns the position of the first NUL or malformed character.
+pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
+    let (text, encoding, is_malformed) = UTF_8.decode(bytes);
+    if is_malformed {
+        return Err(NotText::after(
+            &well_formed_start(encoding, bytes),
+            OTHER_ENCODING,
+        ));
     }
-    Cow::Owned(match WIDE.iter().find(|(mark, _)| bytes.starts_with(mark)) {
-        Some((mark, is_little_endian)) => wide(&bytes[mark.len()..], mark.len(), *is_little_endian),
-        None => damaged_utf8(bytes),
+    match text.find('\0') {
+        Some(at) => Err(NotText::after(&text[..at], NUL)),
+        None => Ok(text),
+    }
+}
+
+/// Decodes a text that consists of lines, and applies [`with_line_feeds`].
+///
+/// # Errors
+/// As for [`decode`].
+pub fn decode_lines(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
+    Ok(match decode(bytes)? {
+        Cow::Borrowed(text) => with_line_feeds(text),
+        Cow::Owned(text) => Cow::Owned(with_line_feeds(&text).into_owned()),
     })
 }
 
-fn wide(bytes: &[u8], unit_bytes: usize, is_little_endian: bool) -> String {
-    let add = |sum: u32, byte: &u8| sum << 8 | u32::from(*byte);
-    let units = bytes.chunks_exact(unit_bytes).map(|unit| match is_little_endian {
-        true => unit.iter().rev().fold(0, add),
-        false => unit.iter().fold(0, add),
-    });
-    let mut text: String = if unit_bytes == 2 {
-        let letters = char::decode_utf16(units.map(|unit| unit as u16));
-        letters.map(|letter| letter.unwrap_or(UNDECODABLE)).collect()
-    } else {
-        units
-            .map(|unit| char::from_u32(unit).unwrap_or(UNDECODABLE))
-            .collect()
-    };
-    if !bytes.len().is_multiple_of(unit_bytes) {
-        text.push(UNDECODABLE);
-    }
+/// Like [`decode`], but returns UTF-8 unchanged, with its byte order mark. This is for texts from which a stored hash or
+/// a key is derived.
+///
+/// # Errors
+/// As for [`decode`], unless the bytes are UTF-8.
+pub fn decode_verbatim(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
+    str::from_utf8(bytes)
+        .map(Cow::Borrowed)
+        .or_else(|_| decode(bytes))
+}
+
+/// Returns the text before the first malformed character. A search for U+FFFD would not do, because real files contain it.
+fn well_formed_start(encoding: &'static Encoding, bytes: &[u8]) -> String {
+    let mut decoder = encoding.new_decoder_with_bom_removal();
+    let capacity = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
+    let mut text = String::with_capacity(capacity.unwrap_or_default());
+    let _stops_at_the_error = decoder.decode_to_string_without_replacement(bytes, &mut text, true);
     text
 }
 
-fn damaged_utf8(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        text.push_str(chunk.valid());
-        if !chunk.invalid().is_empty() {
-            text.push(UNDECODABLE);
+impl NotText {
+    fn after(text: &str, reason: &'static str) -> Self {
+        let text = with_line_feeds(text);
+        let line_start = text.rfind('\n').map_or(0, |end| end + 1);
+        NotText {
+            line: text.matches('\n').count() + 1,
+            column: text[line_start..].chars().count() + 1,
+            reason,
         }
     }
-    text
+}
+
+impl From<NotText> for io::Error {
+    fn from(error: NotText) -> Self {
+        io::Error::new(io::ErrorKind::InvalidData, error)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::{prop_assert_eq, proptest};
 
-    const TEXT: &str = "Jörg 😀\r\n";
-
-    #[test]
-    fn a_byte_order_mark_selects_the_encoding() {
-        let marked = format!("\u{feff}{TEXT}");
-        let all: [Vec<u8>; 4] = [
+    /// The text in UTF-8 without and with a mark, and in UTF-16 in both byte orders.
+    fn saved(text: &str) -> [Vec<u8>; 4] {
+        let marked = format!("\u{feff}{text}");
+        [
+            text.into(),
+            marked.clone().into(),
             marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
             marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-            marked.chars().map(u32::from).flat_map(u32::to_le_bytes).collect(),
-            marked.chars().map(u32::from).flat_map(u32::to_be_bytes).collect(),
-        ];
-        for bytes in all {
-            assert!(is_wide(&bytes));
-            assert_eq!(decode(&bytes), TEXT, "{bytes:?}");
+        ]
+    }
+
+    fn position(bytes: &[u8]) -> (usize, usize) {
+        let error = decode(bytes).unwrap_err();
+        assert!(error.reason.ends_with("as UTF-8"), "{error}");
+        (error.line, error.column)
+    }
+
+    proptest! {
+        #[test]
+        fn a_text_is_the_same_in_every_supported_encoding(text in "[a#ö😀\u{fffd}\r\n]{0,12}") {
+            for bytes in saved(&text) {
+                prop_assert_eq!(decode(&bytes).unwrap(), text.as_str());
+            }
         }
-        assert_eq!(decode(marked.as_bytes()), marked);
+
+        #[test]
+        fn a_malformed_character_is_found_where_it_is(
+            lines in proptest::collection::vec("[a#ö😀\u{fffd}]{0,4}", 1..5),
+            line_end in "\n|\r\n|\r",
+        ) {
+            let expected = (lines.len(), lines[lines.len() - 1].chars().count() + 1);
+            let malformed: [&[u8]; 4] = [b"\xf6r", b"\xf6r", b"\0\xd8r\0", b"\xd8\0\0r"];
+            for (start, end) in saved(&lines.join(&line_end)).iter().zip(malformed) {
+                prop_assert_eq!(position(&[start, end].concat()), expected);
+            }
+        }
     }
 
     #[test]
-    fn bytes_that_are_no_character_are_marked() {
-        assert_eq!(decode(b"J\xf6rg"), "J\u{fdd0}rg");
-        assert_eq!(decode(b"\xff\xfea\0\0\xd8b\0"), "a\u{fdd0}b", "half of a pair");
-        assert_eq!(decode(b"\xff\xfea\0b"), "a\u{fdd0}", "half of a unit");
+    fn wide_encodings_are_not_taken_for_utf_8_or_utf_16() {
+        assert_eq!(position(b"a = 1\n#\0\r\0\n\0b\0"), (2, 2), "appended UTF-16");
+        assert_eq!(position(b"\xff\xfe\0\0a\0\0\0"), (1, 1), "UTF-32LE");
+        assert_eq!(position(b"\0\0\xfe\xff\0\0\0a").0, 1, "UTF-32BE");
+        assert_eq!(position(b"\xff\xfea\0b"), (1, 2), "half of a code unit");
+    }
+
+    #[test]
+    fn a_verbatim_text_keeps_only_the_mark_of_utf_8() {
+        let texts = saved("a\r\n").map(|bytes| decode_verbatim(&bytes).unwrap().into_owned());
+        assert_eq!(texts, ["a\r\n", "\u{feff}a\r\n", "a\r\n", "a\r\n"]);
+        assert!(decode_verbatim(b"\xf6").is_err());
     }
 }

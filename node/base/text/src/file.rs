@@ -1,6 +1,6 @@
 //! Reads files with a size limit, because a path may name a device that never ends.
 
-use crate::clean::{Syntax, from_bytes};
+use crate::decode::{decode, decode_lines};
 use std::{
     fs::File,
     io::{self, Read},
@@ -11,14 +11,23 @@ use std::{
 /// than one megabyte.
 pub const FILE_MAX_BYTES: u64 = 32 << 20;
 
-/// Reads a file, and returns its decoded and cleaned text.
+/// Reads a file, and returns its text with line feeds.
 ///
 /// # Errors
 /// Fails if the file cannot be opened, is larger than [`FILE_MAX_BYTES`], or is not text ([`NotText`](crate::NotText)).
 /// The error does not include the path.
-pub fn read(path: impl AsRef<Path>, syntax: Syntax) -> io::Result<String> {
+pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
     let bytes = read_bytes(File::open(path)?, FILE_MAX_BYTES)?;
-    Ok(from_bytes(&bytes, syntax)?.into_owned())
+    Ok(decode_lines(&bytes)?.into_owned())
+}
+
+/// Reads a file that holds a single value, such as a token, whose line ends must stay as they are.
+///
+/// # Errors
+/// As for [`read`].
+pub fn read_value(path: impl AsRef<Path>) -> io::Result<String> {
+    let bytes = read_bytes(File::open(path)?, FILE_MAX_BYTES)?;
+    Ok(decode(&bytes)?.into_owned())
 }
 
 /// Reads the whole input. An input that is too large is an error instead of being truncated.
@@ -62,7 +71,7 @@ mod tests {
 
     #[test]
     fn a_directory_is_explained() {
-        let refused = read(".", Syntax::Plain).unwrap_err().to_string();
+        let refused = read(".").unwrap_err().to_string();
         assert!(refused.starts_with("it is a directory; Docker"), "{refused}");
     }
 }

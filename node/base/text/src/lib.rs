@@ -1,16 +1,14 @@
-//! Reads text files as people save them: with a byte order mark, in UTF-16 or UTF-32, with any line endings, or with
-//! characters of a legacy encoding in comments. Such a file gives the same result as clean UTF-8. If that would require
-//! guessing, the error gives the line and the cause.
+//! Reads text as editors save it: in UTF-8, or in UTF-16 with a byte order mark, and with any line ends. Any other
+//! encoding is an error that gives the line and the remedy.
 //!
-//! [`read`] and [`from_bytes`] run both steps: [`decode()`] converts bytes to Unicode, and [`clean()`] does the rest.
+//! [`decode()`] converts bytes to text, [`with_line_feeds`] unifies its line ends, and [`read`] does both for a file.
 
-mod clean;
-mod comments;
 mod decode;
 mod file;
+mod lines;
 mod spellings;
 
-pub use crate::clean::{NotText, Syntax, clean, from_bytes, pem, without_bom};
-pub use crate::decode::{UNDECODABLE, decode, is_wide};
-pub use crate::file::{FILE_MAX_BYTES, read, read_bytes};
+pub use crate::decode::{NotText, decode, decode_lines, decode_verbatim};
+pub use crate::file::{FILE_MAX_BYTES, read, read_bytes, read_value};
+pub use crate::lines::{body_without_bom, with_line_feeds, without_bom};
 pub use crate::spellings::spellings;

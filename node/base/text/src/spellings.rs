@@ -2,7 +2,7 @@
 //! releases treated a byte order mark and carriage returns as part of it. Data that they encrypted can be decrypted
 //! only with that form.
 
-use crate::clean::{BOM, with_line_feeds};
+use crate::lines::{BOM, with_line_feeds};
 
 /// Returns the variants of `secret` with and without a byte order mark and carriage returns. The clean form comes
 /// first, and `secret` itself is included.

@@ -511,7 +511,7 @@ struct Items<'r, 'd> {
 /// Rejects a text that contains environment placeholders, which decK would have replaced. Taken literally, `${{ env
 /// "DECK_KEY" }}` would become a key that everybody knows.
 fn refuse_placeholders(text: &str) -> Result<(), ReadError> {
-    let text = troop_text::clean(text, troop_text::Syntax::Yaml)?;
+    let text = troop_text::with_line_feeds(text);
     let Some(position) = environment::first_placeholder(&text) else {
         return Ok(());
     };

@@ -18,7 +18,7 @@ pub struct PackedDocument {
 }
 
 impl PackedDocument {
-    /// Parses a JSON or YAML text, as [`troop_text::decode`] returns it.
+    /// Parses a JSON or YAML text.
     ///
     /// # Errors
     /// Fails if the text has a syntax error, exceeds a limit or is not an object.

@@ -14,7 +14,6 @@ pub(crate) mod write;
 mod yaml;
 
 use crate::limits::DOCUMENT_MAX_BYTES;
-use troop_text::{NotText, Syntax, UNDECODABLE};
 
 pub use positions::top_level_keys;
 pub use reading::ReadError;
@@ -30,7 +29,7 @@ pub enum Format {
     Either,
 }
 
-/// Parses a text, as [`troop_text::decode`] returns it.
+/// Parses a text, which may have any line ends and a byte order mark.
 ///
 /// # Errors
 /// Fails on a syntax error or an exceeded limit. Kong: if both formats were tried, the error is that of the YAML
@@ -52,11 +51,8 @@ fn read_with(text: &str, format: Format, packs: bool) -> Result<Reading, ReadErr
     if text.len() > DOCUMENT_MAX_BYTES {
         return Err(ReadError::TooLong { bytes: text.len() });
     }
-    let text = &*troop_text::clean(text, Syntax::Yaml)?;
-    let json = || match text.find(UNDECODABLE) {
-        Some(at) => Err(NotText::undecodable(text, at).into()),
-        None => json::read(text, packs),
-    };
+    let text = &*troop_text::decode_lines(text.as_bytes())?;
+    let json = || json::read(text, packs);
     let yaml = || yaml::read(text, packs, &mut |_, _| {});
     match format {
         Format::Json => json(),
@@ -105,37 +101,15 @@ mod tests {
     fn a_text_is_read_as_it_was_saved() {
         check("\u{feff}a: 1\rb: |\r  x\r", json!({"a": 1, "b": "x\n"}), &[]);
         check("\u{feff}{\"a\": \"\\ud83d\\ude00\"}", json!({"a": "😀"}), &[]);
-        check(
-            &troop_text::decode(b"# J\xf6rg\na: 1 # \xf6\n"),
-            json!({"a": 1}),
-            &[],
-        );
     }
 
     #[test]
-    fn a_lost_character_in_a_value_is_an_error() {
-        for (bytes, start) in [
-            (
-                &b"# \xf6\na: J\xf6rg # \xf6"[..],
-                "line 2, column 5: a character is not in UTF-8",
-            ),
-            (
-                b"a: |\n  x\n  # \xf6\n",
-                "line 3, column 5: a character is not in UTF-8",
-            ),
-            (
-                b"a: 'x'#\n\xf6: 1\n",
-                "line 2, column 1: a character is not in UTF-8",
-            ),
-            (
-                b"{\"a\": \"\xf6\"}",
-                "line 1, column 8: a character is not in UTF-8",
-            ),
-            (b"a:\n- 1\n-\0 \x002\0", "line 3, column 2: a NUL byte"),
-        ] {
-            let refused = read(&troop_text::decode(bytes), Format::Either).unwrap_err();
-            assert!(refused.to_string().starts_with(start), "{refused}");
-        }
+    fn a_nul_is_an_error_with_its_line() {
+        let refused = read("a:\n- 1\n-\0 \x002\0", Format::Either).unwrap_err();
+        assert!(
+            refused.to_string().starts_with("line 3, column 2: a NUL byte"),
+            "{refused}"
+        );
     }
 
     #[test]

@@ -13,7 +13,6 @@ use std::{
 };
 use tokio::runtime::Handle;
 use troop_runtime::DiskReads;
-use troop_text::Syntax;
 
 /// The limit on concurrent file reads. If a network file system hangs, at most this many threads hang with it.
 const READS_MAX: usize = 4;
@@ -96,7 +95,7 @@ fn read(rules: &FileRules, directory: &Path, path: &Path) -> Result<String, Fail
     }
     let bytes = troop_text::read_bytes(File::open(&real).map_err(failed)?, SECRET_MAX_BYTES as u64)
         .map_err(failed)?;
-    let text = troop_text::from_bytes(&bytes, Syntax::Plain).map_err(|_| refused("is not text"))?;
+    let text = troop_text::decode(&bytes).map_err(|error| refused(&format!("is not text: {error}")))?;
     // A program that rewrites the file in place leaves it empty for a moment.
     if text.trim().is_empty() {
         return Err(refused("is empty"));

@@ -153,7 +153,7 @@ impl TlsArgs {
         let file = self.token_file.clone().or(env_file.map(PathBuf::from));
         let (path, text) = match (&file, &self.admin_token) {
             (Some(path), _) => {
-                let read = troop_text::read(path, troop_text::Syntax::Plain);
+                let read = troop_text::read_value(path);
                 let text = read.map_err(|error| unusable(path, &format!("cannot be read: {error}")))?;
                 (path.as_path(), text)
             }
@@ -205,7 +205,7 @@ fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
 }
 
 fn read_pem(path: &Path) -> io::Result<String> {
-    let text = troop_text::read(path, troop_text::Syntax::Pem);
+    let text = troop_text::read(path);
     text.map_err(|error| unusable(path, &format!("cannot be read: {error}")))
 }
 

@@ -119,10 +119,9 @@ pub fn environment() -> Vec<(String, String)> {
 }
 
 /// Reads a file that holds the value of a setting, as named by a `*_FILE` environment variable.
-fn read_value(path: &str) -> Result<String, String> {
+fn read_value(path: &str) -> Result<Vec<u8>, String> {
     let bytes = File::open(path).and_then(|file| troop_text::read_bytes(file, troop_text::FILE_MAX_BYTES));
-    let bytes = bytes.map_err(|error| error.to_string())?;
-    Ok(troop_text::decode(&bytes).into_owned())
+    bytes.map_err(|error| error.to_string())
 }
 
 fn list_files(directory: &str) -> Result<Vec<String>, String> {
@@ -166,7 +165,7 @@ fn read_vault(
 }
 
 fn read(path: &Path) -> Result<(String, String), SettingsFailure> {
-    let text = troop_text::read(path, troop_text::Syntax::Conf);
+    let text = troop_text::read(path);
     let text = text.map_err(|source| SettingsFailure::Unreadable {
         path: path.to_owned(),
         source,

@@ -39,7 +39,7 @@ impl StartDocument {
     /// Returns the text of the declarative configuration.
     ///
     /// # Errors
-    /// Fails if the file cannot be read.
+    /// Fails if the file cannot be read as text.
     pub fn read(&self) -> io::Result<String> {
         let path = match self {
             StartDocument::Text(text) => return Ok(text.expose().to_owned()),
@@ -47,8 +47,8 @@ impl StartDocument {
         };
         let bytes = troop_text::read_bytes(File::open(path)?, limits::DOCUMENT_MAX_BYTES as u64)?;
         // The text is not cleaned up here, because the loader does that. Its hash is used to detect changes to the
-        // file, and must match the hash that an earlier release computed.
-        Ok(troop_text::decode(&bytes).into_owned())
+        // file, and must match the hash that is stored.
+        Ok(troop_text::decode_verbatim(&bytes)?.into_owned())
     }
 
     /// Parses and validates a text that [`StartDocument::read`] returned.

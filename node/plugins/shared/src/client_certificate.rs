@@ -36,7 +36,7 @@ impl CertificateSource for ClientCertificate {
 fn certified_key(record: &Record) -> Result<CertifiedKey, &'static str> {
     let text = |field: &str| {
         let text = record.get(field).and_then(|value| value.as_str());
-        troop_text::pem(text.unwrap_or_default())
+        troop_text::with_line_feeds(text.unwrap_or_default())
     };
     let chain: Vec<_> = CertificateDer::pem_slice_iter(text("cert").as_bytes())
         .collect::<Result<_, _>>()

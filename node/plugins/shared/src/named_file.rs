@@ -6,28 +6,20 @@ use std::{
     io,
     path::Path,
 };
-use troop_text::Syntax;
 
 /// The size limit for a file. CA bundles and `.proto` files are smaller than a megabyte.
 const SIZE_MAX_BYTES: u64 = 16 << 20;
 
-/// Reads a PEM file with CA certificates.
+/// Reads a text file, such as a PEM or `.proto` file.
 ///
 /// # Errors
 /// The file cannot be read as text.
-pub fn read(path: &str) -> io::Result<String> {
-    read_as(Path::new(path), Syntax::Pem)
-}
-
-/// Reads a text file with the given syntax.
-///
-/// # Errors
-/// The file cannot be read as text.
-pub fn read_as(path: &Path, syntax: Syntax) -> io::Result<String> {
+pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
+    let path = path.as_ref();
     check(path)?;
     // The read is limited too, because some system files, such as those in `/proc`, do not report their real length.
     let bytes = troop_text::read_bytes(File::open(path)?, SIZE_MAX_BYTES)?;
-    Ok(troop_text::from_bytes(&bytes, syntax)?.into_owned())
+    Ok(troop_text::decode_lines(&bytes)?.into_owned())
 }
 
 /// Checks the file's type and size without opening it, because opening a pipe blocks until it has a writer.

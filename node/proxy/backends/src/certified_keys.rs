@@ -131,7 +131,8 @@ pub fn certified_key(
     let chain = Certificate::all_der(certificate).map_err(|_| CertifiedKeyError::Certificate)?;
     let chain = chain.into_iter().map(CertificateDer::from).collect();
     // The PEM parser's error is dropped, because it would quote the private key.
-    let key = PrivateKeyDer::from_pem_slice(troop_text::pem(key).as_bytes()).map_err(|_| unusable(key))?;
+    let key = PrivateKeyDer::from_pem_slice(troop_text::with_line_feeds(key).as_bytes())
+        .map_err(|_| unusable(key))?;
     let key = provider.key_provider.load_private_key(key);
     let certified = CertifiedKey::new(chain, key.map_err(|_| CertifiedKeyError::UnsupportedKey)?);
     match certified.keys_match() {

@@ -36,8 +36,8 @@ const SERVERS: &str = "server {
 }";
 
 /// A fake file reader. For most paths, the file's contents are its own name.
-fn read_file(path: &str) -> Result<String, String> {
-    match path {
+fn read_file(path: &str) -> Result<Vec<u8>, String> {
+    let text = match path {
         "/missing" | "/data/./l.crt" => Err("No such file or directory".to_owned()),
         "/servers.conf" => Ok(SERVERS.to_owned()),
         "/conf.d/health.conf" => Ok("location = /health { access_log off; return 200 'ok'; }".to_owned()),
@@ -47,7 +47,8 @@ fn read_file(path: &str) -> Result<String, String> {
         "/blank" => Ok(" \n".to_owned()),
         "/loop.conf" => Ok("include /loop.conf;".to_owned()),
         _ => Ok(format!("{}\n\n", path.trim_start_matches('/'))),
-    }
+    };
+    text.map(String::into_bytes)
 }
 
 /// A fake vault reader, which resolves a reference to the environment variable that it names.

@@ -4,7 +4,6 @@
 use super::label::Label;
 use crate::text::write::{escaped_for_quotes, inline, line, quoted, write_key};
 use serde_json::Value;
-use troop_text::UNDECODABLE;
 
 /// The longest list that is written on one line. A longer list gets one line per element, so that a diff shows which
 /// element changed.
@@ -175,7 +174,6 @@ fn fits_block(lines: &str) -> bool {
         && !lines.starts_with(char::is_whitespace)
         && !lines.ends_with("\n\n")
         && !lines.contains("${{")
-        && !lines.contains(UNDECODABLE)
         && troop_stdx::escaped_lines(lines) == lines
         && !lines.lines().any(|line| line.ends_with(char::is_whitespace))
 }

@@ -11,15 +11,15 @@ use serde_json::Value;
 const OLD_BOOLEANS: [&str; 4] = ["yes", "no", "on", "off"];
 
 pub(crate) fn read(text: &str) -> Result<Value, ReadError> {
-    let text = &*troop_text::clean(text, troop_text::Syntax::Yaml)?;
+    let text = &*troop_text::decode_lines(text.as_bytes())?;
     if let Ok(value) = serde_json::from_str(text) {
         return Ok(value);
     }
-    value_of(Yaml12::new(text), text).or_else(|first| value_of(Libyaml::new(text), text).map_err(|_| first))
+    value_of(Yaml12::new(text)).or_else(|first| value_of(Libyaml::new(text)).map_err(|_| first))
 }
 
-fn value_of(events: impl Events, text: &str) -> Result<Value, ReadError> {
-    Ok(read_events(&mut Quoting(events), Some(text), false, &mut |_, _| {})?.value)
+fn value_of(events: impl Events) -> Result<Value, ReadError> {
+    Ok(read_events(&mut Quoting(events), false, &mut |_, _| {})?.value)
 }
 
 /// Wraps a YAML event source and marks as quoted the scalars that only YAML 1.1 reads as booleans or numbers, so that

@@ -53,7 +53,7 @@ pub fn top_level_keys(text: &str) -> Vec<(String, Position)> {
             keys.push((key.clone(), position));
         }
     };
-    if let Ok(text) = troop_text::clean(text, troop_text::Syntax::Yaml) {
+    if let Ok(text) = troop_text::decode_lines(text.as_bytes()) {
         let _read_as_far_as_it_goes = yaml::read(&text, false, &mut observe);
     }
     keys
@@ -71,7 +71,7 @@ fn locate(text: &str, wanted: &[Path]) -> Vec<Option<Position>> {
         }
     };
     // Positions found before a syntax error are still correct.
-    if let Ok(text) = troop_text::clean(text, troop_text::Syntax::Yaml) {
+    if let Ok(text) = troop_text::decode_lines(text.as_bytes()) {
         let _read_as_far_as_it_goes = yaml::read(&text, false, &mut observe);
     }
     found

@@ -5,7 +5,6 @@
 
 use serde_json::{Number, Value};
 use std::io;
-use troop_text::UNDECODABLE;
 
 /// Words that some YAML parser reads as a boolean or null in some letter case, so they must be quoted.
 const KEYWORDS: [&str; 9] = ["y", "n", "yes", "no", "on", "off", "true", "false", "null"];
@@ -219,10 +218,9 @@ fn json(value: &Value, depth: usize) -> String {
     literal(&troop_stdx::escaped_lines(&text))
 }
 
-/// Escapes the sequences in a JSON text that would be interpreted before parsing: decK's `${{` placeholders, and the
-/// marker for an undecodable character.
+/// Escapes decK's `${{` placeholders in a JSON text, which would be replaced before parsing.
 fn literal(json: &str) -> String {
-    json.replace("${{", "\\u0024{{").replace(UNDECODABLE, "\\ufdd0")
+    json.replace("${{", "\\u0024{{")
 }
 
 #[cfg(test)]
@@ -326,7 +324,7 @@ mod tests {
 
     #[test]
     fn a_value_is_never_taken_for_a_placeholder() {
-        let value = json!({"${{ key }}": ["${{ price }}", "\\${{ env `DECK_X` }}", "\u{fdd0}"]});
+        let value = json!({"${{ key }}": ["${{ price }}", "\\${{ env `DECK_X` }}"]});
         for written in [to_yaml(&value), json(&value, 0)] {
             let filled = crate::environment::fill(&written, &|_| None).unwrap();
             assert_eq!(read(&filled, Format::Either).unwrap().value, value, "{written}");

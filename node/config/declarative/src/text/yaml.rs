@@ -17,7 +17,6 @@ use crate::{
 };
 use serde_json::{Map, Value};
 use std::collections::{HashMap, HashSet};
-use troop_text::{NotText, UNDECODABLE};
 
 /// YAML's merge key, which includes the members of other mappings.
 const MERGE: &str = "<<";
@@ -27,12 +26,11 @@ pub(super) type Observe<'o> = &'o mut dyn FnMut(&Path, Position);
 
 /// Parses the first document of a text as YAML 1.2 or, if that fails, as libyaml does.
 pub(super) fn read(text: &str, packs: bool, observe: Observe<'_>) -> Result<Reading, ReadError> {
-    let damaged = Some(text).filter(|text| text.contains(UNDECODABLE));
-    let (first, first_reason) = match read_events(&mut Yaml12::new(text), damaged, packs, &mut *observe) {
+    let (first, first_reason) = match read_events(&mut Yaml12::new(text), packs, &mut *observe) {
         Err(ReadError::Syntax { position, reason }) => (position, reason),
         result => return result,
     };
-    let (second, second_reason) = match read_events(&mut Libyaml::new(text), damaged, packs, observe) {
+    let (second, second_reason) = match read_events(&mut Libyaml::new(text), packs, observe) {
         Err(ReadError::Syntax { position, reason }) => (position, reason),
         result => return result,
     };
@@ -69,13 +67,11 @@ fn no_break_space(text: &str) -> Option<usize> {
 
 pub(super) fn read_events(
     events: &mut dyn Events,
-    damaged: Option<&str>,
     packs: bool,
     observe: Observe<'_>,
 ) -> Result<Reading, ReadError> {
     let mut reader = Reader {
         events,
-        damaged,
         packer: Packer::new(packs),
         anchors: HashMap::new(),
         path: Path::root(),
@@ -97,8 +93,6 @@ pub(super) fn read_events(
 
 struct Reader<'e, 'o> {
     events: &'e mut dyn Events,
-    /// The source text, if it has undecodable characters. They are an error in values, but harmless in comments.
-    damaged: Option<&'e str>,
     packer: Packer,
     anchors: HashMap<Anchor, Value>,
     path: Path,
@@ -112,34 +106,21 @@ struct Reader<'e, 'o> {
 }
 
 impl Reader<'_, '_> {
-    fn next(&mut self) -> Result<(Event, Position), ReadError> {
-        let (event, position) = self.events.next()?;
-        if let (Some(text), Event::Scalar(scalar, _)) = (self.damaged, &event)
-            && scalar.word.contains(UNDECODABLE)
-        {
-            let lines_before = text.split_inclusive('\n').take(position.line - 1);
-            let start: usize = lines_before.map(str::len).sum();
-            let at = start + text[start..].find(UNDECODABLE).unwrap_or_default();
-            return Err(NotText::undecodable(text, at).into());
-        }
-        Ok((event, position))
-    }
-
     fn stream(&mut self) -> Result<Value, ReadError> {
         loop {
-            match self.next()? {
+            match self.events.next()? {
                 (Event::StreamEnd, _) => return Ok(Value::Null),
                 (Event::DocumentStart, _) => break,
                 _ => {}
             }
         }
-        let first = self.next()?;
+        let first = self.events.next()?;
         let value = self.node(first)?;
-        self.next()?; // skip the end of the document
-        while let (Event::DocumentStart, position) = self.next()? {
+        self.events.next()?; // skip the end of the document
+        while let (Event::DocumentStart, position) = self.events.next()? {
             // A trailing `---` with nothing after it is not a second document.
-            if matches!(self.next(), Ok((Event::Scalar(scalar, _), _)) if scalar.word.is_empty()) {
-                self.next()?; // skip the end of the empty document
+            if matches!(self.events.next(), Ok((Event::Scalar(scalar, _), _)) if scalar.word.is_empty()) {
+                self.events.next()?; // skip the end of the empty document
                 continue;
             }
             self.second_document = Some(position);
@@ -212,7 +193,7 @@ impl Reader<'_, '_> {
         let is_merged = matches!(self.path.segments(), [PathSegment::Key(key)] if key == MERGE);
         let stays_whole = self.is_anchored || is_merged;
         loop {
-            let next_event = self.next()?;
+            let next_event = self.events.next()?;
             if next_event.0 == Event::SequenceEnd {
                 return Ok(Value::Array(list));
             }
@@ -233,14 +214,14 @@ impl Reader<'_, '_> {
         let mut map = Map::new();
         let mut merged = HashSet::new();
         loop {
-            let (event, position) = self.next()?;
+            let (event, position) = self.events.next()?;
             if event == Event::MappingEnd {
                 return Ok(unquoted_reference(&map).unwrap_or(Value::Object(map)));
             }
             let (key, merges) = self.key(event, position)?;
             let value = self.at(PathSegment::Key(key.clone()), position, |reader| {
                 reader.packer.begin_member(&reader.path);
-                let next_event = reader.next()?;
+                let next_event = reader.events.next()?;
                 reader.node(next_event)
             })?;
             if merges {

@@ -22,7 +22,7 @@ pub(super) const PRIVATE_KEY: &[&str] = &["PRIVATE KEY", "RSA PRIVATE KEY", "EC 
 
 /// Returns the PEM blocks that have one of `labels`, in order. Fails if there is none.
 pub(super) fn blocks(text: &str, labels: &[&str]) -> Result<Vec<Pem>, PkiError> {
-    let text = troop_text::pem(text);
+    let text = troop_text::with_line_feeds(text);
     let all = Pem::iter_from_buffer(text.as_bytes()).collect::<Result<Vec<_>, _>>();
     let mut all = all.map_err(|_| PkiError::NotPem)?;
     if all.is_empty() {

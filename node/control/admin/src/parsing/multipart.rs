@@ -31,8 +31,9 @@ pub fn parse(
 
 fn named_value(field: &Field<'_>) -> Result<(String, Value), ApiError> {
     let name = utf8(&field.name, "the name of a field")?;
-    let text = match text_of(&name, field.content) {
-        Ok(text) => text,
+    // A part is often an uploaded file, as in `curl -F config=@kong.yml`.
+    let text = match troop_text::decode_verbatim(field.content) {
+        Ok(text) => troop_text::without_bom(&text).to_owned(),
         Err(error) if field.content.contains(&b'\n') => {
             return Err(ApiError::bad(format!("{name}: {error}")));
         }
@@ -44,19 +45,6 @@ fn named_value(field: &Field<'_>) -> Result<(String, Value), ApiError> {
         .is_some_and(|value| value.starts_with(b"application/json"));
     let json = is_json.then(|| serde_json::from_str(&text).ok()).flatten();
     Ok((name, json.unwrap_or(Value::String(text))))
-}
-
-/// Decodes the content of a part as text. A part is often an uploaded file, as in `curl -F config=@kong.yml`, so it may
-/// have a byte order mark or another encoding.
-fn text_of(name: &str, content: &[u8]) -> Result<String, troop_text::NotText> {
-    let syntax = match str::from_utf8(content) {
-        Ok(text) => return Ok(troop_text::without_bom(text).to_owned()),
-        // Decode leniently here, because the loader of declarative configurations checks and cleans the text itself.
-        Err(_) if name == "config" => return Ok(troop_text::decode(content).into_owned()),
-        Err(_) if name.ends_with(".lua") => troop_text::Syntax::Lua,
-        Err(_) => troop_text::Syntax::Plain,
-    };
-    Ok(troop_text::from_bytes(content, syntax)?.into_owned())
 }
 
 #[cfg(test)]

@@ -60,7 +60,7 @@ impl Payload {
         if !matches!(kind(content_type, body.is_empty())?, Kind::Json) {
             return Payload::read(content_type, body, options);
         }
-        let text = troop_text::from_bytes(body, troop_text::Syntax::Plain);
+        let text = troop_text::decode(body);
         let text = text.map_err(|error| ApiError::bad(format!("{}: {error}", ApiError::BadJson)))?;
         match PackedDocument::from_json(&text) {
             Ok(document) => Ok(Payload::Document(document)),
@@ -89,8 +89,7 @@ impl Payload {
         match kind(content_type, body.is_empty())? {
             Kind::Json => json(body).map(Payload::Json),
             Kind::Form => {
-                let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
-                let pairs = query::parse_pairs(body, options.args_max)?;
+                let pairs = query::parse_pairs(troop_text::body_without_bom(body), options.args_max)?;
                 let record = form::nest(pairs.into_iter().map(form::value_of), options.arg_depth_max)?;
                 Ok(Payload::Form(record))
             }
@@ -99,9 +98,12 @@ impl Payload {
                     multipart::parse(content_type.unwrap_or_default(), body, options.args_max, binary)?;
                 Ok(Payload::Form(form::nest(fields, options.arg_depth_max)?))
             }
-            // Decode leniently here, because the loader of declarative configurations checks and cleans the text
-            // itself.
-            Kind::Yaml => Ok(Payload::Text(troop_text::decode(body).into_owned())),
+            // The text stays verbatim, because `check_hash` compares its hash with a stored one.
+            Kind::Yaml => {
+                let text = troop_text::decode_verbatim(body);
+                let text = text.map_err(|error| ApiError::bad(format!("the request body: {error}")))?;
+                Ok(Payload::Text(text.into_owned()))
+            }
         }
     }
 
@@ -218,7 +220,7 @@ fn kind(content_type: Option<&str>, is_empty: bool) -> Result<Kind, ApiError> {
 ///
 /// Kong: `[]` and `{}` are the same empty table, and an array becomes an object with the keys `1`, `2`, and so on.
 fn json(body: &Bytes) -> Result<Record, ApiError> {
-    let text = troop_text::from_bytes(body, troop_text::Syntax::Plain);
+    let text = troop_text::decode(body);
     let text = text.map_err(|error| ApiError::bad(format!("{}: {error}", ApiError::BadJson)))?;
     match serde_json::from_str(&text) {
         Ok(Value::Object(record)) => Ok(record),

@@ -3,7 +3,6 @@
 //! even if it begins with `@`.
 
 use serde_json::{Deserializer, Value};
-use troop_text::Syntax;
 
 /// The maximum number of segments in a field name. It bounds recursion, and no schema is nearly this deep.
 const DEPTH_MAX: usize = 32;
@@ -169,7 +168,7 @@ fn quoted_key(text: &str) -> Option<(String, &str)> {
 /// Reads a value from a file. If the file has only one line, the trailing newline is stripped, because `echo` and
 /// editors append one to a password. An empty file is refused, because empty text would mean null.
 fn read(path: &str) -> Result<String, String> {
-    let text = troop_text::read(path, Syntax::Plain);
+    let text = troop_text::read_value(path);
     let mut text = text.map_err(|error| format!("the file cannot be read: {error}"))?;
     if text.find('\n').is_some_and(|end| end + 1 == text.len()) {
         text.truncate(text.trim_end_matches(['\r', '\n']).len());

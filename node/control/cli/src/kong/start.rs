@@ -12,7 +12,6 @@ use std::process::{Command, Stdio};
 use rustix::fs::{Access, access};
 use rustix::process::getuid;
 use troop_settings::{Database, Loaded, SettingOrigin, Settings, protection_in_template};
-use troop_text::Syntax;
 
 use super::arguments::Arguments;
 use super::error::KongError;
@@ -50,7 +49,7 @@ impl Instance {
             None => defaults.filter(|_| !is_named).find(|path| path.exists()),
         };
         let text = match &conf {
-            Some(path) => troop_text::read(path, Syntax::Conf).map_err(|source| file_error(path, source))?,
+            Some(path) => troop_text::read(path).map_err(|source| file_error(path, source))?,
             None => String::new(),
         };
         let setting = |name: &str| kong_setting(name, environment, &text);
@@ -250,7 +249,7 @@ pub(super) fn check_template(file: &str) -> Result<(), KongError> {
     if !Path::new(file).exists() {
         return Ok(());
     }
-    let text = troop_text::read(file, Syntax::Conf).map_err(|error| refused(error.to_string()))?;
+    let text = troop_text::read(file).map_err(|error| refused(error.to_string()))?;
     protection_in_template(&text).map(refused).map_or(Ok(()), Err)
 }
 

@@ -269,21 +269,32 @@
     }, 150);
   });
 
-  // As the node reads files. U+FDD0 tells it which characters were lost; it accepts that in comments only.
+  // As the node reads files: in UTF-8, or in UTF-16 with a byte order mark.
   function decoded(buffer = new ArrayBuffer(0)) {
     const mark = new Uint8Array(buffer).subarray(0, 2).join();
     const encoding = { "255,254": "utf-16le", "254,255": "utf-16be" }[mark] ?? "utf-8";
     try {
       return new TextDecoder(encoding, { fatal: true }).decode(buffer);
     } catch {
-      return new TextDecoder(encoding).decode(buffer).replaceAll("\ufffd", "\ufdd0");
+      const line = new TextDecoder(encoding).decode(buffer).split("\ufffd", 1)[0].split(/\r\n?|\n/).length;
+      throw new Error(`line ${line}: a character is not in UTF-8; save the text as UTF-8`);
     }
   }
 
   // A chosen file is put into the text field, so that it can be read and changed before it is sent.
   for (const file of document.querySelectorAll("input[data-into]")) file.parentElement.hidden = false;
   document.addEventListener("change", async ({ target: file }) => {
-    if (file.dataset.into) document.getElementById(file.dataset.into).value = decoded(await file.files[0]?.arrayBuffer());
+    if (!file.dataset.into) return;
+    const field = document.getElementById(file.dataset.into);
+    file.setCustomValidity("");
+    try {
+      field.value = decoded(await file.files[0]?.arrayBuffer());
+    } catch (error) {
+      field.value = "";
+      file.setCustomValidity(`${file.files[0].name}: ${error.message}`);
+      file.reportValidity();
+      field.addEventListener("input", () => file.setCustomValidity(""), { once: true });
+    }
   });
 
   // Hides the parts of a page that do not have what somebody types.

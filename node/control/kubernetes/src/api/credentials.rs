@@ -113,7 +113,7 @@ impl Material {
     fn text(&self) -> Result<String, String> {
         match self {
             Material::File(path) => {
-                std::fs::read_to_string(path).map_err(|error| unreadable(path, &error).to_string())
+                troop_text::read_value(path).map_err(|error| unreadable(path, &error).to_string())
             }
             Material::Bytes(bytes) => Ok(String::from_utf8_lossy(bytes).into_owned()),
         }
@@ -121,9 +121,12 @@ impl Material {
 
     async fn read(&self) -> io::Result<Vec<u8>> {
         match self {
-            Material::File(path) => tokio::fs::read(path)
-                .await
-                .map_err(|error| unreadable(path, &error)),
+            Material::File(path) => {
+                let bytes = tokio::fs::read(path).await;
+                let text = bytes.and_then(|bytes| Ok(troop_text::decode(&bytes)?.into_owned()));
+                text.map(String::into_bytes)
+                    .map_err(|error| unreadable(path, &error))
+            }
             Material::Bytes(bytes) => Ok(bytes.clone()),
         }
     }

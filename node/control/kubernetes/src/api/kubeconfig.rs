@@ -3,7 +3,6 @@
 
 use serde::{Deserialize, de::IgnoredAny};
 use std::path::{Path, PathBuf};
-use troop_text::Syntax;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -57,7 +56,7 @@ struct Named<T> {
 /// Reads the cluster and the user of the current context. File paths in the result are not resolved, so they are
 /// relative to the directory of the kubeconfig.
 pub fn read(path: &Path) -> Result<(Cluster, User), String> {
-    let text = troop_text::read(path, Syntax::Yaml).map_err(|error| error.to_string())?;
+    let text = troop_text::read(path).map_err(|error| error.to_string())?;
     let mut all: Vec<Document> = serde_saphyr::from_multiple(&text).map_err(|_| "not a valid kubeconfig")?;
     let current = all.iter_mut().find_map(|one| one.current_context.take());
     let context = named(&mut all, |one| one.contexts.take(), current).ok_or("no current context")?;

@@ -57,7 +57,7 @@ impl ListFilter {
 
     fn end_line(&mut self, out: &mut Vec<u8>, allows: Allows<'_>) -> Result<(), &'static str> {
         let whole = take(&mut self.pending);
-        let line = without_byte_order_mark(&whole);
+        let line = troop_text::body_without_bom(&whole);
         if line.is_empty() {
             out.append(&mut self.fields);
             if let Some(data) = self.data.take() {
@@ -86,16 +86,12 @@ impl ListFilter {
     }
 }
 
-fn without_byte_order_mark(text: &[u8]) -> &[u8] {
-    text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
-}
-
 fn filtered(text: Vec<u8>, allows: Allows<'_>) -> Result<Vec<u8>, &'static str> {
     // Text without a JSON object passes unchanged. An example is the URL that starts a stream in the 2024 protocol.
     if !text.contains(&b'{') {
         return Ok(text);
     }
-    let parsed = serde_json::from_slice::<Value>(without_byte_order_mark(&text));
+    let parsed = serde_json::from_slice::<Value>(troop_text::body_without_bom(&text));
     let parsed = parsed.ok().filter(Value::is_object);
     let mut message = parsed.ok_or("a message of the MCP server is no JSON object")?;
     let Some(Value::Array(tools)) = message.pointer_mut("/result/tools") else {

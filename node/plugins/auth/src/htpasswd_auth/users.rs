@@ -18,7 +18,7 @@ impl Users {
         let mut users = HashMap::new();
         for (number, line) in (1..).zip(text.lines().map(str::trim_end)) {
             // Files that were joined may each have brought a byte order mark.
-            let line = line.trim_start_matches('\u{feff}');
+            let line = troop_text::without_bom(line);
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }

@@ -90,7 +90,7 @@ fn texts(name: &DistributionPointName<'_>) -> Vec<String> {
 impl RevocationList {
     /// Parses the CRLs in the plugin's configuration. They are trusted without a signature check.
     pub fn all_of_pem(text: &str) -> Result<Vec<Self>, &'static str> {
-        let text = troop_text::pem(text);
+        let text = troop_text::with_line_feeds(text);
         let blocks = CertificateRevocationListDer::pem_slice_iter(text.as_bytes());
         let parse = |der: &[u8]| {
             Some(RevocationList::of(

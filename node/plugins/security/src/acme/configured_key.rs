@@ -95,7 +95,7 @@ fn private_key(record: &Value) -> Option<Key> {
     if let Some(text) = record["jwk"].as_str() {
         return jwk::read(&serde_json::from_str(text).ok()?, ShortCoordinates::Refused).ok();
     }
-    let pem = troop_text::pem(record["pem"]["private_key"].as_str()?);
+    let pem = troop_text::with_line_feeds(record["pem"]["private_key"].as_str()?);
     Key::from_private_der(PrivateKeyDer::from_pem_slice(pem.as_bytes()).ok()?.secret_der()).ok()
 }
 

@@ -66,7 +66,7 @@ impl FileResolver for Directory {
     }
 
     fn open_file(&self, name: &str) -> Result<File, Error> {
-        match named_file::read_as(&self.0.join(name), troop_text::Syntax::Proto) {
+        match named_file::read(self.0.join(name)) {
             Ok(source) => File::from_source(name, &source),
             Err(error) if error.kind() == ErrorKind::NotFound => Err(Error::file_not_found(name)),
             Err(error) => Err(Error::new(format!("{name}: {error}"))),
@@ -141,7 +141,7 @@ mod tests {
         fs::write(&main, utf16).unwrap();
         fs::write(
             &imported,
-            b"\xef\xbb\xbfsyntax = \"proto3\"; // J\xf6rg\rmessage B {}\r",
+            b"\xef\xbb\xbfsyntax = \"proto3\"; // J\xc3\xb6rg\rmessage B {}\r",
         )
         .unwrap();
         assert!(compile(&main).unwrap().get_message_by_name("B").is_some());

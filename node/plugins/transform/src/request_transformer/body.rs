@@ -147,7 +147,7 @@ impl BodyEditor {
         raw: &Bytes,
         values: &mut RequestValues<'_, '_>,
     ) -> Result<Option<Bytes>, Stop> {
-        let text = raw.strip_prefix("\u{feff}".as_bytes()).unwrap_or(raw);
+        let text = troop_text::body_without_bom(raw);
         let looks_like_json = match text.trim_ascii_start() {
             [b'{', ..] => true,
             // Many texts begin with a bracket.

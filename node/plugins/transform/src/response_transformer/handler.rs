@@ -188,7 +188,7 @@ impl Transformer {
     fn edited_document(&self, shared: &Shared, body: &Body, text: Bytes) -> Result<Bytes, PluginError> {
         let status = body.status;
         // Clients ignore a byte order mark.
-        let unmarked = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
+        let unmarked = troop_text::body_without_bom(&text);
         let Some(mut document) = JsonNode::read(&text.slice_ref(unmarked)) else {
             // A Lua function may hide any field, so an invalid body is safe to send only if it has no objects or
             // arrays.

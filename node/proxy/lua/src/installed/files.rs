@@ -135,7 +135,7 @@ pub(super) fn read_lua_files(directory: &Path) -> PluginFiles {
             } else if is_lua
                 && texts.len() < FILES_MAX
                 && about.len() <= FILE_MAX_BYTES
-                && let Ok(text) = troop_text::read(&path, troop_text::Syntax::Lua)
+                && let Ok(text) = troop_text::read(&path)
                 && let Ok(name) = path.strip_prefix(directory)
             {
                 texts.insert(name.to_string_lossy().into_owned(), text);

@@ -17,7 +17,8 @@ use crate::{
 use mlua::{Function, Lua, Result, Table, Value, chunk::ChunkMode};
 use std::{
     collections::{BTreeSet, VecDeque},
-    fmt, fs,
+    fmt,
+    io::ErrorKind,
     sync::Arc,
 };
 use uses::{Root, Use, When, uses};
@@ -126,9 +127,16 @@ impl Search<'_> {
             return;
         };
         let stored = PluginSources::of(&self.vm.lua).and_then(|texts| texts.text(module).map(str::to_owned));
-        let Some(source) = stored.or_else(|| Some(troop_text::decode(&fs::read(&file).ok()?).into_owned()))
-        else {
-            return;
+        let source = match stored.map_or_else(|| troop_text::read(&file), Ok) {
+            Ok(source) => source,
+            Err(error) if error.kind() == ErrorKind::InvalidData => {
+                return self.add(
+                    is_certain,
+                    None,
+                    (format!("{file}: {error}"), "correct the file".to_owned()),
+                );
+            }
+            Err(_) => return,
         };
         let chunk = self.vm.lua.load(&source).set_name(format!("@{file}"));
         if let Err(error) = chunk.set_mode(ChunkMode::Text).into_function() {

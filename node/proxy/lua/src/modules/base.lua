@@ -89,17 +89,15 @@ function coroutine.wrap(f)
   end
 end
 
--- LuaJIT reads the bytes of a file, and understands a byte order mark of UTF-8 and all line ends, but not UTF-16.
+-- LuaJIT would read the bytes of a file without decoding them.
 do
-  local load_bytes, load_text = loadfile, load
-  function loadfile(path, mode, environment)
-    local text, err = native.wide_source(path)
-    if text then
-      return load_text(text, "@" .. path, "t", environment)
-    elseif err then
-      return nil, path .. ": " .. err
+  local load_text = load
+  function loadfile(path, _, environment)
+    local text, err = native.source(path)
+    if not text then
+      return nil, err
     end
-    return load_bytes(path, mode, environment)
+    return load_text(text, "@" .. path, "t", environment)
   end
 end
 

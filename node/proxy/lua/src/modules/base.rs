@@ -4,7 +4,7 @@
 
 use crate::trust::is_native;
 use mlua::{Error, Function, Lua, Result, Table, Value, debug::Debug};
-use std::{fs::File, io::Read, path::PathBuf};
+use std::{io::ErrorKind, path::PathBuf};
 
 /// The error that mlua raises when a function yields where yielding is not allowed, such as in `log` or in a
 /// `table.sort` comparator.
@@ -27,25 +27,20 @@ pub(crate) fn load(lua: &Lua) -> Result<()> {
     )?;
     native.raw_set("getinfo", lua.create_function(getinfo)?)?;
     native.raw_set("traceback", lua.create_function(traceback)?)?;
-    native.raw_set("wide_source", lua.create_function(wide_source)?)?;
+    native.raw_set("source", lua.create_function(source)?)?;
     lua.load(include_str!("base.lua"))
         .set_name("=base")
         .call::<()>(native)
 }
 
-/// Decodes a Lua source file that is in UTF-16 or UTF-32, and returns either its text or an error message. For any
-/// other file, both are `None`.
-fn wide_source(_: &Lua, path: PathBuf) -> Result<(Option<String>, Option<String>)> {
-    let mut start = [0; 4];
-    // Open only regular files, because opening a named pipe would block until it has a writer.
-    let has_start =
-        path.is_file() && File::open(&path).is_ok_and(|mut file| file.read_exact(&mut start).is_ok());
-    if !has_start || !troop_text::is_wide(&start) {
-        return Ok((None, None));
-    }
-    Ok(match troop_text::read(&path, troop_text::Syntax::Lua) {
+/// Reads a Lua source file, and returns either its text or an error message.
+fn source(_: &Lua, path: PathBuf) -> Result<(Option<String>, Option<String>)> {
+    let name = path.display();
+    Ok(match troop_text::read(&path) {
         Ok(text) => (Some(text), None),
-        Err(error) => (None, Some(error.to_string())),
+        Err(error) if error.kind() == ErrorKind::InvalidData => (None, Some(format!("{name}: {error}"))),
+        // Scripts may look for these words of LuaJIT.
+        Err(error) => (None, Some(format!("cannot open {name}: {error}"))),
     })
 }
 

@@ -249,7 +249,7 @@ pub(super) fn read(path: &Path, left: usize) -> io::Result<DocumentFile> {
         )),
         _ => error,
     })?;
-    let text = troop_text::from_bytes(&bytes, troop_text::Syntax::Yaml)?.into_owned();
+    let text = troop_text::decode_lines(&bytes)?.into_owned();
     if text.trim().is_empty() {
         return Err(io::Error::other(
             "the file is empty; one without entities has the line `_format_version: \"3.0\"`",

@@ -30,7 +30,8 @@ pub(super) fn read(path: &Path) -> Result<SecretsFile, CommandError> {
     let bytes = File::open(path)
         .and_then(|file| troop_text::read_bytes(file, DOCUMENT_MAX_BYTES as u64))
         .map_err(|error| unusable(path, &error.to_string()))?;
-    let mut file = parse(&troop_text::decode(&bytes)).map_err(|reason| unusable(path, &reason))?;
+    let text = troop_text::decode(&bytes).map_err(|error| unusable(path, &error.to_string()))?;
+    let mut file = parse(&text).map_err(|reason| unusable(path, &reason))?;
     for warning in &mut file.warnings {
         *warning = format!("{}: {warning}", path.display());
     }
@@ -38,7 +39,7 @@ pub(super) fn read(path: &Path) -> Result<SecretsFile, CommandError> {
 }
 
 fn parse(text: &str) -> Result<SecretsFile, String> {
-    let text = &*troop_text::clean(text, troop_text::Syntax::Yaml).map_err(|error| error.to_string())?;
+    let text = &*troop_text::with_line_feeds(text);
     // The text counts as plain YAML only if no key contains `=`, because YAML would parse an assignment that contains a
     // colon as a mapping. YAML is tried first, because a line inside a quoted YAML value may look like an assignment.
     let is_yaml = |value: &Value| {

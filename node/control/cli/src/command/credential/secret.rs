@@ -30,13 +30,8 @@ pub(super) fn read(field: &str, errors: &mut dyn Write) -> Result<String, Comman
 }
 
 fn only_line(input: impl Read) -> io::Result<String> {
-    let mut input = input.take(INPUT_MAX_BYTES + 1);
-    let text = io::read_to_string(&mut input)?;
-    if input.limit() == 0 {
-        return Err(io::Error::other(format!(
-            "the input is longer than {INPUT_MAX_BYTES} bytes"
-        )));
-    }
+    let bytes = troop_text::read_bytes(input, INPUT_MAX_BYTES)?;
+    let text = troop_text::decode(&bytes)?;
     let line = text.trim_end_matches(['\r', '\n']);
     if line.contains('\n') {
         return Err(io::Error::other("the input has more than one line"));

@@ -64,8 +64,7 @@ impl Contents {
             Some(Source::Unpacked(bytes)) => troop_text::read_bytes(bytes.as_slice(), FILE_MAX_BYTES),
             None => Err(io::ErrorKind::NotFound.into()),
         };
-        let text =
-            bytes.and_then(|bytes| Ok(troop_text::from_bytes(&bytes, troop_text::Syntax::Lua)?.into_owned()));
+        let text = bytes.and_then(|bytes| Ok(troop_text::decode_lines(&bytes)?.into_owned()));
         text.map_err(|error| format!("{path}: {error}"))
     }
 

@@ -196,12 +196,10 @@ fn read_certified_key(files: &KeyFiles, provider: &CryptoProvider) -> Result<Cer
 fn read(source: &PemSource) -> Result<String, CertificateError> {
     match source {
         PemSource::Text(text) => Ok(text.as_ref().to_owned()),
-        PemSource::File(path) => {
-            troop_text::read(path, troop_text::Syntax::Pem).map_err(|source| CertificateError::Read {
-                path: path.clone(),
-                source,
-            })
-        }
+        PemSource::File(path) => troop_text::read(path).map_err(|source| CertificateError::Read {
+            path: path.clone(),
+            source,
+        }),
     }
 }
 

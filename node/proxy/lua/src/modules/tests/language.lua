@@ -95,15 +95,19 @@ end
 
 tests["a file with compiled Lua is no module"] = function()
   local usual, path = package.path, os.tmpname()
-  local file = io.open(path, "wb")
-  file:write(string.dump(function() end))
-  file:close()
-  package.path = path
-  local ok, err = pcall(require, "compiled")
-  package.path = usual
-  os.remove(path)
-  check({ ok, err:match("^error loading module 'compiled' from file") ~= nil, err:match("wrong mode$") },
-    { false, true, "wrong mode" })
+  -- Compiled Lua is seldom UTF-8, but its header alone is.
+  for reason, content in pairs({ ["UTF-8"] = string.dump(function() end) .. "\255", ["wrong mode"] = "\27LJ\2" }) do
+    local file = io.open(path, "wb")
+    file:write(content)
+    file:close()
+    package.path = path
+    local ok, err = pcall(require, "compiled")
+    package.path = usual
+    os.remove(path)
+    package.loaded.compiled = nil
+    check({ ok, err:match("^error loading module 'compiled' from file") ~= nil, err:find(reason, 1, true) ~= nil },
+      { false, true, true })
+  end
 end
 
 tests["the extensions from Lua 5.2 are there, as in OpenResty"] = function()
