@@ -162,8 +162,8 @@ fn declarative_files_with_a_header_of_deck() {
 #[test]
 fn a_syntax_error_does_not_look_like_a_crash() {
     let (folder, node) = (Folder::new(), Node::single(&[("database", "off")]));
-    let text = "_format_version: '3.0'#\na: x\nb: [!tag, c]\n";
-    let cause = "a value that begins with ! needs quotes";
+    let text = "_format_version: '3.0'#\na: x\nb: [!tag, c\n";
+    let cause = "line 3, column 4: unclosed bracket";
 
     let refused = program::run(&["config", "validate", &folder.save("kong.yml", text)]);
     assert!(refused.stderr.contains(cause), "{refused:?}");

@@ -4,7 +4,7 @@
 //! The nesting depth and the expansion of aliases are limited during parsing, before memory is allocated.
 
 pub(crate) mod core_schema;
-mod events;
+mod input;
 mod json;
 mod packing;
 pub(crate) mod positions;
@@ -24,7 +24,8 @@ pub use write::to_yaml;
 pub enum Format {
     Json,
     Yaml,
-    /// Parses the text as JSON if it is valid JSON, and otherwise as YAML.
+    /// Kong: a text that is valid JSON is read as JSON, and any other as YAML. The JSON parser is much faster,
+    /// and gives up at the first key of a YAML file.
     #[default]
     Either,
 }

@@ -42,14 +42,6 @@ pub fn top_level_keys(text: &str) -> Vec<(String, Position)> {
     let mut keys: Vec<(String, Position)> = Vec::new();
     let mut observe = |path: &Path, position: Position| {
         if let [PathSegment::Key(key)] = path.segments() {
-            // If the first parser fails, the second parser starts from the beginning, so the keys seen so far are
-            // discarded.
-            if keys
-                .last()
-                .is_some_and(|(_, last)| (position.line, position.column) <= (last.line, last.column))
-            {
-                keys.clear();
-            }
             keys.push((key.clone(), position));
         }
     };
@@ -100,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_libyaml_reads_has_lines_too() {
+    fn a_text_that_yaml_1_2_forbids_has_lines_too() {
         check(
             "a: 'x'#\nb:\n  c: 1\n",
             Path::root().key("b").key("c"),

@@ -2,10 +2,11 @@
 //! data are rejected.
 //!
 //! Explicit keys override merged keys regardless of their order, and do not count as duplicates. Kong: only the first
-//! document of a text is used. A second document causes a warning.
+//! document of a text is used. A second document causes a warning. The choice of the parser is explained in
+//! `docs/internals/decisions/0037-one-yaml-parser.md`.
 
 use super::{
-    events::{Anchor, Event, Events, Libyaml, Scalar, Yaml12},
+    input::KongInput,
     packing::Packer,
     reading::{ReadError, Reading, warn_twice},
     scalar,
@@ -15,6 +16,7 @@ use crate::{
     limits::{DEPTH_MAX, NODE_BYTES, UNFOLDED_MAX_BYTES},
     path::{Path, PathSegment, Position},
 };
+use granit_parser::{ErrorKind, Event, Marker, Parser, ScanError};
 use serde_json::{Map, Value};
 use std::collections::{HashMap, HashSet};
 
@@ -24,54 +26,26 @@ const MERGE: &str = "<<";
 /// A callback that receives the path and position of each parsed value.
 pub(super) type Observe<'o> = &'o mut dyn FnMut(&Path, Position);
 
-/// Parses the first document of a text as YAML 1.2 or, if that fails, as libyaml does.
+/// The parser numbers anchors from 1, and gives this number to a value without an anchor.
+const NO_ANCHOR: usize = 0;
+
+/// Parses the first document of a text, with the types that Kong gives to unquoted scalars.
 pub(super) fn read(text: &str, packs: bool, observe: Observe<'_>) -> Result<Reading, ReadError> {
-    let (first, first_reason) = match read_events(&mut Yaml12::new(text), packs, &mut *observe) {
-        Err(ReadError::Syntax { position, reason }) => (position, reason),
-        result => return result,
-    };
-    let (second, second_reason) = match read_events(&mut Libyaml::new(text), packs, observe) {
-        Err(ReadError::Syntax { position, reason }) => (position, reason),
-        result => return result,
-    };
-    // Report the later of the two errors, because the other parser accepted the text at the earlier position.
-    let (position, reason) = if (second.line, second.column) <= (first.line, first.column) {
-        (first, first_reason)
-    } else if first_reason.contains("quoted") {
-        // libyaml notices an unclosed quote only at the next quote, so the first parser's line is mentioned too.
-        (
-            second,
-            format!("{second_reason}; a quote near line {} may be open", first.line),
-        )
-    } else {
-        (second, second_reason)
-    };
-    Err(match no_break_space(text).filter(|line| *line <= position.line) {
-        Some(line) => syntax(
-            position,
-            &format!("{reason}; line {line} has a no-break space (U+00A0) instead of a space"),
-        ),
-        None => syntax(position, &reason),
-    })
+    read_with(text, scalar::plain, packs, observe)
 }
 
-/// Returns the number of the first line that has a no-break space where YAML needs a normal space. Text copied from web
-/// pages often has them.
-fn no_break_space(text: &str) -> Option<usize> {
-    let has_one = |line: &str| {
-        let line = line.trim_start_matches([' ', '-']);
-        !line.starts_with('#') && (line.starts_with('\u{a0}') || line.contains(":\u{a0}"))
-    };
-    text.lines().position(has_one).map(|at| at + 1)
-}
-
-pub(super) fn read_events(
-    events: &mut dyn Events,
+/// Parses the first document of a text. `plain` converts its unquoted scalars.
+pub(super) fn read_with(
+    text: &str,
+    plain: fn(&str) -> Value,
     packs: bool,
     observe: Observe<'_>,
 ) -> Result<Reading, ReadError> {
     let mut reader = Reader {
-        events,
+        text,
+        parser: Parser::new(KongInput::new(text)),
+        position: Position { line: 1, column: 1 },
+        plain,
         packer: Packer::new(packs),
         anchors: HashMap::new(),
         path: Path::root(),
@@ -91,10 +65,14 @@ pub(super) fn read_events(
     })
 }
 
-struct Reader<'e, 'o> {
-    events: &'e mut dyn Events,
+struct Reader<'t, 'o> {
+    text: &'t str,
+    parser: Parser<'t, KongInput<'t>>,
+    /// The position of the latest event.
+    position: Position,
+    plain: fn(&str) -> Value,
     packer: Packer,
-    anchors: HashMap<Anchor, Value>,
+    anchors: HashMap<usize, Value>,
     path: Path,
     /// Whether the value being parsed is inside an anchored value.
     is_anchored: bool,
@@ -105,22 +83,55 @@ struct Reader<'e, 'o> {
     observe: Observe<'o>,
 }
 
-impl Reader<'_, '_> {
+impl<'t> Reader<'t, '_> {
+    fn next(&mut self) -> Result<(Event<'t>, Position), ReadError> {
+        match self.parser.next_event() {
+            Some(Ok((event, span))) => {
+                self.position = position_of(&span.start);
+                Ok((event, self.position))
+            }
+            Some(Err(error)) => Err(self.explain(&error)),
+            None => Ok((Event::stream_end(), self.position)),
+        }
+    }
+
+    /// Converts an error of the parser, and adds the causes that are hard to see.
+    fn explain(&self, error: &ScanError) -> ReadError {
+        let mut position = position_of(error.marker());
+        let mut reason = error.info();
+        match error.kind() {
+            ErrorKind::RecursionLimitExceeded => return ReadError::TooDeep { position },
+            // The parser names the value before the tab.
+            ErrorKind::TabInPlainScalar => position = next_tab(self.text, position.line).unwrap_or(position),
+            // An unclosed quote is noticed only behind the next quote.
+            ErrorKind::InvalidTrailingSingleQuotedScalar | ErrorKind::InvalidTrailingDoubleQuotedScalar
+                if self.position.line < position.line =>
+            {
+                reason += &format!("; a quote near line {} may be open", self.position.line);
+            }
+            _ => {}
+        }
+        if let Some(line) = no_break_space(self.text).filter(|line| *line <= position.line) {
+            reason += &format!("; line {line} has a no-break space (U+00A0) instead of a space");
+        }
+        ReadError::Syntax { position, reason }
+    }
+
     fn stream(&mut self) -> Result<Value, ReadError> {
         loop {
-            match self.events.next()? {
-                (Event::StreamEnd, _) => return Ok(Value::Null),
-                (Event::DocumentStart, _) => break,
+            match self.next()? {
+                (Event::StreamEnd { .. }, _) => return Ok(Value::Null),
+                (Event::DocumentStart { .. }, _) => break,
                 _ => {}
             }
         }
-        let first = self.events.next()?;
+        let first = self.next()?;
         let value = self.node(first)?;
-        self.events.next()?; // skip the end of the document
-        while let (Event::DocumentStart, position) = self.events.next()? {
+        self.next()?; // skip the end of the document
+        while let (Event::DocumentStart { .. }, position) = self.next()? {
             // A trailing `---` with nothing after it is not a second document.
-            if matches!(self.events.next(), Ok((Event::Scalar(scalar, _), _)) if scalar.word.is_empty()) {
-                self.events.next()?; // skip the end of the empty document
+            if matches!(self.next(), Ok((Event::Scalar { style, .. }, _)) if style.is_omitted()) {
+                self.next()?; // skip the end of the empty document
                 continue;
             }
             self.second_document = Some(position);
@@ -134,25 +145,31 @@ impl Reader<'_, '_> {
         Ok(value)
     }
 
-    fn node(&mut self, (event, position): (Event, Position)) -> Result<Value, ReadError> {
+    fn node(&mut self, (event, position): (Event<'t>, Position)) -> Result<Value, ReadError> {
         if self.path.depth() > DEPTH_MAX {
             return Err(ReadError::TooDeep { position });
         }
         let is_within = self.is_anchored;
-        if let Event::SequenceStart(Some(anchor)) | Event::MappingStart(Some(anchor)) = &event {
-            self.is_anchored = true;
-            // Forget any earlier anchor with the same name.
-            self.anchors.remove(anchor);
-        }
-        let (anchor, value) = match event {
-            Event::Alias(anchor) => return self.alias(&anchor, position),
-            Event::Scalar(scalar, anchor) => (anchor, scalar_value(scalar, position)?),
-            Event::SequenceStart(anchor) => (anchor, self.sequence()?),
-            Event::MappingStart(anchor) => (anchor, self.mapping()?),
+        let anchor = event.anchor_id().unwrap_or(NO_ANCHOR);
+        self.is_anchored |= anchor != NO_ANCHOR;
+        let value = match event {
+            Event::Alias { anchor_id, .. } => self.alias(anchor_id, position)?,
+            Event::Scalar {
+                value, style, tag, ..
+            } => {
+                let word = if style.is_omitted() { "" } else { &*value };
+                match tag.and_then(|tag| scalar::tagged(tag.core_suffix()?, word)) {
+                    Some(tagged) => tagged.map_err(|reason| syntax(position, &reason))?,
+                    None if style.is_plain() => (self.plain)(word),
+                    None => Value::from(value),
+                }
+            }
+            Event::SequenceStart { .. } => self.sequence()?,
+            Event::MappingStart { .. } => self.mapping()?,
             _ => return Err(syntax(position, "a value is missing")),
         };
         self.is_anchored = is_within;
-        if let Some(anchor) = anchor {
+        if anchor != NO_ANCHOR {
             // A nested anchor counts towards the limit, because its value is copied again as part of the enclosing
             // anchor.
             if is_within {
@@ -168,14 +185,10 @@ impl Reader<'_, '_> {
 
     /// Returns a copy of the anchored value that an alias refers to. An anchor is registered only when its value is
     /// complete, so a value that contains itself is rejected.
-    fn alias(&mut self, anchor: &Anchor, position: Position) -> Result<Value, ReadError> {
-        let Some(value) = self.anchors.get(anchor) else {
-            let reason = match anchor {
-                // The parser that numbers anchors has already checked that the anchor exists, so it must be incomplete.
-                Anchor::Number(_) => "an alias inside the value that it refers to",
-                Anchor::Name(_) => "an alias without a complete anchor before it",
-            };
-            return Err(syntax(position, reason));
+    fn alias(&mut self, anchor: usize, position: Position) -> Result<Value, ReadError> {
+        // The parser has checked that the anchor exists.
+        let Some(value) = self.anchors.get(&anchor) else {
+            return Err(syntax(position, "an alias inside the value that it refers to"));
         };
         if self.path.depth() + depth(value) > DEPTH_MAX {
             return Err(ReadError::TooDeep { position });
@@ -193,8 +206,8 @@ impl Reader<'_, '_> {
         let is_merged = matches!(self.path.segments(), [PathSegment::Key(key)] if key == MERGE);
         let stays_whole = self.is_anchored || is_merged;
         loop {
-            let next_event = self.events.next()?;
-            if next_event.0 == Event::SequenceEnd {
+            let next_event = self.next()?;
+            if matches!(next_event.0, Event::SequenceEnd { .. }) {
                 return Ok(Value::Array(list));
             }
             let element = self.at(PathSegment::Index(count), next_event.1, |reader| {
@@ -214,14 +227,14 @@ impl Reader<'_, '_> {
         let mut map = Map::new();
         let mut merged = HashSet::new();
         loop {
-            let (event, position) = self.events.next()?;
-            if event == Event::MappingEnd {
+            let (event, position) = self.next()?;
+            if matches!(event, Event::MappingEnd { .. }) {
                 return Ok(unquoted_reference(&map).unwrap_or(Value::Object(map)));
             }
             let (key, merges) = self.key(event, position)?;
             let value = self.at(PathSegment::Key(key.clone()), position, |reader| {
                 reader.packer.begin_member(&reader.path);
-                let next_event = reader.events.next()?;
+                let next_event = reader.next()?;
                 reader.node(next_event)
             })?;
             if merges {
@@ -244,16 +257,26 @@ impl Reader<'_, '_> {
 
     /// Reads a mapping key, and also returns whether it is the merge key. Keys are always strings, so `on:` is the key
     /// `on`.
-    fn key(&mut self, event: Event, position: Position) -> Result<(String, bool), ReadError> {
+    fn key(&mut self, event: Event<'t>, position: Position) -> Result<(String, bool), ReadError> {
         match event {
-            Event::Scalar(Scalar { word, is_plain, .. }, anchor) => {
-                if let Some(anchor) = anchor {
-                    self.anchors.insert(anchor, Value::from(&*word));
+            Event::Scalar {
+                value,
+                style,
+                anchor_id,
+                ..
+            } => {
+                let word = if style.is_omitted() {
+                    String::new()
+                } else {
+                    value.into_owned()
+                };
+                if anchor_id != NO_ANCHOR {
+                    self.anchors.insert(anchor_id, Value::from(&*word));
                 }
-                let merges = is_plain && word == MERGE;
+                let merges = style.is_plain() && word == MERGE;
                 Ok((word, merges))
             }
-            Event::Alias(anchor) => match self.alias(&anchor, position)? {
+            Event::Alias { anchor_id, .. } => match self.alias(anchor_id, position)? {
                 Value::String(key) => Ok((key, false)),
                 _ => Err(syntax(position, "a key must be a scalar")),
             },
@@ -275,12 +298,32 @@ impl Reader<'_, '_> {
     }
 }
 
-fn scalar_value(Scalar { word, is_plain, tag }: Scalar, position: Position) -> Result<Value, ReadError> {
-    match tag.and_then(|tag| scalar::tagged(&tag, &word)) {
-        Some(value) => value.map_err(|reason| syntax(position, &reason)),
-        None if is_plain => Ok(scalar::plain(&word)),
-        None => Ok(Value::from(word)),
+/// The parser counts lines from 1, and columns from 0.
+fn position_of(marker: &Marker) -> Position {
+    Position {
+        line: marker.line(),
+        column: marker.col() + 1,
     }
+}
+
+/// Returns the position of the first tab that indents something below the line `after`.
+fn next_tab(text: &str, after: usize) -> Option<Position> {
+    text.lines().zip(1..).skip(after).find_map(|(content, line)| {
+        let rest = content.trim_start_matches(' ');
+        let column = content.len() - rest.len() + 1;
+        let is_blank = matches!(rest.trim_start().chars().next(), None | Some('#'));
+        (rest.starts_with('\t') && !is_blank).then_some(Position { line, column })
+    })
+}
+
+/// Returns the number of the first line that has a no-break space where YAML needs a normal space. Text copied from web
+/// pages often has them.
+fn no_break_space(text: &str) -> Option<usize> {
+    let has_one = |line: &str| {
+        let line = line.trim_start_matches([' ', '-']);
+        !line.starts_with('#') && (line.starts_with('\u{a0}') || line.contains(":\u{a0}"))
+    };
+    text.lines().position(has_one).map(|at| at + 1)
 }
 
 /// Applies a merge key: adds the members of one or several mappings that `map` does not have yet.
@@ -386,10 +429,50 @@ mod tests {
         check("a:\n  b: \"x\n  y\"\n", json!({"a": {"b": "x y"}}));
         check("a:\tx\n", json!({"a": "x"}));
         check("a: [\"/a\"]# comment\n", json!({"a": ["/a"]}));
+        check("a: |# comment\n  x\n", json!({"a": "x\n"}));
+        check(
+            "a: [-, _]\nb: {c: -}\n",
+            json!({"a": ["-", "_"], "b": {"c": "-"}}),
+        );
+        check(
+            "a:\n  b: {\n\t\"c\": [\n\t\t1\n\t]\n  }\n",
+            json!({"a": {"b": {"c": [1]}}}),
+        );
+        check("a: &a b\n*a: 1\n", json!({"a": "b", "b": 1}));
+        check("a: [!tag, b]\n", json!({"a": [null, "b"]}));
         check(
             "a: 'x'#\nb: &b {c: !!str 1}\nd: {<<: *b}\ne: &b on\nf: *b\ng: {vault://env/x}\n",
             json!({"a": "x", "b": {"c": "1"}, "d": {"c": "1"}, "e": true, "f": true, "g": "{vault://env/x}"}),
         );
+    }
+
+    #[test]
+    fn a_tab_indents_nothing_outside_brackets() {
+        for start in ["z: [1]", "z: '['", "z: x[", "z: 1 # [", "z: |\n  ["] {
+            let refused = reading(&format!("{start}\na:\n\tb: 1\n")).unwrap_err();
+            assert!(refused.to_string().contains("tab"), "{start}: {refused}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn the_forms_of_libyaml_change_no_string(inner in r"(\*a:|\*a: |-\]|-,|\[|\]|\{|x#|\t|é){0,8}") {
+            let word = format!("x{inner}x");
+            check(&format!("a: ['{word}', \"{word}\"]\n"), json!({"a": [word, word]}));
+            check(&format!("a: |-\n  {word}\n  \t{word}\n"), json!({"a": format!("{word}\n\t{word}")}));
+            if !word.contains(": ") && !word.contains(":\t") {
+                check(&format!("a: {word}\n{word}: 1\n"), json!({"a": word, &word: 1}));
+            }
+        }
+
+        #[test]
+        fn any_text_is_read_or_refused_at_one_of_its_lines(
+            text in r#"(a|é|: |:| |\n|\n  |\t|- |-|\[|\]|\{|\}|,|"|'|#|\||>|&a |\*a|!t|\? |\\|---\n|%){0,16}"#
+        ) {
+            if let Err(ReadError::Syntax { position, .. }) = reading(&text) {
+                proptest::prop_assert!((1..=text.lines().count() + 1).contains(&position.line));
+            }
+        }
     }
 
     #[test]
@@ -407,8 +490,8 @@ mod tests {
     }
 
     #[test]
-    fn an_error_behind_what_only_libyaml_reads_has_its_own_line() {
-        for rest in ["b: c: d", "b: *none", "b: &b [*b]", "b: [!tag, c]"] {
+    fn an_error_behind_a_form_of_libyaml_has_its_own_line() {
+        for rest in ["b: c: d", "b: *none", "b: &b [*b]", "b: [c"] {
             let refused = reading(&format!("a: 'x'#\nz: 1\n{rest}\n"))
                 .unwrap_err()
                 .to_string();
@@ -419,6 +502,10 @@ mod tests {
     #[test]
     fn errors_name_causes_that_are_hard_to_see() {
         for (text, cause) in [
+            (
+                "a:\n  b: 1\n\t\n\tc: 2\n",
+                "line 4, column 1: while scanning a plain scalar, found a tab",
+            ),
             ("a: 1\nb:\u{a0}2\nc: 3\n", "line 2 has a no-break space"),
             ("a:\n  b: \"x\n  c: 1\n  d: \"y\"\n", "a quote near line"),
         ] {
@@ -428,7 +515,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_hold_for_what_only_libyaml_reads() {
+    fn limits_hold_behind_a_form_of_libyaml() {
         let deep = format!("a: 'x'#\nb: {}", "[".repeat(100_000));
         assert!(matches!(reading(&deep), Err(ReadError::TooDeep { .. })));
         let mut text = format!("a: 'x'#\nb: &b {}\n", "x".repeat(1 << 20));
