@@ -16,13 +16,21 @@ fn lists_and_responses_count_with_the_signatures_of_rsa() {
     let supported = [
         "sha1".to_owned(),
         format!("sha256{PSS}"),
-        format!("sha1{PSS}"),
-        format!("sha512{PSS} -sigopt rsa_mgf1_md:sha1"),
+        format!("sha512{PSS}"),
         with_salt("max"),
         with_salt("0"),
     ];
+    let unsupported = [
+        "md5".to_owned(),
+        format!("sha1{PSS}"),
+        format!("sha512{PSS} -sigopt rsa_mgf1_md:sha1"),
+    ];
     // With this length, the encoded message of RSA-PSS is a byte shorter than the signature.
-    check("rsa:2049", &supported.each_ref().map(String::as_str), "md5");
+    check(
+        "rsa:2049",
+        &supported.each_ref().map(String::as_str),
+        &unsupported.each_ref().map(String::as_str),
+    );
 }
 
 #[test]
@@ -31,13 +39,13 @@ fn lists_and_responses_count_with_the_signatures_of_ecdsa() {
         check(
             &format!("ec -pkeyopt ec_paramgen_curve:{curve}"),
             &["sha1"],
-            "sha224",
+            &["sha224"],
         );
     }
 }
 
 /// A signature is written as its hash function and further options of OpenSSL.
-fn check(key: &str, supported: &[&str], unsupported: &str) {
+fn check(key: &str, supported: &[&str], unsupported: &[&str]) {
     let mut gateway = Gateway::start();
     let pki = gateway.pki.clone();
     // The impostor has the name of the CA, and another key.
@@ -70,9 +78,11 @@ fn check(key: &str, supported: &[&str], unsupported: &str) {
     let forged = supported
         .iter()
         .map(|signature| ("impostor", *signature, [UNKNOWN, UNKNOWN]));
-    let rows = by_root
-        .chain(forged)
-        .chain([("root", unsupported, [UNKNOWN, REVOKED])]);
+    let rows = by_root.chain(forged).chain(
+        unsupported
+            .iter()
+            .map(|signature| ("root", *signature, [UNKNOWN, REVOKED])),
+    );
     for (row, (signer, signature, expected)) in rows.enumerate() {
         *signing.lock().expect("a signature") = (signer.to_owned(), signature.to_owned());
         // A node remembers revocations and lists, so each row has its own clients and its own URL.

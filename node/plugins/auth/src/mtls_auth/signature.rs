@@ -2,14 +2,14 @@
 //! and the signature.
 //!
 //! A client's chain must be signed with algorithms that the TLS library supports. CRLs and OCSP responses may also use
-//! SHA-1 or any form of RSA-PSS, because ignoring them would admit revoked clients.
+//! SHA-1, or RSA-PSS with any length of salt, because ignoring them would admit revoked clients.
 
 use super::rsa_pss;
 use aws_lc_rs::{
     digest::{Digest, SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest},
     signature::{
         ECDSA_P256_SHA256_ASN1, ECDSA_P384_SHA256_ASN1, ECDSA_P521_SHA256_ASN1, EcdsaVerificationAlgorithm,
-        RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY, UnparsedPublicKey,
+        RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY, UnparsedPublicKey, VerificationAlgorithm as _,
     },
 };
 use rustls::crypto::aws_lc_rs::default_provider;
@@ -110,10 +110,10 @@ impl<'a> Signed<'a> {
         );
         let (_, algorithm) = AlgorithmIdentifier::from_der(&algorithm).ok()?;
         let (is_valid, uses_sha_1) = if algorithm.algorithm == OID_PKCS1_RSASSAPSS {
-            let parameters = rsa_pss::Parameters::of(&algorithm)?;
+            let verifier = rsa_pss::verifier(&algorithm)?;
             (
-                parameters.verify(key, &self.data, self.signature),
-                parameters.uses_sha_1(),
+                verifier.verify_sig(key, &self.data, self.signature).is_ok(),
+                false,
             )
         } else if algorithm.algorithm == OID_PKCS1_SHA1WITHRSA {
             let key = UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY, key);
