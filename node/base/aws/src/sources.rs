@@ -444,11 +444,7 @@ fn from_json(document: &[u8], session: &str, from: &'static str) -> Result<Crede
 
 fn from_xml(document: &[u8], from: &'static str) -> Result<Credentials, AwsError> {
     let document = String::from_utf8_lossy(document);
-    credentials(
-        |name| xml::element(&document, name).map(str::to_owned),
-        "SessionToken",
-        from,
-    )
+    credentials(|name| xml::text(&document, name), "SessionToken", from)
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use troop_plugins_shared::aws::{
     credentials::CredentialProvider,
     sign,
     sources::{Role, Sources},
-    xml::{element, elements},
+    xml::{self, element, elements},
 };
 
 const VERSION: &str = "2013-04-01";
@@ -214,7 +214,7 @@ impl Route53 {
     fn refusal(&self, reply: &Reply, action: &str) -> DnsError {
         let text = String::from_utf8_lossy(reply.response.body());
         let code = error_code(&text);
-        let message = element(&text, "Message").filter(|_| QUOTED_ERRORS.contains(&code));
+        let message = xml::text(&text, "Message").filter(|_| QUOTED_ERRORS.contains(&code));
         self.api.refusal(
             reply,
             action,
@@ -281,9 +281,7 @@ fn id_in(xml: &str) -> &str {
 /// Returns the error code of a response. A rejected batch may come as an `InvalidChangeBatch` document that has no
 /// `Code` element.
 fn error_code(xml: &str) -> &str {
-    let of_batch = xml
-        .contains("<InvalidChangeBatch")
-        .then_some("InvalidChangeBatch");
+    let of_batch = element(xml, "InvalidChangeBatch").map(|_| "InvalidChangeBatch");
     element(xml, "Code").or(of_batch).unwrap_or_default()
 }
 
