@@ -284,16 +284,4 @@ mod tests {
             assert_eq!(in_file(alias), in_file(name), "{alias}");
         }
     }
-
-    #[test]
-    fn distance_counts_edits() {
-        for (left, right, expected) in [
-            ("", "abc", 3),
-            ("abc", "abc", 0),
-            ("abc", "axc", 1),
-            ("kitten", "sitting", 3),
-        ] {
-            assert_eq!(distance(left, right), expected, "{left} {right}");
-        }
-    }
 }

@@ -1,5 +1,7 @@
 //! Finds the closest known name to a misspelt name, for "did you mean" hints.
 
+pub use strsim::levenshtein as distance;
+
 /// Returns the candidate that is most similar to `name`, if any is similar enough.
 pub fn nearest(name: &str, candidates: impl Iterator<Item = String>) -> Option<String> {
     // Allow a third of the letters to differ. With more, it is probably another word instead of a typo.
@@ -13,20 +15,4 @@ pub fn nearest(name: &str, candidates: impl Iterator<Item = String>) -> Option<S
         .filter(|(distance, _)| *distance <= allowed)
         .min_by_key(|(distance, _)| *distance)
         .map(|(_, name)| name)
-}
-
-/// Levenshtein distance: characters added, removed or changed.
-pub fn distance(left: &str, right: &str) -> usize {
-    let right: Vec<char> = right.chars().collect();
-    let mut row: Vec<usize> = (0..=right.len()).collect();
-    for (i, a) in left.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, b) in right.iter().enumerate() {
-            let changed = diagonal + usize::from(a != *b);
-            diagonal = row[j + 1];
-            row[j + 1] = changed.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[right.len()]
 }
