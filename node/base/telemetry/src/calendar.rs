@@ -1,8 +1,9 @@
 //! Formats and parses log timestamps, such as `22/Nov/2025:02:30:00 +0000`. They are always written in UTC, because the
-//! logs of a cluster are read across time zones.
+//! logs of a cluster are read across time zones. Every request writes one, so the digits go straight into a fixed
+//! template instead of through the general formatter of `time`.
 
 use std::cell::Cell;
-use time::{Date, Month, UtcDateTime};
+use time::{OffsetDateTime, UtcDateTime, macros::format_description, parsing::Parsed};
 
 const MONTHS: [[u8; 3]; 12] = [
     *b"Jan", *b"Feb", *b"Mar", *b"Apr", *b"May", *b"Jun", *b"Jul", *b"Aug", *b"Sep", *b"Oct", *b"Nov",
@@ -82,49 +83,18 @@ pub fn write_iso(unix_ms: u64, out: &mut Vec<u8>) {
 /// Reads a time in the form of ISO 8601 as milliseconds since 1970: `2025-11-22`, `2025-11-22T02:30`, with
 /// seconds, a fraction and an offset such as `Z` or `+01:00`. Without an offset it is UTC.
 pub fn read_iso(text: &str) -> Option<u64> {
-    let (date, time) = text.split_once('T').unwrap_or((text, "00:00"));
-    let mut date = date.splitn(3, '-').map(number);
-    let (year, month, day) = (date.next()??, date.next()??, date.next()??);
-    let (time, offset_minutes) = match time.find(['Z', '+', '-']) {
-        None => (time, 0),
-        Some(at) => (&time[..at], offset(&time[at..])?),
-    };
-    let (time, fraction) = time.split_once('.').unwrap_or((time, "0"));
-    let milliseconds = number(fraction).and_then(|_| number(&format!("{fraction:0<3}")[..3]))?;
-    let mut time = time.splitn(3, ':').map(number);
-    let (hour, minute) = (time.next()??, time.next()??);
-    let second = time.next().unwrap_or(Some(0))?;
-    if year < 1970 || hour > 23 || minute > 59 || second > 59 {
-        return None;
-    }
-    let time_of_day = i64::try_from(hour * 3_600 + minute * 60 + second).ok()?;
-    let utc = midnight(year, month, day)? + time_of_day - offset_minutes * 60;
-    u64::try_from(utc)
-        .ok()?
-        .checked_mul(1_000)?
-        .checked_add(milliseconds)
-}
-
-fn number(digits: &str) -> Option<u64> {
-    let is_number = (1..=9).contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_digit());
-    digits.parse().ok().filter(|_| is_number)
-}
-
-/// Parses a UTC offset such as `Z` or `+01:00` into minutes east of UTC.
-fn offset(text: &str) -> Option<i64> {
-    if text == "Z" {
-        return Some(0);
-    }
-    let (hours, minutes) = text[1..].split_once(':')?;
-    let minutes = i64::try_from(number(hours)? * 60 + number(minutes)?).ok()?;
-    Some(if text.starts_with('-') { -minutes } else { minutes })
-}
-
-/// Seconds from 1970 to the start of a day; `None` if there is no such day.
-fn midnight(year: u64, month: u64, day: u64) -> Option<i64> {
-    let month = Month::try_from(u8::try_from(month).ok()?).ok()?;
-    let date = Date::from_calendar_date(year.try_into().ok()?, month, day.try_into().ok()?).ok()?;
-    Some(date.midnight().assume_utc().unix_timestamp())
+    let format = format_description!(
+        version = 2,
+        "[year]-[month padding:none]-[day padding:none]\
+         [optional [T[hour padding:none]:[minute][optional [:[second][optional [.[subsecond]]]]]\
+         [optional [[first [Z] [[offset_hour sign:mandatory]:[offset_minute]]]]]]]"
+    );
+    let mut parsed = Parsed::new().with_hour_24(0)?.with_offset_hour(0)?;
+    let rest = parsed.parse_items(text.as_bytes(), format).ok()?;
+    let time = OffsetDateTime::try_from(parsed)
+        .ok()
+        .filter(|_| rest.is_empty())?;
+    u64::try_from(time.unix_timestamp_nanos().div_euclid(1_000_000)).ok()
 }
 
 /// Fills `place` with the last decimal digits of `number`, padded with zeros.
@@ -169,6 +139,8 @@ mod tests {
             ("2025-11-22T02:30", Some(1_763_778_600_000)),
             ("2025-11-22T02:30:00.5Z", Some(1_763_778_600_500)),
             ("2025-11-22T03:30:00+01:00", Some(1_763_778_600_000)),
+            ("2025-11-22T02:00-00:30", Some(1_763_778_600_000)),
+            ("2025-11-22T02:30+01", None),
             ("2025-02-29", None),
             ("2025-13-01", None),
             ("2025-11-00", None),

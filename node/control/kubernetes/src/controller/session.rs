@@ -25,7 +25,7 @@ use std::{
     sync::Arc,
     time::Duration,
 };
-use time::OffsetDateTime;
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 use tokio::{
     task::block_in_place,
     time::{Instant, MissedTickBehavior, interval, sleep_until},
@@ -468,10 +468,5 @@ fn describe(job: &Job) -> String {
 fn now() -> String {
     let seconds = i64::try_from(troop_stdx::clock::now_s()).unwrap_or_default();
     let now = OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
-    let (year, month, day) = now.to_calendar_date();
-    let (hour, minute, second) = now.to_hms();
-    format!(
-        "{year}-{:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z",
-        u8::from(month)
-    )
+    now.format(&Rfc3339).unwrap_or_default()
 }
