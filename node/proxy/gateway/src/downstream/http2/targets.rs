@@ -1,7 +1,8 @@
-//! Lets request targets through that the HTTP/2 codec would reject although nginx and HTTP/1.1 accept them: targets
-//! with `"`, `<`, `>`, a backtick or non-ASCII bytes. The codec has no option for this. Such a target is replaced with
-//! an alias in its HEADERS frame, and restored when the codec returns the request. Percent-encoding the target instead
-//! would change what the upstream receives, and the size of the entry in HPACK's dynamic table.
+//! Lets request targets through that nginx and HTTP/1.1 accept, but that h2 rejects because the crate `http` does: those
+//! with `<`, `>` or a backtick in the path, with `"`, `<` or `>` in the query, or with bytes that are not UTF-8. Neither
+//! crate has an option for this. Such a target is replaced with an alias in its HEADERS frame, and restored when h2
+//! returns the request. Percent-encoding the target instead would change what the upstream receives, and the size of the
+//! entry in HPACK's dynamic table.
 
 mod aliases;
 mod path_field;
@@ -9,7 +10,7 @@ mod path_field;
 use self::{aliases::Aliases, path_field::PathField};
 use crate::downstream::{field_coding::huffman::HuffmanDecoder, stream_request::target_text};
 use bytes::{Buf, BytesMut};
-use http::Uri;
+use http::{Uri, uri::PathAndQuery};
 use std::{
     io,
     pin::{Pin, pin},
@@ -41,7 +42,7 @@ enum Frame<'a> {
     Incomplete,
     /// The frame, whose size in bytes is given, is passed on unchanged.
     Unchanged(usize),
-    /// The frame, whose size in bytes is given, has a `:path` field that needs an alias.
+    /// The frame, whose size in bytes is given, has a `:path` field that may need an alias.
     Unusual(usize, PathField<'a>),
 }
 
@@ -153,10 +154,10 @@ impl<'a> Frame<'a> {
             return Frame::Incomplete;
         };
         match path_field::find(flags, payload) {
-            Some(path) if path.value.is_huffman && needs_alias(HuffmanDecoder::new(path.value.bytes)) => {
+            Some(path) if path.value.is_huffman && may_need_alias(HuffmanDecoder::new(path.value.bytes)) => {
                 Frame::Unusual(size, path)
             }
-            Some(path) if !path.value.is_huffman && needs_alias(path.value.bytes.iter().copied()) => {
+            Some(path) if !path.value.is_huffman && may_need_alias(path.value.bytes.iter().copied()) => {
                 Frame::Unusual(size, path)
             }
             _ => Frame::Unchanged(size),
@@ -164,20 +165,23 @@ impl<'a> Frame<'a> {
     }
 }
 
-/// Whether the target must be replaced with an alias. This includes a target that starts with a question mark, which
-/// would otherwise be mistaken for an alias.
+/// Whether the target has an unusual byte, or starts with a question mark and could be mistaken for an alias. This test
+/// runs for every request, and needs no decoded copy of the target.
 #[inline(always)]
-fn needs_alias(mut target: impl Iterator<Item = u8>) -> bool {
+fn may_need_alias(mut target: impl Iterator<Item = u8>) -> bool {
     match target.next() {
         Some(b'/') => target.any(|byte| matches!(byte, b'"' | b'<' | b'>' | b'`' | 0x80..)),
         first => first == Some(b'?'),
     }
 }
 
-/// Returns a copy of the frame with an alias in place of its target. Returns `None` if the target would be rejected
-/// over HTTP/1.1 too.
+/// Returns a copy of the frame with an alias in place of its target. Returns `None` if the codec accepts the target as it
+/// is, or if HTTP/1.1 would reject it too.
 fn with_alias(frame: &[u8], path: &PathField<'_>, aliases: &mut Aliases) -> Option<BytesMut> {
     let sent = path.value.decode(&mut Vec::new())?.to_vec();
+    if sent.starts_with(b"/") && PathAndQuery::try_from(sent.as_slice()).is_ok() {
+        return None;
+    }
     let indexed_bytes = path.is_indexed.then_some(sent.len());
     let target = target_text(&sent)?.into_owned();
     let alias = aliases.add(target, indexed_bytes);
@@ -255,7 +259,7 @@ mod tests {
             frames.concat()
         };
         let (input, expected) = (
-            connection(b"\x05/a?b<", b"\x03/\"a"),
+            connection(b"\x05/a?b<", b"\x03/>a"),
             connection(b"\x02?0", b"\x02?1"),
         );
         for piece_bytes in 1..=input.len() {
@@ -266,6 +270,15 @@ mod tests {
                     "{piece_bytes}"
                 );
             }
+        }
+    }
+
+    #[test]
+    fn a_target_that_the_codec_accepts_gets_no_alias() {
+        for target in ["/é?ü", "/\"a\"", "/a?`"] {
+            let payload = [&[0x82, 0x04, target.len() as u8], target.as_bytes()].concat();
+            let input = [vec![b'P'; PREFACE_BYTES], frame(HEADERS, 4, &payload)].concat();
+            assert_eq!(filtered(&input, 100, 100), input, "{target}");
         }
     }
 
