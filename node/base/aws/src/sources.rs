@@ -1,6 +1,9 @@
 //! Finds AWS credentials. The sources are tried in this order: environment variables, the profile, a web identity token
 //! file, the container agent, and the instance metadata service. The credentials for a role come from the Security
 //! Token Service (STS).
+//!
+//! aws-config is not used. It brings the SDK's runtime and generated clients, whereas these few requests must go through
+//! `troop-client`, for the node's CA certificates, forward proxy and limits.
 
 #![allow(
     clippy::disallowed_methods,

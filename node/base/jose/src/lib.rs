@@ -1,6 +1,8 @@
 //! Signed tokens and their keys: JWT (RFC 7519), JWS (RFC 7515) and JWK (RFC 7517). Nothing here reads a clock,
 //! so callers check the claims. Types that hold a key have no `Debug`, and errors contain no part of one.
 //!
+//! jsonwebtoken is not used, because it lacks ES512, which Kong accepts. All cryptography is that of aws-lc-rs.
+//!
 //! | file | subject |
 //! |---|---|
 //! | `token.rs` | [`Token`]: a parsed token that is not verified yet |

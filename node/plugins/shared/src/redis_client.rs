@@ -1,5 +1,8 @@
 //! Redis clients for a single server, for Sentinel and for Cluster. Each node has one connection per server, on which
 //! the commands of all plugins and workers are pipelined.
+//!
+//! Only the protocol comes from the crate redis. Its clients open their own connections, whereas these must come from
+//! `troop-client`, for the node's resolver and CA certificates.
 
 mod cluster;
 mod connection;

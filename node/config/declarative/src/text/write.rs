@@ -2,6 +2,8 @@
 //!
 //! A string is written without quotes only if all parsers read it as the same string: Kong and PyYAML (YAML 1.1), decK
 //! (a mixture) and others (YAML 1.2). All other strings are quoted as in JSON, whose escapes YAML shares.
+//!
+//! A library's serializer is not used, because it quotes for one version of YAML and cannot escape decK's `${{`.
 
 use serde_json::{Number, Value};
 use std::io;

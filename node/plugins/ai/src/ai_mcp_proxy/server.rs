@@ -1,5 +1,8 @@
 //! The modes that convert HTTP APIs to tools. The gateway is the MCP server, and each tool call is a subrequest through
 //! the gateway's routes. There are no sessions and no streams, so any node can serve any message.
+//!
+//! The SDK rmcp is not used. It is built around a transport and a task for each peer, whereas a plugin answers one request
+//! that the proxy has already read, and must forward the messages that it does not change byte for byte.
 
 use super::{
     access::{Acl, Subjects},

@@ -2,6 +2,8 @@
 //! runs the proxy phases and sends the response.
 //!
 //! An idle connection holds no buffers. As in nginx, a request is aborted if the client closes its side.
+//!
+//! hyper's server is not used, because it was measured to be slower than nginx (`docs/internals/decisions/0012`).
 
 mod buffers;
 mod close;
