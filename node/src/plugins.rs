@@ -281,7 +281,7 @@ mod tests {
         for name in ["exit-transformer", "post-function", "pre-function"] {
             assert!(all.get(name).is_privileged(), "{name}");
         }
-        assert_eq!(all.get("exit-transformer").level, Some(4));
+        assert!(all.is_replaceable("exit-transformer"));
     }
 
     #[test]

@@ -420,9 +420,6 @@ pub struct CertificateReport {
     pub issued_at_ms: u64,
     #[prost(uint64, tag = "4")]
     pub expires_at_ms: u64,
-    /// Format of the file with the certificate. Older versions refuse a newer one.
-    #[prost(uint32, tag = "5")]
-    pub file_format: u32,
 }
 /// A process with a node's identity. If two have the same identity, the one that started later exits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -461,7 +461,6 @@ fn made_up_names_get_few_orders_from_all_nodes_together_and_leave_room_for_other
         eventually(DEADLINE, "a higher limit has room for one more", || {
             authority.fetch("late.shop.test", tls[0])
         });
-        assert_eq!(admin.status().expect("a status")["feature_level"], 6);
     });
 }
 

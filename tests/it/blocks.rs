@@ -3,11 +3,11 @@
 use serde_json::{Value, json};
 use std::{fs, net::UdpSocket, time::Duration};
 use troop_tests::{
-    cluster::{with_cluster_and, with_cluster_of},
+    cluster::with_cluster_and,
     deadline::{DEADLINE, eventually},
     node::Node,
     origin::Origin,
-    ports, release,
+    ports,
     wire::{Connection, Request},
 };
 
@@ -98,10 +98,8 @@ fn a_block_holds_on_all_nodes_until_it_is_lifted_whatever_else_changes() {
                 .contains("within the blocked network 203.0.113.0/24"),
             "{within:?}"
         );
-        node.run_command(&["downgrade", "--level", "6"]).expecting(1);
         run(node, "block lift 203.0.113.0/24");
         assert_eq!(node.proxy(&blocked).status, 200);
-        run(node, "downgrade --level 6");
     });
 }
 
@@ -282,34 +280,4 @@ fn a_limited_role_blocks_only_its_own_consumers() {
             .len(),
         2
     );
-}
-
-#[test]
-#[ignore = "needs the older releases"]
-fn beside_a_node_of_0_3_0_a_block_is_refused_and_callers_are_reported_as_incomplete() {
-    with_cluster_of(release::binary("941f111"), 2, |cluster| {
-        let node = cluster.node_mut(1);
-        assert_eq!(node.stop(), Some(0));
-        node.set_program(None);
-        node.start();
-        node.wait_healthy();
-        let status = eventually(DEADLINE, "the other node responds", || {
-            let status = node
-                .admin()
-                .post("/caller-blocks", &json!({"address": "10.0.0.1"}))
-                .status;
-            if status == 503 { Err(status) } else { Ok(status) }
-        });
-        assert_eq!(status, 409);
-        for path in ["/troop/traffic/clients", "/troop/tail?slower_than=1"] {
-            let report = node.admin().get(path).expecting(200).json();
-            assert!(
-                report["missing"][0]["reason"]
-                    .as_str()
-                    .unwrap()
-                    .contains("release"),
-                "{report}"
-            );
-        }
-    });
 }

@@ -1,6 +1,5 @@
 //! Consumer groups: their endpoints, and which plugins run for their members.
 
-mod feature_level;
 mod files;
 mod roles;
 

@@ -238,8 +238,6 @@ fn without_its_key_an_encrypted_configuration_is_of_no_use() {
     let mut node = Node::single(&[("encryption_key", KEY)]);
     configure(&node, &origin, &files);
     let snapshot = save(&node, &directory);
-    let refused = node.run_command(&["downgrade"]).expecting(1);
-    assert!(refused.stderr.contains("`troop encryption off`"), "{refused:?}");
 
     // A node that joins without the key ends with the way out, and starts with it.
     let mut second = Node::new("second", &[]);

@@ -29,7 +29,6 @@ const BASELINE: usize = 60;
 /// Sends requests for `paths` in turn to the proxies of all nodes while `test` runs. A random tenth of them
 /// gets 500 from the origin.
 fn under_traffic<T>(cluster: &mut Cluster, paths: &[String], test: impl FnOnce(&mut Cluster) -> T) -> T {
-    raise_feature_level(cluster);
     let answered = &AtomicUsize::new(0);
     let client = |proxy: SocketAddr| {
         let (mut sent, mut connection) = (0, None);
@@ -64,13 +63,6 @@ fn under_traffic<T>(cluster: &mut Cluster, paths: &[String], test: impl FnOnce(&
         }
         test(cluster)
     })
-}
-
-/// Raises the feature level with a role. Otherwise the first guard does, and is refused if a member replies late.
-fn raise_feature_level(cluster: &Cluster) {
-    let role = ["admin-role", "set", "a", "--tag", "a", "--host", "unused.test"];
-    cluster.node(1).run_when_members_respond(&role).expecting(0);
-    cluster.wait_same_state();
 }
 
 fn guard_of(response: &Response) -> String {
@@ -216,7 +208,6 @@ fn a_harmless_change_stays_100_times_of_100_under_a_steady_error_rate() {
 #[test]
 fn an_unconfirmed_change_is_undone_after_a_crash_of_all_nodes_and_a_confirmed_one_stays() {
     with_cluster(3, |cluster| {
-        raise_feature_level(cluster);
         let create = |name: &str, within: &str| {
             let (path, service) = (
                 format!("/services?confirm_within={within}"),
@@ -259,40 +250,17 @@ fn an_unconfirmed_change_is_undone_after_a_crash_of_all_nodes_and_a_confirmed_on
 }
 
 #[test]
-fn guards_raise_the_feature_level_until_a_downgrade_and_work_while_a_member_is_down() {
+fn guards_work_while_a_member_is_down() {
     with_cluster(3, |cluster| {
-        let (leader, service) = (cluster.leader(), json!({"host": "h"}));
+        let leader = cluster.leader();
         let (admin, other) = (cluster.node(leader).admin(), cluster.others(leader)[0]);
-        let level = || admin.status().expect("a status")["feature_level"].take();
-        let create = || guard_of(&admin.post("/services?confirm_within=1h", &service).expecting(201));
-        let confirm = |made: &str| {
-            admin
-                .post(&format!("/troop/guards/{made}/confirm"), &json!({}))
-                .expecting(200)
-        };
-        let first = eventually(DEADLINE, "all members respond in time", || {
-            let response = admin.post("/services?confirm_within=1h", &service);
-            if response.text().contains("do not respond") {
-                Err(response.text())
-            } else {
-                Ok(response)
-            }
-        });
-        confirm(&guard_of(&first.expecting(201)));
-        assert_eq!(level(), 4);
         cluster.node_mut(other).kill();
-        let made = create();
+        let created = admin.post("/services?confirm_within=1h", &json!({"host": "h"}));
+        let made = guard_of(&created.expecting(201));
         cluster.start_stopped();
-        let refused = admin.post("/troop/downgrade", &json!({})).expecting(409);
-        assert!(
-            refused.text().contains("guarded changes are pending"),
-            "{refused:?}"
-        );
-        confirm(&made);
-        admin.post("/troop/downgrade", &json!({})).expecting(200);
-        assert_eq!(level(), 1);
-        let refused = admin.post("/services?guard=1m", &service).expecting(409);
-        assert!(refused.text().contains("needs feature level 4"), "{refused:?}");
+        admin
+            .post(&format!("/troop/guards/{made}/confirm"), &json!({}))
+            .expecting(200);
     });
 }
 

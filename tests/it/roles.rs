@@ -182,12 +182,7 @@ fn a_team_cannot_take_the_requests_for_what_another_one_owns() {
         .expecting(200);
     assert_eq!((of_a.hits(), of_b.hits()), (0, 1));
 
-    let level = || node.admin().status().expect("a status")["feature_level"].clone();
-    assert_eq!(level(), 4);
-    let refused = node.run_command(&["downgrade"]).expecting(1);
-    assert!(refused.stderr.contains("roles own hosts"), "{refused:?}");
     node.run_command(&set).expecting(0);
-    assert_eq!(level(), 3);
     a.run(&["config", "apply", &taking]).expecting(0);
     let again = node.run_command(&[&set[..], &owned].concat()).expecting(0);
     assert!(again.stderr.contains("is not of this role"), "{again:?}");

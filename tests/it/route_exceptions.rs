@@ -39,7 +39,6 @@ fn the_preview_sees_an_exemption_from_a_login_and_from_a_ban_of_one_consumer() {
     run(&node, "plugin exempt key-auth --route health --yes");
     node.fetch("/health").expecting(200);
     assert!(run(&node, "access --open").contains("health"));
-    assert_eq!(node.admin().status().unwrap()["feature_level"], 9);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use troop_tests::{
     deadline::{DEADLINE, eventually},
     node::Node,
     origin::Origin,
-    ports, program, release,
+    ports, program,
     tls_files::TlsFiles,
     wire::Request,
 };
@@ -282,29 +282,6 @@ fn an_encryption_key_is_the_same_in_every_form() {
         start_with_key(&mut node, &folder.save("key", form(&format!("{KEY}\n"))));
         assert_eq!(encryption_key(&node), clean);
     }
-}
-
-#[test]
-#[ignore = "needs the older releases"]
-fn what_a_release_encrypted_with_a_byte_order_mark_opens() {
-    let folder = Folder::new();
-    let (with_mark, clean) = (folder.save("marked", marked(KEY)), folder.save("clean", KEY));
-    let mut node = Node::new("n1", &[]);
-    node.set_program(Some(release::binary("176282f")));
-    start_with_key(&mut node, &with_mark);
-    node.admin()
-        .post("/consumers", &json!({"username": "anna"}))
-        .expecting(201);
-    let key = encryption_key(&node);
-    for file in [&with_mark, &clean] {
-        node.stop();
-        node.set_program(None);
-        start_with_key(&mut node, file);
-        assert_eq!(usernames(&node), ["anna"]);
-    }
-    // Also a new data key is for the spelling that the release knows.
-    node.run_command(&["encryption", "new-data-key"]).expecting(0);
-    assert_eq!(encryption_key(&node), key);
 }
 
 #[test]

@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 use std::{io::Write as _, net::TcpStream, thread, time::Duration};
 use troop_tests::{
     background::while_repeating,
-    cluster::{with_cluster, with_cluster_of},
+    cluster::with_cluster,
     deadline::{DEADLINE, eventually},
     node::Node,
     origin::Origin,
-    ports, release,
+    ports,
     wire::Request,
 };
 
@@ -378,29 +378,4 @@ fn that_an_identity_provider_is_down_is_told_to_operators_and_a_team_sees_only_i
     assert_eq!(ask("targets").expecting(200).json()["rows"], json!([]));
     ask("routes?service=theirs").expecting(404);
     ask("routes?route=theirs").expecting(404);
-}
-
-#[test]
-#[ignore = "needs the older releases"]
-fn a_member_of_an_earlier_release_is_named_as_not_counted() {
-    let origin = Origin::start("origin");
-    with_cluster_of(release::binary("176282f"), 3, |cluster| {
-        cluster.node(1).admin().publish("shop", origin.address(), "/shop");
-        let node = cluster.node_mut(3);
-        node.stop();
-        node.set_program(None);
-        node.start();
-        node.wait_healthy();
-        for n in [1, 3] {
-            cluster.node(n).fetch("/shop").expecting(200);
-        }
-        let is_old = |node: &&Value| {
-            node["reason"]
-                .to_string()
-                .contains("runs a release that does not count")
-        };
-        report(cluster.node(3), "services", |report| {
-            report["total"]["requests"] == 1 && list(&report["missing"]).iter().filter(is_old).count() == 2
-        });
-    });
 }

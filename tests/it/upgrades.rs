@@ -1,33 +1,22 @@
-//! Rolling upgrades from the earlier releases, and back.
+//! Rolling upgrades from the latest release, and back.
 
+use crate::feature_levels::wait_for_level;
 use serde_json::{Value, json};
 use std::{path::PathBuf, thread, time::Duration};
 use troop_tests::{
     background::while_repeating,
-    cluster::{Cluster, token, with_cluster, with_cluster_and, with_cluster_of},
+    cluster::{Cluster, with_cluster_and, with_cluster_of},
     deadline::{DEADLINE, eventually},
     load::LoadGenerator,
-    node::{Node, inventory},
+    node::Node,
     origin::Origin,
     permits::ProcessPermits,
+    program::{self, Finished},
     release,
     wire::Request,
 };
 
-/// A plugin with entities.
-const TENANTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/lua/kong/plugins/tenants");
-
-/// It has feature level 1.
-fn first_release() -> PathBuf {
-    release::binary("4d2ff84")
-}
-
 /// Restarts a node with another version. Every node must accept changes before the next one is restarted.
-#[track_caller]
-fn restart(cluster: &mut Cluster, n: usize, previous: bool) {
-    restart_with(cluster, n, previous.then(first_release));
-}
-
 #[track_caller]
 fn restart_with(cluster: &mut Cluster, n: usize, release: Option<PathBuf>) {
     let word = if release.is_some() { "back" } else { "up" };
@@ -44,8 +33,22 @@ fn restart_with(cluster: &mut Cluster, n: usize, release: Option<PathBuf>) {
     }
 }
 
-fn level(node: &Node) -> Value {
-    node.admin().status().expect("a status")["feature_level"].clone()
+/// Nodes of the latest release show the stored level, so they see the migration.
+#[track_caller]
+fn wait_for_base_level(cluster: &Cluster) {
+    for n in cluster.numbers() {
+        wait_for_level(cluster.node(n), 9);
+    }
+}
+
+/// Runs a command of the latest release against a node of any version.
+fn run_released_command(node: &Node, arguments: &[&str]) -> Finished {
+    let mut command = program::command_of(&release::latest_binary());
+    command
+        .args(arguments)
+        .arg("--admin")
+        .arg(node.addresses().admin.to_string());
+    program::finish(command)
 }
 
 /// The leader last, as the guide says.
@@ -166,12 +169,13 @@ fn a_rolling_upgrade_and_the_way_back_keep_every_change() {
         admin
             .post("/consumer_groups", &json!({"name": "gold"}))
             .expecting(201);
+        wait_for_level(cluster.node(1), 4);
         with_writes(cluster, |cluster| {
             for (word, release) in [("up", None), ("back", Some(release::latest_binary()))] {
                 // With the voter that is then the only one of its version.
                 for (n, single) in [(1, Some(1)), (edge, None), (2, Some(3)), (3, None)] {
                     with_traffic_beside(cluster, n, |cluster| restart_with(cluster, n, release.clone()));
-                    assert_eq!(level(cluster.node(n)), 4);
+                    wait_for_base_level(cluster);
                     if let Some(single) = single {
                         change_leaders(cluster, single);
                     }
@@ -188,26 +192,118 @@ fn a_rolling_upgrade_and_the_way_back_keep_every_change() {
 
 #[test]
 #[ignore = "needs the latest release"]
+fn a_cluster_that_is_held_at_level_1_is_upgraded_under_traffic_and_goes_back() {
+    upgrade_from_level(1, |node| {
+        run_released_command(node, &["downgrade"]).expecting(0);
+    });
+}
+
+#[test]
+#[ignore = "needs the latest release"]
+fn a_cluster_at_level_3_is_upgraded_under_traffic_and_goes_back() {
+    upgrade_from_level(3, |_| {});
+}
+
+#[test]
+#[ignore = "needs the latest release"]
+fn a_cluster_at_level_7_is_upgraded_under_traffic_and_goes_back() {
+    upgrade_from_level(7, |node| {
+        node.admin()
+            .create("/caller-blocks", &json!({"address": "203.0.113.7"}));
+    });
+}
+
+/// `prepare` brings a new cluster of the latest release to `level`.
+fn upgrade_from_level(level: u64, prepare: fn(&Node)) {
+    let origin = Origin::start("origin");
+    with_cluster_of(release::latest_binary(), 3, |cluster| {
+        cluster.node(1).admin().publish("echo", origin.address(), "/echo");
+        prepare(cluster.node(1));
+        wait_for_level(cluster.node(1), level);
+        with_writes(cluster, |cluster| {
+            for (word, release) in [("up", None), ("back", Some(release::latest_binary()))] {
+                for n in order(cluster) {
+                    with_traffic_beside(cluster, n, |cluster| restart_with(cluster, n, release.clone()));
+                    wait_for_base_level(cluster);
+                    check_shared_limit(cluster, &origin, &format!("limited-{word}-{n}"));
+                    check_that_the_level_stays(cluster, n);
+                }
+            }
+        });
+    });
+}
+
+/// Tries at every node what makes the latest release lower the level: deleting the last entity or role that needs it, and a
+/// downgrade. The nodes must also agree on a field of the base level that node `n` writes.
+fn check_that_the_level_stays(cluster: &Cluster, n: usize) {
+    let route = json!({"paths": ["/exempt"], "access_log": "off"});
+    for other in cluster.numbers() {
+        let (node, admin) = (cluster.node(other), cluster.node(other).admin());
+        cluster
+            .node(n)
+            .admin()
+            .put("/routes/exempt?wait=all", &route)
+            .expecting(200);
+        assert_eq!(admin.get("/routes/exempt").json()["access_log"], "off");
+        admin.delete("/routes/exempt?wait=all").expecting(204);
+        let role = json!({"tags": ["a"], "hosts": ["unused.test"]});
+        admin.put("/troop/admin-roles/a?wait=all", &role).expecting(200);
+        admin.delete("/troop/admin-roles/a?wait=all").expecting(204);
+        for level in ["1", "4", "8"] {
+            let refused = run_released_command(node, &["downgrade", "--level", level]);
+            assert_ne!(refused.code, Some(0), "{refused:?}");
+        }
+        assert_eq!(admin.status().expect("a status")["feature_level"], 9);
+    }
+}
+
+#[test]
+#[ignore = "needs the latest release"]
+fn an_edge_that_is_upgraded_first_raises_the_level_and_a_newer_field_waits_for_the_last_node() {
+    with_cluster_of(release::latest_binary(), 1, |cluster| {
+        let edge = cluster.join("edge");
+        cluster.node_mut(edge).wait_healthy();
+        wait_for_level(cluster.node(1), 3);
+        let route = json!({"paths": ["/a"], "allow_ambiguous_paths": true});
+        for (n, status) in [(edge, 409), (1, 200)] {
+            assert_eq!(cluster.node_mut(n).stop(), Some(0));
+            cluster.node_mut(n).set_program(None);
+            cluster.start_stopped();
+            wait_for_base_level(cluster);
+            eventually(DEADLINE, "the edge knows the version of the voter", || {
+                let written = cluster.node(edge).admin().put("/routes/a", &route);
+                (written.status == status).then_some(()).ok_or(written.text())
+            });
+        }
+    });
+}
+
+#[test]
+#[ignore = "needs the latest release"]
+fn an_upgraded_node_serves_without_a_quorum_and_raises_the_level_while_a_voter_is_down() {
+    let origin = Origin::start("origin");
+    with_cluster_of(release::latest_binary(), 3, |cluster| {
+        cluster.node(1).admin().publish("echo", origin.address(), "/echo");
+        cluster.wait_same_state();
+        (1..=3).for_each(|n| _ = cluster.node_mut(n).stop());
+        let upgraded = cluster.node_mut(1);
+        upgraded.set_program(None);
+        upgraded.start();
+        upgraded.wait_answering();
+        upgraded.fetch("/echo").expecting(200);
+        cluster.node_mut(2).start();
+        cluster.node_mut(2).wait_answering();
+        wait_for_level(cluster.node(2), 9);
+        cluster.start_stopped();
+        wait_for_base_level(cluster);
+    });
+}
+
+#[test]
+#[ignore = "needs the latest release"]
 fn a_rollout_of_the_latest_release_ends_under_a_new_leader_which_counts_all_nodes() {
-    end_rollout_under_a_new_leader(release::latest_binary(), None);
-}
-
-#[test]
-#[ignore = "needs the older releases"]
-fn a_rollout_of_0_5_0_ends_under_a_new_leader_which_names_the_older_nodes() {
-    end_rollout_under_a_new_leader(release::binary("fdc9fcf"), Some("attempts and media types"));
-}
-
-#[test]
-#[ignore = "needs the older releases"]
-fn a_rollout_of_0_3_0_ends_under_a_new_leader_which_names_the_older_nodes() {
-    end_rollout_under_a_new_leader(release::binary("941f111"), Some("causes"));
-}
-
-/// `uncounted` is what the nodes of the release do not count, which the verdict must mention.
-fn end_rollout_under_a_new_leader(release: PathBuf, uncounted: Option<&str>) {
     let origins = ["first", "second"].map(Origin::start);
-    with_cluster_of(release, 3, |cluster| {
+    with_cluster_of(release::latest_binary(), 3, |cluster| {
         cluster
             .node(1)
             .admin()
@@ -255,12 +351,10 @@ fn end_rollout_under_a_new_leader(release: PathBuf, uncounted: Option<&str>) {
             let guard = wait_for("the roll-out ends", |guard| guard["state"] != "pending");
             (guard["state"] != "undone").then(|| guard.clone()).ok_or(guard)
         });
-        let reason = guard["reason"].to_string();
-        let remark = "(some nodes run an earlier release)";
-        match uncounted {
-            Some(uncounted) => assert!(reason.contains(&format!("{uncounted} {remark}")), "{guard}"),
-            None => assert!(!reason.contains(remark), "{guard}"),
-        }
+        assert!(
+            !guard["reason"].to_string().contains("earlier release"),
+            "{guard}"
+        );
         assert_eq!(admin.get("/services/echo").json()["port"], port);
         assert!(load.finish().into_iter().all(|(_, stats)| stats.failed == 0));
     });
@@ -269,17 +363,7 @@ fn end_rollout_under_a_new_leader(release: PathBuf, uncounted: Option<&str>) {
 #[test]
 #[ignore = "needs the latest release"]
 fn voters_are_replaced_in_the_middle_of_an_upgrade_whichever_version_leads() {
-    replace_voters_during_upgrade(release::latest_binary());
-}
-
-#[test]
-#[ignore = "needs the older releases"]
-fn voters_are_replaced_beside_the_last_release_that_stores_no_intent() {
-    replace_voters_during_upgrade(release::binary("7ee875c"));
-}
-
-fn replace_voters_during_upgrade(release: PathBuf) {
-    with_cluster_of(release, 3, |cluster| {
+    with_cluster_of(release::latest_binary(), 3, |cluster| {
         let upgraded = cluster.node_mut(1);
         upgraded.stop();
         upgraded.set_program(None);
@@ -329,208 +413,17 @@ fn the_latest_release_takes_over_an_encrypted_cluster_with_an_edge() {
 }
 
 #[test]
-fn the_data_of_the_first_release_gets_the_new_formats_and_goes_back_with_a_downgrade() {
+fn the_data_of_the_first_release_is_migrated_to_the_base_level() {
     let _permits = ProcessPermits::take(1);
     let mut node = Node::new("released", &[]);
     release::data::unpack(&release::folder("4d2ff84").join("plain.tar.gz"), &node);
     node.start();
     node.wait_healthy();
-    let wait_for = |wanted: Value| {
-        eventually(DEADLINE, "the level and the identity file change", || {
-            let file = std::fs::read(node.data_dir().join("identity/node.json")).expect("an identity");
-            let identity: Value = serde_json::from_slice(&file).expect("JSON");
-            let found = json!({"level": level(&node), "format": identity["format"]});
-            (found == wanted).then_some(()).ok_or(found)
-        });
-    };
-    wait_for(json!({"level": 3, "format": 2}));
-    node.run_command(&["downgrade"]).expecting(0);
-    wait_for(json!({"level": 1, "format": 1}));
-}
-
-#[test]
-#[ignore = "needs the older releases"]
-fn the_first_release_is_upgraded_and_goes_back_after_a_downgrade() {
-    let origin = Origin::start("origin");
-    with_cluster_of(first_release(), 3, |cluster| {
-        cluster.node(1).admin().publish("echo", origin.address(), "/echo");
-        let order = order(cluster);
-        restart(cluster, order[0], false);
-        assert_eq!(level(cluster.node(order[0])), 1);
-        // Until the last node is upgraded, any can go back.
-        restart(cluster, order[0], true);
-        for n in order.iter().copied() {
-            assert_ne!(level(cluster.node(order[0])), 3, "before node {n}");
-            restart(cluster, n, false);
-        }
-        for n in order.iter().copied() {
-            eventually(DEADLINE, "the feature level rises", || {
-                let level = level(cluster.node(n));
-                if level == 3 { Ok(()) } else { Err(level) }
-            });
-        }
-
-        // An old program refuses what a newer one uses, and changes nothing.
-        let n = order[0];
-        eventually(DEADLINE, "the file of the node has the new format", || {
-            let file = std::fs::read_to_string(cluster.node(n).data_dir().join("identity/node.json"));
-            let file = file.expect("an identity");
-            if file.contains("\"format\": 2") {
-                Ok(())
-            } else {
-                Err("the old format")
-            }
-        });
-        assert_eq!(cluster.node_mut(n).stop(), Some(0));
-        let before = inventory(&cluster.node(n).data_dir());
-        cluster.node_mut(n).set_program(Some(first_release()));
-        let refused = cluster.node_mut(n).start_refused();
-        assert!(
-            refused.stderr.contains("written by a newer version of troop"),
-            "{refused:?}"
-        );
-        assert_eq!(inventory(&cluster.node(n).data_dir()), before);
-        cluster.node_mut(n).set_program(None);
-        cluster.node_mut(n).start();
-        cluster.node_mut(n).wait_healthy();
-
-        cluster.node(n).run_command(&["downgrade"]).expecting(0);
-        for n in order {
-            restart(cluster, n, true);
-        }
-    });
-}
-
-#[test]
-#[ignore = "needs the older releases"]
-fn nodes_of_the_second_release_are_upgraded_and_go_back_one_at_a_time() {
-    let second_release = release::binary("176282f");
-    let origin = Origin::start("origin");
-    with_cluster_of(second_release.clone(), 3, |cluster| {
-        cluster.node(1).admin().publish("echo", origin.address(), "/echo");
-        for release in [None, Some(second_release)] {
-            for n in order(cluster) {
-                restart_with(cluster, n, release.clone());
-            }
-        }
-    });
-}
-
-#[test]
-#[ignore = "needs the older releases"]
-fn a_plugin_with_entities_is_not_uploaded_while_an_older_node_runs() {
-    with_cluster_of(release::binary("176282f"), 2, |cluster| {
-        let upgrade = |cluster: &mut Cluster, n: usize| {
-            let node = cluster.node_mut(n);
-            assert_eq!(node.stop(), Some(0));
-            node.set_program(None);
-            node.start();
-            node.wait_healthy();
-        };
-        let add = ["plugin", "add", TENANTS];
-        upgrade(cluster, 1);
-        let refused = cluster.node(1).run_command(&add).expecting(1);
-        assert!(
-            refused.stderr.contains("needs feature level 4: upgrade node-2"),
-            "{refused:?}"
-        );
-        upgrade(cluster, 2);
-        cluster.node(2).run_command(&add).expecting(0);
-        assert_eq!(level(cluster.node(2)), 4);
-    });
-}
-
-#[test]
-#[ignore = "needs the older releases"]
-fn a_cluster_that_was_encrypted_can_go_back() {
-    decrypt_and_downgrade(true);
-}
-
-#[test]
-fn a_cluster_that_was_encrypted_is_downgraded_once_its_history_is_purged() {
-    decrypt_and_downgrade(false);
-}
-
-fn decrypt_and_downgrade(to_first_release: bool) {
-    let key = ("encryption_key", "b2xk/5T5HqVnQ0yC8mZ1pXk7sQe9wRtLcD5nVaHoIuY=");
-    let origin = Origin::start("origin");
-    with_cluster_and(if to_first_release { 3 } else { 1 }, &[key], |cluster| {
-        cluster.node(1).admin().publish("echo", origin.address(), "/echo");
-        let node = cluster.node(1);
-        node.run_command(&["encryption", "off"]).expecting(0);
-        let refused = node.run_command(&["downgrade"]).expecting(1);
-        assert!(refused.stderr.contains("history purge"), "{refused:?}");
-        let purge = ["config", "history", "purge", "--before", "0s", "--yes"];
-        node.run_command(&purge).expecting(0);
-        eventually(DEADLINE, "no key is needed any more", || {
-            let state = node.admin().get("/troop/encryption").expecting(200).json();
-            if state["key"].is_null() {
-                Ok(())
-            } else {
-                Err(state)
-            }
-        });
-        node.run_command(&["downgrade"]).expecting(0);
-        for n in order(cluster) {
-            cluster.node_mut(n).unset(key.0);
-            restart(cluster, n, to_first_release);
-        }
-    });
-}
-
-#[test]
-#[ignore = "needs the older releases"]
-fn a_node_of_an_older_version_does_not_join_a_newer_cluster() {
-    with_cluster(1, |cluster| {
-        let host = cluster.node(1);
-        let mut old = Node::new("old", &[]);
-        old.set_program(Some(first_release()));
-        old.set_join(&host.addresses().peer.to_string(), &token(host, &json!({})));
-        let refused = old.start_refused();
-        assert!(
-            refused.stderr.contains("install the version of the other nodes"),
-            "{refused:?}"
-        );
-        assert!(inventory(&old.data_dir()).is_empty());
-    });
-}
-
-#[test]
-fn an_uploaded_plugin_with_entities_prevents_a_downgrade() {
-    let node = Node::single(&[]);
-    node.run_command(&["plugin", "add", TENANTS]).expecting(0);
-    assert_eq!(level(&node), 4);
-    let refused = node.run_command(&["downgrade"]).expecting(1);
-    assert!(
-        refused.stderr.contains("uploaded plugins need this version"),
-        "{refused:?}"
-    );
-}
-
-#[test]
-#[ignore = "needs the older releases"]
-fn a_node_still_starts_with_the_file_that_it_had_although_a_plugin_in_it_cannot_work() {
-    let text = r#"{"_format_version": "3.0", "routes": [
-        {"name": "works", "paths": ["/works"], "plugins": [{"name": "request-termination", "config": {"status_code": 418}}]},
-        {"name": "broken", "paths": ["/broken"], "plugins": [{"name": "correlation-id", "config": {"header_name": "a b"}}]}
-    ]}"#
-    .replace('\n', "");
-    let mut node = Node::new(
-        "alone",
-        &[("declarative_config_string", &text), ("database", "off")],
-    );
-    // Release 0.2.0 was the last one that accepted such a plugin.
-    node.set_program(Some(release::binary("7ee875c")));
-    node.start();
-    node.wait_healthy();
-    node.fetch("/works").expecting(418);
-    node.stop();
-    node.set_program(None);
-    node.start();
-    node.wait_healthy();
-    node.fetch("/works").expecting(418);
-    eventually(DEADLINE, "the log warns of the file", || {
+    eventually(DEADLINE, "the node migrates its data", || {
         let log = node.log();
-        log.contains("cannot be applied again").then_some(()).ok_or(log)
+        log.contains("uses this feature level from now on")
+            .then_some(())
+            .ok_or(log)
     });
+    wait_for_level(&node, 9);
 }

@@ -193,7 +193,7 @@ impl Client {
         self.call(
             "shop",
             "PATCH /routes/shop",
-            &json!({"full_request_buffering": is_raised}),
+            &json!({"allow_ambiguous_paths": is_raised}),
         )
         .await?;
         if !is_raised {

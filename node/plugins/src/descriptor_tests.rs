@@ -46,21 +46,18 @@ fn every_plugin_has_a_descriptor_that_names_only_its_fields() {
 }
 
 #[test]
-fn released_levels_and_privileges_stay() {
+fn replaceable_and_privileged_plugins_stay() {
     assert_eq!(
-        names(|one| one.level == Some(3)),
-        "jwt-keycloak oidc oidcify openid-connect"
+        names(|one| one.is_replaceable),
+        "ai-budget ai-mcp-proxy ai-proxy-advanced ai-rate-limiting-advanced canary country-restriction forward-auth \
+         htpasswd-auth jwt-keycloak key-self-service mtls-auth oas-validation oidc oidcify opa openid-connect \
+         rate-limiting-advanced request-transformer-advanced request-validator response-transformer-advanced \
+         route-by-header route-transformer-advanced tls-handshake-modifier tls-metadata-headers"
     );
     assert_eq!(
-        names(|one| one.level == Some(4)),
-        "ai-budget ai-mcp-proxy ai-proxy-advanced ai-rate-limiting-advanced canary forward-auth htpasswd-auth \
-         mtls-auth opa rate-limiting-advanced request-transformer-advanced request-validator \
-         response-transformer-advanced route-by-header route-transformer-advanced tls-handshake-modifier \
-         tls-metadata-headers"
-    );
-    assert_eq!(
-        names(|one| one.is_privileged() && one.level <= Some(4)),
-        "ai-mcp-proxy ai-proxy ai-proxy-advanced ai-request-transformer ai-response-transformer aws-lambda file-log"
+        names(|one| one.is_privileged()),
+        "ai-mcp-proxy ai-proxy ai-proxy-advanced ai-request-transformer ai-response-transformer aws-lambda file-log \
+         key-self-service"
     );
 }
 

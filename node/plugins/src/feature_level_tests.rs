@@ -69,7 +69,7 @@ fn level(registry: &Registry, entity: &Entity, body: &Value) -> u32 {
     let mut context = WriteContext::new(1_000, &mut random);
     let body = body.as_object().cloned().unwrap();
     let record = registry.new_record(entity, body, &mut context).unwrap();
-    need_of(entity.name(), &record, registry.descriptors(), false).map_or(3, |(level, _)| level)
+    need_of(entity.name(), &record, registry.descriptors(), false).map_or(0, |(level, _)| level)
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn a_field_at_its_default_needs_no_feature_level() {
         let name = plugin.name();
         let level_of = |config: &Value| level(&registry, plugins, &json!({"name": name, "config": config}));
         let own_level = registry.descriptors().get(name).level.unwrap_or_default();
-        assert_eq!(level_of(&json!({})), own_level.max(3), "{name}");
+        assert_eq!(level_of(&json!({})), own_level, "{name}");
         for case in cases(plugin.config().fields()) {
             count += 1;
             if level_of(&case.with) > level_of(&case.without) {
@@ -190,17 +190,16 @@ fn what_the_latest_release_lacks_needs_a_higher_feature_level_than_it_has() {
         "declare the level of these with `since` or `values_since`: {lacking:#?}"
     );
 
-    // If the release had lacked these four and had level 6, the two that declare no higher level would be found.
+    // If the release had lacked these two, they would be found, because they declare no higher level.
     let undeclared = [
         "accepts routes strip_path",
         "accepts plugins/acme config.dns_01.provider = \"httpreq\"",
     ];
-    let declared = [
-        "accepts routes full_request_buffering",
-        "accepts plugins/acme config.dns_01.provider = \"route53\"",
-    ];
-    for line in undeclared.into_iter().chain(declared) {
+    for line in undeclared {
         assert!(released.remove(line), "{line}");
     }
-    assert_eq!(without_level(&registry, &released, 6), undeclared);
+    assert_eq!(without_level(&registry, &released, level), undeclared);
+    // A field that declares a level is found if the release has that level too.
+    let declared = "accepts routes allow_ambiguous_paths".to_owned();
+    assert!(without_level(&registry, &released, u32::MAX).contains(&declared));
 }

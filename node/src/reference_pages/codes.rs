@@ -5,7 +5,7 @@ use crate::plugins::bundled;
 use troop_api_types::{cluster::ReasonCode, impact::FindingKind};
 use troop_reason::Reason;
 use troop_schema::{Code, Descriptors, feature_level::listing::features_of};
-use troop_store::feature_level::FEATURES;
+use troop_store::feature_level::{BASE_LEVEL, KNOWN_LEVEL};
 use troop_telemetry::{request_variables, session_variables};
 use troop_traffic::Cause;
 
@@ -158,9 +158,8 @@ You can use these variables in your own [format of the access log](../operate/lo
 #[test]
 fn the_reference_page_of_feature_levels_is_current() {
     let plugins = Descriptors::of(bundled().iter().map(|plugin| plugin.schema()));
-    let rows = (1..).zip(FEATURES).flat_map(|(level, of_cluster)| {
-        let of_cluster = of_cluster.iter().map(|feature| (*feature).to_owned());
-        let features = of_cluster.chain(features_of(level, &plugins));
+    let rows = (BASE_LEVEL + 1..=KNOWN_LEVEL).flat_map(|level| {
+        let features = features_of(level, &plugins).into_iter();
         features.map(move |feature| [level.to_string(), feature])
     });
     let table = table(["feature level", "feature that needs this level"], rows);
@@ -170,7 +169,7 @@ fn the_reference_page_of_feature_levels_is_current() {
             "# Feature levels
 
 A feature works only if all nodes support its [feature level](../operate/upgrade.md#feature-levels). A field needs its
-level only while it differs from its default.
+level only while it differs from its default. Everything that is not listed here works at level {BASE_LEVEL}, the lowest.
 
 {table}"
         ),

@@ -1,6 +1,6 @@
-//! The feature level of a cluster. It is raised once every node runs a version that supports the next level. A feature
-//! that older versions cannot handle is used only from its level on. A node that does not support its cluster's level
-//! refuses to open the state, and stops before the log entry that raises the level.
+//! The feature level of a cluster. A feature that the previous release cannot handle is used only from its level on. A
+//! node that does not support its cluster's level refuses to open the state, and stops before the log entry that raises
+//! the level. A stored level below [`BASE_LEVEL`] is read as that level.
 
 use crate::{
     entry::{Guard, Op, Txn},
@@ -16,40 +16,8 @@ use thiserror::Error;
 
 /// The highest feature level that this version supports.
 pub const KNOWN_LEVEL: u32 = 10;
-/// The features that each level allows, starting with level 1, in Markdown for the manual. The entities and fields that
-/// need a level are listed in `troop_schema::feature_level`.
-pub const FEATURES: [&[&str]; KNOWN_LEVEL as usize] = [
-    &[],
-    &[
-        "edge nodes and their join tokens",
-        "`troop cert rotate-authority`",
-    ],
-    &["encryption at rest"],
-    &[
-        "guarded changes",
-        "the Kubernetes controller",
-        "roles that own hosts, paths or upstream names",
-        "uploaded plugins that contain `daos.lua`, `api.lua`, migrations or `_lib/`, or that have the name of a bundled plugin",
-    ],
-    &["roll-outs"],
-    &["starting a roll-out while another roll-out waits for confirmation"],
-    &[],
-    &[],
-    &[],
-    &[],
-];
-/// A cluster rises to this level by itself.
-pub const AUTOMATIC_LEVEL: u32 = 3;
-/// The level that a cluster needs while an RBAC role owns a host, path or upstream, because older nodes would let other
-/// roles write there. It is also needed for plugins and entities that older nodes do not understand. Until one of these
-/// is used, the cluster can return to those older versions without any preparation.
-pub const CLAIMS_LEVEL: u32 = 4;
-/// The level that a cluster needs while an entity uses a field that versions with level 4 do not have.
-pub const PROTECTION_LEVEL: u32 = 5;
-/// The level to which a downgrade lowers the cluster. Every earlier version supports it.
-pub const LEVEL_BEFORE: u32 = 1;
-/// The level of a cluster that has none stored.
-pub const FIRST_LEVEL: u32 = 1;
+/// The feature level that every node supports. Only what needs a higher level declares one.
+pub const BASE_LEVEL: u32 = 9;
 
 const TABLE: &str = "feature_level";
 /// The size of the stored level: two little-endian `u32` values. Later versions may append more.
@@ -73,7 +41,7 @@ pub struct UnknownLevel {
 impl Default for FeatureLevel {
     fn default() -> Self {
         FeatureLevel {
-            level: FIRST_LEVEL,
+            level: BASE_LEVEL,
             at_most: None,
         }
     }
@@ -103,8 +71,8 @@ impl FeatureLevel {
             })
         };
         Ok(FeatureLevel {
-            level: number(0)?,
-            at_most: Some(number(4)?).filter(|level| *level > 0),
+            level: number(0)?.max(BASE_LEVEL),
+            at_most: Some(number(4)?).filter(|level| *level >= BASE_LEVEL),
         })
     }
 
@@ -188,11 +156,14 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_without_a_stored_level_has_the_first() {
+    fn a_cluster_without_a_stored_level_has_the_base_level() {
         let store = MemoryStore::new();
         assert_eq!(read(&store, read_level).unwrap(), FeatureLevel::default());
-        for at_most in [None, Some(1)] {
-            let level = FeatureLevel { level: 2, at_most };
+        for at_most in [None, Some(BASE_LEVEL)] {
+            let level = FeatureLevel {
+                level: BASE_LEVEL,
+                at_most,
+            };
             store
                 .apply(&Txn {
                     request: RequestId {
@@ -209,14 +180,24 @@ mod tests {
     #[test]
     fn the_stored_level_keeps_its_bytes_and_may_get_longer() {
         let level = FeatureLevel {
-            level: 3,
-            at_most: Some(2),
+            level: 10,
+            at_most: Some(9),
         };
         let bytes = level.to_bytes();
-        assert_eq!(&bytes[..], [3, 0, 0, 0, 2, 0, 0, 0]);
+        assert_eq!(&bytes[..], [10, 0, 0, 0, 9, 0, 0, 0]);
         let longer = [&bytes[..], b"later"].concat();
         assert_eq!(FeatureLevel::from_bytes(&longer), Ok(level));
         assert!(FeatureLevel::from_bytes(&bytes[..7]).is_err());
+    }
+
+    #[test]
+    fn a_level_or_a_limit_below_the_base_level_is_not_seen() {
+        for level in 1..BASE_LEVEL {
+            for at_most in [None, Some(1)] {
+                let stored = FeatureLevel { level, at_most }.to_bytes();
+                assert_eq!(FeatureLevel::from_bytes(&stored), Ok(FeatureLevel::default()));
+            }
+        }
     }
 
     #[test]

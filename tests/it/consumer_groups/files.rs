@@ -24,7 +24,7 @@ plugins:
 - {name: request-transformer, consumer_group: gold, service: r, config: {add: {headers: ["x-instance:gold-r"]}}}
 "#;
 
-pub(super) fn config(node: &Node, verb: &str, text: &str) -> Finished {
+fn config(node: &Node, verb: &str, text: &str) -> Finished {
     let path = node.data_dir().with_file_name("groups.yaml");
     fs::write(&path, text).expect("a file can be written");
     let path = path.display().to_string();

@@ -9,9 +9,8 @@ use crate::models::{
 };
 use std::thread;
 use troop_tests::{
-    cluster::{with_cluster, with_cluster_and, with_cluster_of},
+    cluster::{with_cluster, with_cluster_and},
     origin::Origin,
-    release,
 };
 
 /// Returns each kind of limit that admits so many calls of a model in a day or a month.
@@ -106,48 +105,6 @@ fn a_consumer_keeps_its_count_when_its_plan_changes() {
         "{table}"
     );
     node.run_command(&["quota", "reset"]).expecting(2);
-}
-
-#[test]
-#[ignore = "needs the older releases"]
-fn the_counts_of_plans_are_shared_with_0_5_0_and_carry_over() {
-    let origin = Origin::start("origin");
-    // Release 0.5.0 was the last one that counted each plan of a consumer separately.
-    with_cluster_of(release::binary("fdc9fcf"), 3, |cluster| {
-        shop(cluster.node(1), origin.address(), 1);
-        for (name, group, calls) in [("clara", "silver", 6), ("dora", "gold", 9)] {
-            consumer(cluster.node(1), name, &[group]);
-            plan(
-                cluster.node(1),
-                "shop",
-                ("consumer_group", group),
-                limits(calls)[0].clone(),
-            );
-            assert_eq!(served(cluster.node(1), &by(name), 2), 2);
-        }
-        cluster.node_mut(3).set_program(None);
-        restart(cluster.node_mut(3));
-        for (n, other, used) in [(3, 1, 4), (1, 3, 6)] {
-            assert_eq!(served(cluster.node(n), &by("clara"), 2), 2);
-            // Release 0.5.0 also lists the plans that do not apply.
-            eventually(DEADLINE, "the other release has the count", || {
-                let counts = shown(cluster.node(other), &["clara"]);
-                counts
-                    .as_array()
-                    .unwrap()
-                    .contains(&json!([used, 6]))
-                    .then_some(())
-                    .ok_or(counts)
-            });
-        }
-        // The new release has never counted dora under her first plan.
-        move_to(cluster.node(1), "clara", "gold");
-        move_to(cluster.node(1), "dora", "silver");
-        assert_eq!(
-            ["clara", "dora"].map(|name| served(cluster.node(3), &by(name), 9)),
-            [3, 4]
-        );
-    });
 }
 
 #[test]

@@ -159,53 +159,6 @@ fn quotas_budgets_and_usage_are_in_a_snapshot_also_of_a_restored_cluster() {
 }
 
 #[test]
-#[ignore = "needs the older releases"]
-fn what_0_4_0_has_counted_outlives_an_upgrade_and_its_budgets_a_downgrade() {
-    // Release 0.4.0 was the last one without a ledger. It has quotas in memory only, and budgets in a file.
-    let without_ledger = release::binary("2dfceff");
-    let (origin, provider) = (Origin::start("origin"), Provider::start(Behaviour::Answers));
-    let call = chat("chat", json!({})).header("apikey", "ben");
-    with_cluster_of(without_ledger.clone(), 3, |cluster| {
-        shop(cluster.node(1), origin.address(), 20);
-        route(
-            cluster.node(1),
-            "chat",
-            &[provider.proxy(), budget("tokens", 1_000, json!({}))],
-        );
-        for upgraded in 1..=3 {
-            (1..=3).for_each(|n| assert_eq!(served(cluster.node(n), &by("anna"), 2), 2));
-            cluster.node(upgraded).proxy(&call).expecting(200);
-            (1..upgraded).for_each(|n| wait_for_quota(cluster.node(n), "anna", 6 * upgraded as u64));
-            cluster.node_mut(upgraded).set_program(None);
-            restart(cluster.node_mut(upgraded));
-            wait_for_quota(cluster.node(upgraded), "anna", 6 * upgraded as u64);
-            assert!(!cluster.node(upgraded).data_dir().join("budgets").exists());
-        }
-        assert_eq!(served(cluster.node(3), &by("anna"), 5), 2);
-        cluster.node(3).proxy(&call).expecting(200);
-
-        let directory = tempfile::tempdir().unwrap();
-        let file = directory.path().join("snapshot").display().to_string();
-        cluster
-            .node(1)
-            .run_command(&["snapshot", "save", &file])
-            .expecting(0);
-        let mut restore = troop_tests::program::command_of(&without_ledger);
-        restore
-            .args(["snapshot", "restore", &file, "--data-dir"])
-            .arg(directory.path().join("data"));
-        troop_tests::program::finish(restore).expecting(0);
-
-        for n in 1..=3 {
-            cluster.node_mut(n).stop();
-            cluster.node_mut(n).set_program(Some(without_ledger.clone()));
-        }
-        cluster.start_stopped();
-        budgets::wait_for(cluster.node(1), "tokens", 4 * CALL_TOKENS, 0);
-    });
-}
-
-#[test]
 #[ignore = "needs the latest release"]
 fn quotas_budgets_and_usage_outlive_an_upgrade_from_the_latest_release_and_a_rollback() {
     let (origin, provider) = (Origin::start("origin"), Provider::start(Behaviour::Answers));

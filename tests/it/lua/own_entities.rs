@@ -53,13 +53,11 @@ fn stored_entities_must_fit_a_new_version_and_keep_their_plugin() {
     const PATH: &str = "/troop/plugins/notes";
     let node = Node::single(&[]);
     let admin = node.admin();
-    let level = || admin.status().expect("a status")["feature_level"].clone();
     let (text, unique) = (
         "{ text = { type = 'string' } }",
         "{ text = { type = 'string', unique = true } }",
     );
     admin.put(PATH, &notes(text)).expecting(201);
-    assert_eq!(level(), 4);
     let add = |text: &str| admin.post("/notes", &json!({"text": text}));
     let [first, second] = ["a", "a"].map(|text| add(text).expecting(201).json()["id"].clone());
     let path = |id: &Value| format!("/notes/{}", id.as_str().expect("an id"));
@@ -98,7 +96,6 @@ fn stored_entities_must_fit_a_new_version_and_keep_their_plugin() {
     });
     admin.get("/notes").expecting(404);
     admin.delete("/consumers/nobody").expecting(204);
-    assert_ne!(level(), 4);
 }
 
 fn every_node_serves_tenants(cluster: &Cluster) {

@@ -2,9 +2,9 @@
 
 use super::{add_plugin, wait_logged};
 use serde_json::json;
-use std::{fs, path::PathBuf};
+use std::fs;
 use tempfile::TempDir;
-use troop_tests::{node::Node, origin::Origin, permits::ProcessPermits, release};
+use troop_tests::{node::Node, origin::Origin, permits::ProcessPermits};
 
 const NOT_IN_KONG: [&str; 4] = ["jwt-keycloak", "oidc", "oidcify", "openid-connect"];
 
@@ -145,17 +145,6 @@ fn own_files_that_cannot_be_used_stop_the_start() {
 
 #[test]
 fn own_plugins_with_the_names_of_newer_bundled_ones_run_after_a_restart() {
-    keep_running_after(None);
-}
-
-#[test]
-#[ignore = "needs the older releases"]
-fn own_plugins_with_the_names_of_newer_bundled_ones_run_after_an_upgrade() {
-    keep_running_after(Some(release::binary("176282f")));
-}
-
-/// They are configured with `program`, both from files and uploaded.
-fn keep_running_after(program: Option<PathBuf>) {
     let (_permits, files, origin) = (
         ProcessPermits::take(1),
         forks(&BUNDLED_LATER),
@@ -165,7 +154,6 @@ fn keep_running_after(program: Option<PathBuf>) {
     let from_files = [("plugins", &*plugins), ("lua_package_path", &*path)];
     for settings in [&from_files[..], &[]] {
         let mut node = Node::new("alone", settings);
-        node.set_program(program.clone());
         node.start();
         node.wait_healthy();
         for name in BUNDLED_LATER {
@@ -181,7 +169,6 @@ fn keep_running_after(program: Option<PathBuf>) {
             add_plugin(&node, name, name, json!({"fork": name}));
         }
         assert_eq!(node.stop(), Some(0));
-        node.set_program(None);
         node.start();
         node.wait_healthy();
         for name in BUNDLED_LATER {
@@ -189,9 +176,6 @@ fn keep_running_after(program: Option<PathBuf>) {
             let another = json!({"name": name, "config": {"fork": "again"}, "enabled": false});
             node.admin().post("/plugins", &another).expecting(201);
         }
-        // Older nodes run them too.
-        let level = node.admin().status().expect("a status")["feature_level"].as_u64();
-        assert!(level.is_some_and(|level| level < 4), "{level:?}");
         if !settings.is_empty() {
             // The bundled plugin does not stand in for files that are gone.
             assert_eq!(node.stop(), Some(0));

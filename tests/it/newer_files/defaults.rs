@@ -41,7 +41,7 @@ fn defaults_are_accepted_and_not_stored() {
     let again = apply(&node, &origin, DUMP).expecting(0);
     assert!(again.stderr.contains("troop needs no licence"), "{again:?}");
     assert_eq!(admin.get("/plugins").json(), stored.json());
-    assert_eq!(admin.status().expect("a status")["feature_level"], 3);
+    assert_eq!(admin.status().expect("a status")["feature_level"], 9);
 
     let plugin = json!({"name": "cors", "route": {"name": "r"}});
     admin.put("/plugins/own", &plugin).expecting(200);
@@ -110,5 +110,4 @@ plugins:
     let request = Request::get("/").header("Date", "Thu, 01 Jan 2026 00:00:00 GMT");
     node.proxy(&request.header("Authorization", authorization))
         .expecting(200);
-    assert_eq!(node.admin().status().expect("a status")["feature_level"], 4);
 }

@@ -4,12 +4,10 @@ use super::{page::Section, stored::Stored};
 use std::path::PathBuf;
 use troop_tests::{
     cluster::{Cluster, with_cluster_of},
-    node::Node,
     release,
 };
 
 const PAGE: &str = include_str!("../../../docs/src/operate/upgrade.md");
-const COMPATIBILITY: &str = include_str!("../../../docs/src/reference/compatibility.md");
 
 #[test]
 #[ignore = "needs the latest release"]
@@ -38,23 +36,6 @@ fn the_steps_to_upgrade_and_to_downgrade_work() {
             in_newer_release["data"][0]["revision"]
         );
     });
-}
-
-#[test]
-fn the_level_of_every_earlier_release_is_accepted_for_a_downgrade() {
-    let (_, sentence) = COMPATIBILITY.split_once("The highest [feature level]").unwrap();
-    let words = Vec::from_iter(sentence.split("\n\n").next().unwrap().split_whitespace());
-    let is_earlier = |release: &str| !release.starts_with(env!("CARGO_PKG_VERSION"));
-    let levels = words
-        .windows(4)
-        .filter(|words| words[1..3] == ["in", "release"] && is_earlier(words[3]));
-    let levels = Vec::from_iter(levels.map(|words| words[0]));
-    assert!(levels.len() >= 4, "{levels:?}");
-    let node = Node::single(&[]);
-    for level in levels {
-        node.run_command(&["downgrade", "--level", level]).expecting(0);
-        node.run_command(&["downgrade", "--cancel"]).expecting(0);
-    }
 }
 
 /// Replaces the binary of one node at a time, with the leader last.

@@ -54,7 +54,7 @@ const TOKEN_TTL_SECONDS: u64 = 10 * 365 * 86_400;
 /// `anna:sesame`
 const BASIC: &str = "Basic YW5uYTpzZXNhbWU=";
 
-/// Lets a binary store the configuration, and writes `NAME.tar.gz`, `NAME.json` and, if it can, `NAME.snapshot`.
+/// Lets a binary store the configuration, and writes `NAME.tar.gz`, `NAME.json` and `NAME.snapshot`.
 pub fn record(binary: &Path, settings: &[(&str, &str)], folder: &Path, name: &str) {
     let mut node = Node::new("released", settings);
     node.set_program(Some(binary.to_owned()));
@@ -85,10 +85,8 @@ pub fn record(binary: &Path, settings: &[(&str, &str)], folder: &Path, name: &st
     });
     let text = serde_json::to_string_pretty(&contents).expect("JSON") + "\n";
     fs::write(folder.join(format!("{name}.json")), text).expect("a file");
-    let snapshot = admin.get("/troop/snapshot");
-    if snapshot.status == 200 {
-        fs::write(folder.join(format!("{name}.snapshot")), snapshot.body).expect("a file");
-    }
+    let snapshot = admin.get("/troop/snapshot").expecting(200);
+    fs::write(folder.join(format!("{name}.snapshot")), snapshot.body).expect("a file");
     assert_eq!(node.stop(), Some(0));
     pack(&node, &folder.join(format!("{name}.tar.gz")));
 }
@@ -116,7 +114,7 @@ fn tar(arguments: &[&str], archive: &Path, directory: &Path) {
     program::finish(tar).expecting(0);
 }
 
-/// Stores everything that release 0.5.0 can store in a single node, and returns an Admin token of the role `shop`.
+/// Stores the configuration and the data sets of the levels 7 and 8 in a single node, and returns an Admin token of the role `shop`.
 pub fn fill_to_level_8(node: &Node) -> String {
     fill(node);
     let token = fill_further(node);
@@ -208,16 +206,13 @@ fn fill(node: &Node) {
     }
 }
 
-/// Changes, and what only later releases have. Returns an Admin token, if the release has them.
+/// Changes and deletes entities, and adds an uploaded plugin and a role. Returns an Admin token of that role.
 fn fill_further(node: &Node) -> Value {
     let admin = node.admin();
     admin
         .patch("/services/shop", &json!({"retries": 2}))
         .expecting(200);
     admin.delete("/services/deleted").expecting(204);
-    if admin.get("/troop/admin-roles").status == 404 {
-        return Value::Null;
-    }
     let handler = "return { PRIORITY = 9, VERSION = '1.0.0', header_filter = function() \
                    kong.response.set_header('X-Stamp', 'stored') end }";
     let schema = "return { name = 'stamp', fields = { { config = { type = 'record', fields = {} } } } }";
@@ -253,6 +248,12 @@ pub fn check(node: &Node, contents: &Path, is_restored: bool) {
         );
     }
 
+    // Nothing that a release has stored keeps the cluster from returning to the latest release.
+    assert_eq!(
+        node.admin().status().expect("a status")["feature_level"],
+        9,
+        "{context}"
+    );
     node.fetch("/key").expecting(401);
     let response = node.fetch("/key?apikey=sesame").expecting(200);
     assert_eq!(response.json()["message"], "stored", "{context}");

@@ -196,8 +196,6 @@ fn configure(node: &Node, origin: &Origin) {
         admin.create("/consumers", &json!({"username": name}));
         admin.create(&format!("/consumers/{name}/key-auth"), &json!({"key": name}));
     }
-    // `ipv6_prefix` needs feature level 8. Below that level a node also leaves its budgets in a file for release 0.4.0,
-    // and that file would hide their loss from the ledger.
     let quota = json!({"policy": "cluster", "month": MONTHLY_QUOTA, "year": 1_000, "ipv6_prefix": 64});
     let advanced = json!({"strategy": "cluster", "sync_rate": 1, "limit": [100], "window_size": [DAY_S]});
     let costs = json!({"policy": "cluster", "limits": {"sms": {"year": 100}}});

@@ -1,4 +1,4 @@
-//! What needs feature level 4, on top of the recorded configuration: a consumer group, entities of an uploaded plugin,
+//! What came with feature level 4, on top of the recorded configuration: a consumer group, entities of an uploaded plugin,
 //! and a pending guard.
 
 use crate::{
@@ -38,7 +38,6 @@ pub(super) fn fill(node: &Node) -> String {
 #[track_caller]
 pub(super) fn check(node: &Node, guard: &str, is_restored: bool) {
     let admin = node.admin();
-    assert_eq!(admin.status().expect("a status")["feature_level"], 4);
     assert_eq!(node.fetch("/key?apikey=sesame").header("X-Group"), Some("gold"));
     admin.post("/tenants", &json!({"name": "acme"})).expecting(409);
     let guard = format!("/troop/guards/{guard}");

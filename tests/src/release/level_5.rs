@@ -1,4 +1,4 @@
-//! What needs feature level 5, on top of the recorded configuration: a limit of a service, and a pending roll-out.
+//! What came with feature level 5, on top of the recorded configuration: a limit of a service, and a pending roll-out.
 
 use crate::node::Node;
 use serde_json::json;
@@ -20,7 +20,6 @@ pub(super) fn fill(node: &Node) -> String {
 #[track_caller]
 pub(super) fn check(node: &Node, rollout: &str, is_restored: bool) {
     let admin = node.admin();
-    assert_eq!(admin.status().expect("a status")["feature_level"], 5);
     let path = format!("/troop/guards/{rollout}");
     let state = admin.get(&path).expecting(200).json()["state"].take();
     if !is_restored {

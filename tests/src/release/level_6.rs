@@ -1,5 +1,5 @@
-//! What needs feature level 6, on top of the recorded configuration: fields of a route, a target and an upstream. One more
-//! route has only fields at their defaults, which release 0.3.0 stores and marks like any other value.
+//! What came with feature level 6, on top of the recorded configuration: fields of a route, a target and an upstream. One more
+//! route has only fields at their defaults, which release 0.3.0 has stored like any other value.
 
 use crate::node::Node;
 use serde_json::{Value, json};
@@ -23,18 +23,11 @@ pub(super) fn fill(node: &Node) -> &'static str {
 
 #[track_caller]
 pub(super) fn check(node: &Node, route: &str) {
-    let admin = node.admin();
-    assert_eq!(admin.status().expect("a status")["feature_level"], 6);
     node.fetch(&format!("/{route}")).expecting(200);
-    // The marks of the level are whole: each of these fields prevents a downgrade.
-    let refused = node.run_command(&["downgrade", "--level", "5"]).expecting(1);
-    for (_, field, _) in fields() {
-        assert!(refused.stderr.contains(field), "{field}: {refused:?}");
-    }
 }
 
-/// The path of an entity, a field of it, and a value that needs the level.
-pub fn fields() -> [(&'static str, &'static str, Value); 3] {
+/// The path of an entity, a field of it, and a value other than its default.
+fn fields() -> [(&'static str, &'static str, Value); 3] {
     [
         ("/routes/basic", "preserve_port", json!(true)),
         ("/upstreams/pool", "prefer_zone", json!(true)),

@@ -1,4 +1,4 @@
-//! What needs feature level 7, on top of the recorded configuration: blocks of a network and of a consumer, a field of a
+//! What came with feature level 7, on top of the recorded configuration: blocks of a network and of a consumer, a field of a
 //! route, and a value and a field in the configuration of a plugin.
 
 use crate::{node::Node, wire::Request};
@@ -35,12 +35,6 @@ pub(super) fn fill(node: &Node) -> &'static str {
 
 #[track_caller]
 pub(super) fn check(node: &Node, blocked_key: &str) {
-    assert_eq!(node.admin().status().expect("a status")["feature_level"], 7);
     node.proxy(&Request::get("/key").header("apikey", blocked_key))
         .expecting(403);
-    // The marks of the level are whole: each of these things prevents a downgrade.
-    let refused = node.run_command(&["downgrade", "--level", "6"]).expecting(1);
-    for thing in ["a block", "full_request_buffering", "cloudflare"] {
-        assert!(refused.stderr.contains(thing), "{thing}: {refused:?}");
-    }
 }

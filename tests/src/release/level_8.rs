@@ -1,4 +1,4 @@
-//! What needs feature level 8, on top of the recorded configuration: a field of a service, two plugins, and fields in the
+//! What came with feature level 8, on top of the recorded configuration: a field of a service, two plugins, and fields in the
 //! configuration of five other plugins.
 
 use crate::{node::Node, wire::Request};
@@ -49,22 +49,10 @@ pub(super) fn fill(node: &Node) -> &'static str {
 #[track_caller]
 pub(super) fn check(node: &Node, self_service_route: &str) {
     let admin = node.admin();
-    assert_eq!(admin.status().expect("a status")["feature_level"], 8);
     let key = admin.get("/key-auths/sesame").expecting(200).json();
     let listing = Request::get(&format!("/{self_service_route}")).header("apikey", "sesame");
     let listed = node.proxy(&listing).expecting(200).json();
     assert_eq!(listed["data"][0]["id"], key["id"], "{listed}");
     // This client is excepted from the status 418, and the route has no service.
     node.fetch("/maintenance").expecting(503);
-    // The marks of the level are whole: each of these things prevents a downgrade.
-    let refused = node.run_command(&["downgrade", "--level", "7"]).expecting(1);
-    for thing in [
-        "proxy_protocol",
-        "country-restriction",
-        "key-self-service",
-        "ipv6_prefix",
-        "except_addresses",
-    ] {
-        assert!(refused.stderr.contains(thing), "{thing}: {refused:?}");
-    }
 }

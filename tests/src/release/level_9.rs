@@ -1,4 +1,4 @@
-//! What needs feature level 9, on top of the recorded configuration: two fields of a route, and a field in the configuration
+//! What came with feature level 9, on top of the recorded configuration: two fields of a route, and a field in the configuration
 //! of a plugin. The set also has a role that lists users of an identity provider.
 
 use crate::node::Node;
@@ -35,12 +35,6 @@ pub(super) fn fill(node: &Node) -> &'static str {
 
 #[track_caller]
 pub(super) fn check(node: &Node, exempt_route: &str) {
-    assert_eq!(node.admin().status().expect("a status")["feature_level"], 9);
     node.fetch("/members").expecting(401);
     node.fetch(&format!("/{exempt_route}")).expecting(200);
-    // The marks of the level are whole: each of these things prevents a downgrade.
-    let refused = node.run_command(&["downgrade", "--level", "8"]).expecting(1);
-    for thing in ["exempt_from", "access_log", "max_concurrent_requests"] {
-        assert!(refused.stderr.contains(thing), "{thing}: {refused:?}");
-    }
 }

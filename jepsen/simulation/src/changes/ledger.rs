@@ -10,8 +10,8 @@ use troop_writer::guards::StoredGuard;
 
 /// The entities that the clients let expire or revoke. None of them is ever created twice.
 const REVOCABLE: [&str; 2] = ["keyauth_credentials", "caller_blocks"];
-/// The level that a route with `full_request_buffering` needs.
-pub const RAISED_LEVEL: u32 = 7;
+/// The level that a route with `allow_ambiguous_paths` needs.
+pub const RAISED_LEVEL: u32 = 10;
 const ROWS_PER_READ: usize = 256;
 
 #[derive(Default)]
@@ -162,7 +162,7 @@ pub fn revocable(view: &dyn ReadView) -> Result<BTreeSet<Key>> {
 
 fn check_level(view: &dyn ReadView) -> Result<()> {
     let needs_level =
-        shop::record(view, "routes", ROUTE)?.is_some_and(|route| route["full_request_buffering"] == true);
+        shop::record(view, "routes", ROUTE)?.is_some_and(|route| route["allow_ambiguous_paths"] == true);
     let level = read_level(view)?.level;
     ensure!(
         !needs_level || level >= RAISED_LEVEL,

@@ -17,7 +17,7 @@ use tokio::{
     task::yield_now,
     time::{Instant, sleep, timeout},
 };
-use troop_store::{Guard, Outcome, ProposeError, Revision, Store, ViewError, read, store::wait_applied};
+use troop_store::{Outcome, ProposeError, Revision, Store, ViewError, read, store::wait_applied};
 
 /// The pause between two checks for pending work.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -43,10 +43,6 @@ pub trait Node: Send + Sync + 'static {
     /// Whether this node is the leader and has a quorum. Returns `None` once Raft has stopped.
     fn is_leader(&self) -> Option<bool>;
 
-    /// Checks that all nodes can read encrypted values. Returns a guard that keeps this true for a write, or the reason
-    /// why they cannot.
-    fn require_support(&self) -> Result<Guard, String>;
-
     /// Returns the key fingerprints of each member and edge. With `ask_again`, unresponsive members are retried
     /// briefly.
     fn keys_of_nodes(&self, ask_again: bool) -> BoxFuture<'_, Result<Vec<NodeKeys>, String>>;
@@ -57,7 +53,7 @@ pub trait Node: Send + Sync + 'static {
 /// Why an encryption change could not be started.
 #[derive(Debug, Error)]
 pub enum BeginError {
-    /// The nodes' keys or versions do not allow the change.
+    /// The nodes' keys do not allow the change.
     #[error("{0}")]
     Conflict(String),
     #[error("{0}")]
@@ -214,7 +210,6 @@ impl Rewriter {
 
     /// Starts an encryption change. It returns before the rows have been rewritten.
     pub async fn begin(&self, change: Change) -> Result<(), BeginError> {
-        let level = self.node.require_support().map_err(BeginError::Conflict)?;
         let unavailable = |error: ViewError| BeginError::Unavailable(error.to_string());
         let plan = || read(&*self.store, |view| self.keys.change(view, change));
         let needs_keys = change != Change::Off && matches!(plan(), Ok(Some(_)) | Err(ChangeError::NoKey));
@@ -235,8 +230,7 @@ impl Rewriter {
             ChangeError::View(error) => unavailable(error),
             error => BeginError::Conflict(error.to_string()),
         })?;
-        let Some(mut step) = step else { return Ok(()) };
-        step.guards.push(level);
+        let Some(step) = step else { return Ok(()) };
         if self.apply(step).await.map_err(BeginError::Unavailable)? {
             return Ok(());
         }

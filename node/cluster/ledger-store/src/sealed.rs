@@ -59,10 +59,6 @@ impl Sealed {
         })
     }
 
-    pub fn is_encrypted(&self) -> bool {
-        self.keys.load().current().is_some()
-    }
-
     /// Takes the keys that fit the encryption of `store`. They are written with the next value, or by [`Sealed::save_keys`].
     pub fn follow(&self, store: &dyn Store) -> io::Result<()> {
         let (mut state, before) = (self.state(), self.keys.load());

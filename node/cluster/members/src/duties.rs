@@ -2,9 +2,9 @@
 //! settings.
 
 pub mod backup_duty;
+pub(crate) mod base_level;
 pub mod certificates;
 pub mod clocks;
-pub mod feature_levels;
 pub mod flavor_check;
 pub mod memory_limits;
 pub mod retention;

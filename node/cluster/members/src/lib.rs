@@ -13,7 +13,7 @@
 //! | `transport` | connections between nodes, and the authentication of their calls |
 //! | `state` | the handle of a running node, its in-memory state about itself and the other nodes, and its reports | `Cluster`, `Reporter`, `ReadIndex` |
 //! | `membership` | members and connected edges, voters and leadership | `Members`, `EdgeTracker`, `Leadership`, `Voters`, `VoterSteps`, `NodeRemoval` |
-//! | `duties` | cluster-wide maintenance: feature level, certificates, history, backups, clocks and settings | `FeatureLevels`, `Pki` |
+//! | `duties` | cluster-wide maintenance: feature level, certificates, history, backups, clocks and settings | `Pki` |
 //! | `joining` | how a node finds, creates or joins a cluster, and how the cluster admits it | `Announcer`, `Registration`, `JoinTokens`, `AdmitService`, `EphemeralNode` |
 //! | `edge` | nodes that follow the log without being members, and the distribution of upstream endpoints | `EdgeFollower`, `EdgeList`, `EndpointRelay`, `EdgeService` |
 //! | `recovery` | recovery from the permanent loss of members, and of members that have lost their cluster | `DeadNodes`, `RestoreCheck` |
@@ -44,7 +44,7 @@ pub use credentials::{
     authority, cluster_secret, current_identity, data_dir, durable, fingerprint, identity, peer, secret, tls,
     token, trust,
 };
-pub use duties::{backup_duty, certificates, clocks, feature_levels, flavor_check, memory_limits, retention};
+pub use duties::{backup_duty, certificates, clocks, flavor_check, memory_limits, retention};
 pub use edge::{absent_edges, endpoint_file, endpoint_relay};
 pub use health::{freshness, observe};
 pub use joining::{admit, announce, bootstrap, catch_up, counter_secret, ephemeral, tokens};

@@ -1,10 +1,10 @@
 //! Periodic cluster maintenance. The leader promotes learners that have caught up, completes interrupted membership
-//! changes, removes dead nodes, raises the feature level, continues a CA replacement, and transfers leadership when its
+//! changes, removes dead nodes, continues a CA replacement, and transfers leadership when its
 //! disk is nearly full. A node without a leader checks whether it was removed.
 
 use crate::{
     credentials::token::Role,
-    duties::{certificates::Pki, feature_levels::FeatureLevels},
+    duties::{base_level, certificates::Pki},
     edge::{absent_edges, restarted_edges},
     health::{state_log, watch},
     membership::{
@@ -41,7 +41,7 @@ const CAUGHT_UP_FOR: Duration = Duration::from_millis(300);
 const OBSTACLE_REPORT_DELAY: Duration = Duration::from_secs(5);
 /// After this long without a leader a node asks the others whether it is still a member.
 const NO_LEADER_AFTER: Duration = Duration::from_secs(3);
-/// The interval of checks that are not urgent. A disk takes minutes to fill up, and nodes are upgraded one by one.
+/// The interval of checks that are not urgent. A disk takes minutes to fill up.
 const SLOW_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a voter must be unresponsive before a new node with the same name replaces it. A voter that merely restarts
 /// is back sooner.
@@ -72,6 +72,7 @@ pub async fn run(cluster: Arc<Cluster>, dead_node_timeout: Duration) {
         absent_edges::run(&cluster),
         restarted_edges::run(&cluster),
         restored_twice::run(&cluster),
+        base_level::run(&cluster),
         maintain(Arc::clone(&cluster), dead_node_timeout)
     );
 }
@@ -130,9 +131,6 @@ impl Maintenance {
         }
         self.slow_work_done = Some(Instant::now());
         self.check_disk().await;
-        if let Err(error) = FeatureLevels(&self.cluster).raise_feature_level().await {
-            tracing::debug!(%error, "cannot raise the feature level; retrying");
-        }
         if let Err(error) = Pki(&self.cluster).continue_replacement().await {
             tracing::debug!(%error, "cannot continue the replacement of the authority; retrying");
         }

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use thiserror::Error;
-use troop_schema::{Descriptors, Entity, Record, WriteContext};
-use troop_store::{Guard, Key, Op, ReadView, Revision, ViewError, feature_level::CLAIMS_LEVEL, scan_all};
+use troop_schema::{Entity, Record, WriteContext};
+use troop_store::{Guard, Key, Op, ReadView, Revision, ViewError, scan_all};
 use uuid::Uuid;
 
 /// The entity type name under which plugin code is stored and appears in events.
@@ -106,30 +106,6 @@ impl PluginCode {
         let row = view.get(&key(name))?;
         row.map(|row| Ok((PluginCode::read(&row.value)?, row.modified)))
             .transpose()
-    }
-
-    /// Returns whether this upload needs feature level [`CLAIMS_LEVEL`]. It does if older versions would reject its
-    /// files, or would run a bundled plugin of the same name instead.
-    pub fn needs_level(name: &str, files: &BTreeMap<String, String>, bundled: &Descriptors) -> bool {
-        let is_new = |path: &String| {
-            matches!(&**path, "api.lua" | "daos.lua" | "migrations/init.lua")
-                || path.starts_with(LIBRARY_DIRECTORY)
-        };
-        bundled.get(name).level.is_some_and(|level| level < CLAIMS_LEVEL) || files.keys().any(is_new)
-    }
-
-    /// Returns whether any uploaded plugin needs feature level `CLAIMS_LEVEL`, and a precondition that no plugin code
-    /// changes in the meantime.
-    pub fn any_needs_level(
-        view: &dyn ReadView,
-        bundled: &Descriptors,
-    ) -> Result<(bool, Guard), CatalogError> {
-        let mut is_needed = false;
-        for stored in PluginCode::all(view)? {
-            let code = PluginCode::read(&stored.bytes)?;
-            is_needed |= PluginCode::needs_level(&code.name, &code.files, bundled);
-        }
-        Ok((is_needed, unchanged_since(PluginCode::changed_at(view)?)))
     }
 
     /// Returns the revision of the latest change to any plugin's code, or zero if no code was ever uploaded.

@@ -168,8 +168,9 @@ pub struct Descriptor {
     /// A one-sentence description of the plugin.
     pub summary: &'static str,
     pub privilege: Option<Privilege>,
-    /// The feature level at which all nodes bundle this plugin, or `None` if Kong bundles it too. A plugin with a level
-    /// can be replaced by an uploaded Lua plugin of the same name.
+    /// Whether an uploaded Lua plugin of the same name may replace this plugin, because Kong does not bundle it.
+    pub is_replaceable: bool,
+    /// The feature level at which all nodes bundle this plugin, or `None` if they do at the base level.
     pub level: Option<u32>,
     /// The meanings of configuration fields, by their paths in `config`. A path continues through lists, as in
     /// `rules.upstream_name`.
@@ -200,6 +201,7 @@ impl Descriptor {
             effect,
             summary: "",
             privilege: None,
+            is_replaceable: false,
             level: None,
             fields: &[],
             essential: "",
@@ -217,6 +219,11 @@ impl Descriptor {
 
     pub const fn privilege(mut self, privilege: Privilege) -> Self {
         self.privilege = Some(privilege);
+        self
+    }
+
+    pub const fn replaceable(mut self) -> Self {
+        self.is_replaceable = true;
         self
     }
 
@@ -377,7 +384,7 @@ impl Descriptors {
     /// Returns whether troop bundles this plugin and Kong does not. Kong users may have installed their own plugin
     /// under that name, so it can be replaced.
     pub fn is_replaceable(&self, name: &str) -> bool {
-        self.get(name).level.is_some()
+        self.get(name).is_replaceable
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, Descriptor)> {

@@ -217,7 +217,7 @@ impl Entity {
 
     /// Declares the feature level that every record of the entity needs. Messages call such a record `called`, or else name
     /// the entity.
-    pub(crate) fn since(mut self, level: u32, called: Option<&'static str>) -> Self {
+    pub fn since(mut self, level: u32, called: Option<&'static str>) -> Self {
         let trigger = Trigger::Exists(called);
         self.shape.requirements.push(Requirement { level, trigger });
         self

@@ -1,4 +1,4 @@
-//! Determines the cluster feature level (4 or higher) that a record requires, from what its entity, its plugin and their
+//! Determines the cluster feature level that a record requires, from what its entity, its plugin and their
 //! fields declare (see `level_requirement.rs`). `troop-catalog` marks such records, and the cluster keeps the level while
 //! any of them exists.
 
@@ -12,9 +12,6 @@ use crate::{
 };
 use std::{collections::BTreeMap, sync::LazyLock};
 use troop_expression::Flavor;
-
-/// Every cluster reaches the lower levels by itself, so no record is marked with them.
-const LOWEST_MARKED: u32 = 4;
 
 /// The rules of each built-in entity, including those of its subschemas. The rules of plugins are in [`Descriptors`].
 static BUILT_IN: LazyLock<BTreeMap<&str, Vec<LevelRule>>> = LazyLock::new(|| {
@@ -32,7 +29,7 @@ static BUILT_IN: LazyLock<BTreeMap<&str, Vec<LevelRule>>> = LazyLock::new(|| {
 });
 
 /// Returns the highest feature level that a record requires, with a description of the part that requires it. Returns
-/// `None` if every version understands the record.
+/// `None` if the base level is enough.
 ///
 /// `is_scripted` says that the record is an instance of a Lua plugin. Earlier versions can run a Lua plugin under any
 /// name, and with any configuration.
@@ -44,8 +41,7 @@ pub fn need_of(
 ) -> Option<(u32, String)> {
     let plugin = (entity == "plugins" && !is_scripted).then(|| value_at(record, "name").as_str());
     let plugin = plugin.flatten();
-    let own_level = plugin.and_then(|name| Some((plugins.get(name).level?, format!("the plugin {name}"))));
-    let mut highest = own_level.filter(|(level, _)| *level >= LOWEST_MARKED);
+    let mut highest = plugin.and_then(|name| Some((plugins.get(name).level?, format!("the plugin {name}"))));
     let of_entity = BUILT_IN.get(entity).map(|rules| (entity, &rules[..]));
     let of_plugin = plugin.map(|name| (name, plugins.level_rules(name)));
     for (owner, rules) in of_entity.into_iter().chain(of_plugin) {
@@ -65,22 +61,6 @@ pub fn needed_by(entity: &str, record: &Record, plugins: &Descriptors, is_script
     need_of(entity, record, plugins, is_scripted).map(|(_, what)| what)
 }
 
-/// Returns the highest feature level with which any release may have marked a stored record.
-///
-/// An instance is taken for one of the bundled plugin, because an uploaded plugin may have replaced that plugin since the
-/// record was written. Releases up to 0.4.0 also applied the rules of levels 6 and 7 to the instances of all other plugins.
-pub fn highest_marked(entity: &str, record: &Record, plugins: &Descriptors) -> Option<u32> {
-    let own = need_of(entity, record, plugins, false).map(|(level, _)| level);
-    let names = plugins
-        .iter()
-        .map(|(name, _)| name)
-        .filter(|_| entity == "plugins");
-    let of_others = names
-        .flat_map(|name| plugins.level_rules(name))
-        .filter(|rule| matches!(rule.level, 6 | 7) && rule.need_of(entity, record).is_some());
-    of_others.map(|rule| rule.level).max().max(own)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -92,16 +72,16 @@ mod tests {
         let plugin = |name, field| PluginSchema::new(name, vec![field]).described(Descriptor::default());
         let metric = Field::record(vec![(
             "name",
-            text().values_since(4, ["cache_datastore_hits_total"]),
+            text().values_since(10, ["cache_datastore_hits_total"]),
         )]);
-        let pair = Shape::new(vec![("a", text()), ("b", text())]).since_when(5, &[("a", "1 2"), ("b", "3")]);
-        let nested = Field::record(vec![("old", text()), ("new", text().since(7))]).since(6);
+        let pair = Shape::new(vec![("a", text()), ("b", text())]).since_when(10, &[("a", "1 2"), ("b", "3")]);
+        let nested = Field::record(vec![("old", text()), ("new", text().since(11))]).since(10);
         Descriptors::of([
-            PluginSchema::new("opa", Vec::new()).described(Descriptor::default().level(4)),
-            plugin("acl", ("include_consumer_groups", Field::boolean().since(4))),
+            PluginSchema::new("opa", Vec::new()).described(Descriptor::default().level(10)),
+            plugin("acl", ("include_consumer_groups", Field::boolean().since(10))),
             plugin(
                 "rate-limiting",
-                ("limit_by", text().values_since(4, ["consumer-group"])),
+                ("limit_by", text().values_since(10, ["consumer-group"])),
             ),
             plugin("statsd", ("metrics", Field::array(metric))),
             plugin("pairs", ("pairs", Field::map(text(), Field::record_of(pair)))),
@@ -116,10 +96,13 @@ mod tests {
     }
 
     #[test]
-    fn new_entities_plugins_vaults_fields_and_values_need_the_level() {
-        check("consumer_groups", json!({}), Some("the entity consumer_groups"));
+    fn new_plugins_fields_and_values_need_the_level() {
+        check(
+            "routes",
+            json!({"allow_ambiguous_paths": true}),
+            Some("allow_ambiguous_paths of routes"),
+        );
         check("plugins", json!({"name": "opa"}), Some("the plugin opa"));
-        check("vaults", json!({"name": "hcv"}), Some("the vault hcv"));
         check(
             "plugins",
             json!({"name": "acl", "config": {"include_consumer_groups": true}}),
@@ -164,26 +147,9 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_that_a_release_gave_to_the_field_of_another_plugin_is_still_found() {
-        let record = json!({"name": "own", "config": {"outer": {"old": "a"}}});
-        let record = record.as_object().expect("an object");
-        assert_eq!(need_of("plugins", record, &plugins(), true), None);
-        assert_eq!(highest_marked("plugins", record, &plugins()), Some(6));
-    }
-
-    #[test]
-    fn a_host_that_names_endpoints_needs_the_level() {
-        let needed = Some("a host that ends with .svc.troop.internal");
-        check("services", json!({"host": "a.b.svc.troop.internal"}), needed);
-        check("targets", json!({"target": "a.b.svc.troop.internal:80"}), needed);
-        check("services", json!({"host": "echo.troop.internal"}), None);
-        check("targets", json!({"target": "a.b.svc:80"}), None);
-    }
-
-    #[test]
     fn what_earlier_versions_have_does_not() {
         check("services", json!({"name": "opa"}), None);
-        check("vaults", json!({"name": "env"}), None);
+        check("consumer_groups", json!({}), None);
         check(
             "plugins",
             json!({"name": "acl", "config": {"allow": ["a"]}}),

@@ -364,7 +364,7 @@ impl Field {
         triggers.fold(self, |field, trigger| field.requiring(level, trigger))
     }
 
-    pub(crate) fn requiring(mut self, level: u32, trigger: Trigger) -> Self {
+    fn requiring(mut self, level: u32, trigger: Trigger) -> Self {
         self.requirements.push(Requirement { level, trigger });
         self
     }

@@ -22,9 +22,4 @@ pub(crate) enum Trigger {
     /// The field has this value, or is a list that contains it.
     Has(&'static str),
     Meets(Conditions),
-    /// The field has a text that `find` describes. `listed` describes all such texts in the manual.
-    Text {
-        find: fn(&str) -> Option<String>,
-        listed: &'static str,
-    },
 }

@@ -78,7 +78,6 @@ impl LevelRule {
             Trigger::Exists(_) | Trigger::IsSet => (!is_unset(value)).then(place),
             Trigger::Has(wanted) => (value == wanted).then(|| format!("'{wanted}' in {}", place())),
             Trigger::Meets(conditions) => Some(format!("'{}' in {owner}", values_found(value, conditions)?)),
-            Trigger::Text { find, .. } => find(value.as_str()?),
         }
     }
 }

@@ -17,7 +17,6 @@ pub(crate) use words::header_token as check_header_token;
 
 use crate::{
     field::{Auto, Field, OnDelete},
-    level_requirement::Trigger,
     masking_rule::Masking,
     rule::Rule,
     traffic::TrafficEffect,
@@ -216,23 +215,11 @@ pub fn protocols() -> Field {
 }
 
 pub(crate) fn protocols_with_websocket() -> Field {
-    Field::set(protocol().or_unlisted(websocket::PROTOCOLS)).values_since(4, websocket::PROTOCOLS)
+    Field::set(protocol().or_unlisted(websocket::PROTOCOLS))
 }
 
 /// The suffix of host names that stand for the endpoints of a Kubernetes Service.
 pub const ENDPOINTS_DOMAIN: &str = ".svc.troop.internal";
-
-/// Declares that a host, with or without a port, may end with [`ENDPOINTS_DOMAIN`]. That needs feature level 4, because
-/// earlier versions would look the name up in DNS.
-pub(crate) fn may_name_endpoints(host: Field) -> Field {
-    let find = |text: &str| {
-        let host = text.split(':').next()?;
-        host.ends_with(ENDPOINTS_DOMAIN)
-            .then(|| format!("a host that ends with {ENDPOINTS_DOMAIN}"))
-    };
-    let listed = "the name of a Kubernetes Service's endpoints";
-    host.requiring(4, Trigger::Text { find, listed })
-}
 
 pub fn ip() -> Field {
     Field::string().custom(address::ip)

@@ -61,9 +61,7 @@ impl ConfigStore {
         within: Duration,
     ) -> Result<Outcome, ChangeError> {
         let changes_entity = |op: &Op| match op {
-            Op::Put { key, .. } | Op::Delete { key } => {
-                !key.is_system() && level_marks::marked(key).is_none()
-            }
+            Op::Put { key, .. } | Op::Delete { key } => !key.is_system() && !level_marks::is_mark(key),
             Op::Unstage { .. } | Op::Rewrite { .. } => true,
             Op::Emit { .. } | Op::CompactEvents { .. } => false,
         };

@@ -1,18 +1,18 @@
-//! Keeps the cluster's feature level, which locks out older nodes, at 4 or above while any stored entity needs it
-//! ([`level_marks`]). The log entry that writes the first such entity also raises the level, so an older node stops
+//! Keeps the cluster's feature level, which locks out older nodes, above the base level while any stored entity needs
+//! that ([`level_marks`]). The log entry that writes the first such entity also raises the level, so an older node stops
 //! before it applies that entity. Later writes have the level as a precondition, and the entry that lowers the level
 //! checks that no such entity is left.
 
-use crate::{request_ids::RequestIds, roles::roles};
+use crate::request_ids::RequestIds;
 use futures_util::future::BoxFuture;
 use std::time::Duration;
 use tokio::time::timeout;
-use troop_catalog::{CatalogError, PluginCode, decode, level_marks};
-use troop_schema::{CALLER_BLOCKS, Descriptors, feature_level::needed_by};
+use troop_catalog::{decode, level_marks};
+use troop_schema::{Descriptors, feature_level::needed_by};
 use troop_stdx::clock::now_ms;
 use troop_store::{
     Key, Op, ProposeError, ReadView, Revision, Txn, ViewError, WritableStore,
-    feature_level::{self, AUTOMATIC_LEVEL, CLAIMS_LEVEL, FeatureLevel, level_guard, read_level},
+    feature_level::{self, BASE_LEVEL, FeatureLevel, level_guard, read_level},
     read, stage,
     store::wait_applied,
 };
@@ -55,10 +55,6 @@ struct Need {
     level: u32,
     /// A description, for error messages, of the feature that requires the level.
     what: String,
-    /// Whether the level is raised even if some nodes do not respond. This is set for caller blocks, which are written
-    /// during incidents, when a node may well be down. If such a node runs an older version, it asks to be upgraded
-    /// when it comes back.
-    is_urgent: bool,
 }
 
 impl Levels<'_> {
@@ -90,8 +86,7 @@ impl Levels<'_> {
             });
             found.map_err(|error| ProposeError::Refused(error.to_string()))
         };
-        let would_wait = need.is_urgent && self.store.large_commits().borrow().is_running;
-        if current()?.0.level < level && !would_wait {
+        if current()?.0.level < level {
             // Catch up with the leader first. If another node has just raised the level, there is no need to query the
             // nodes' versions.
             let linearized = self.store.linearize(within).await;
@@ -122,7 +117,7 @@ impl Levels<'_> {
             let text = format!("{needs}: upgrade {} first", older.join(", "));
             return Err(ProposeError::FeatureLevel(text));
         }
-        if !silent.is_empty() && !need.is_urgent {
+        if !silent.is_empty() {
             return Err(ProposeError::Refused(format!(
                 "{needs}, and the version of these nodes is unknown because they do not respond: {}",
                 silent.join(", ")
@@ -144,36 +139,35 @@ impl Levels<'_> {
 
     /// Builds the transaction that lowers the feature level. Returns `None` if the level is already low or is still
     /// needed.
-    fn lowering(&self, view: &dyn ReadView) -> Result<Option<Txn>, CatalogError> {
+    fn lowering(&self, view: &dyn ReadView) -> Result<Option<Txn>, ViewError> {
         let now = read_level(view)?;
         if !level_marks::LEVELS.contains(&now.level) || level_marks::any(view, now.level)? {
             return Ok(None);
         }
-        let (for_plugins, same_plugins) = PluginCode::any_needs_level(view, self.plugins)?;
-        let mut rights = roles(view)?.into_iter().filter_map(|(_, rights)| rights);
-        let needs_claims = for_plugins || rights.any(|rights| rights.owns_something());
-        let mut level = if needs_claims {
-            CLAIMS_LEVEL
-        } else {
-            AUTOMATIC_LEVEL
-        };
-        for lower in CLAIMS_LEVEL..now.level {
+        let mut level = BASE_LEVEL;
+        for lower in BASE_LEVEL + 1..now.level {
             if level_marks::any(view, lower)? {
                 level = lower;
             }
         }
-        if level == now.level {
-            return Ok(None);
-        }
         Ok(Some(Txn {
             request: self.request_ids.next(),
-            guards: vec![level_guard(view)?, same_plugins],
+            guards: vec![level_guard(view)?],
             ops: vec![FeatureLevel { level, ..now }.put()],
             ensures: vec![level_marks::none(level + 1)],
             stamped_at_ms: now_ms(),
             actor: "feature level".to_owned(),
         }))
     }
+}
+
+/// Returns an operation that raises the feature level to what `change` needs, for a change that is stored without being
+/// applied. Otherwise older nodes would serve a roll-out without its new fields.
+pub(crate) fn raise_for(view: &dyn ReadView, change: &[Op]) -> Result<Option<Op>, ViewError> {
+    let now = read_level(view)?;
+    let needed = highest_mark(change).map(|(level, ..)| level);
+    let higher = needed.filter(|level| *level > now.level);
+    Ok(higher.map(|level| FeatureLevel { level, ..now }.put()))
 }
 
 /// Returns the highest feature level mark that `ops` write, as the level with the entity type and id that need it.
@@ -194,7 +188,6 @@ fn needed_for(txn: &Txn, plugins: &Descriptors) -> Option<Need> {
         return Some(Need {
             level: raised?,
             what: unnamed(),
-            is_urgent: false,
         });
     };
     let record = Key::record(entity, id.as_bytes());
@@ -205,7 +198,6 @@ fn needed_for(txn: &Txn, plugins: &Descriptors) -> Option<Need> {
     Some(Need {
         level,
         what: what.unwrap_or_else(unnamed),
-        is_urgent: entity == CALLER_BLOCKS,
     })
 }
 
@@ -223,7 +215,7 @@ fn may_remove_mark(op: &Op) -> bool {
 
 fn raised_level(op: &Op) -> Option<u32> {
     let level = feature_level::written_by(op)?.level;
-    (level >= CLAIMS_LEVEL).then_some(level)
+    (level > BASE_LEVEL).then_some(level)
 }
 
 #[cfg(test)]
@@ -231,7 +223,7 @@ mod tests {
     use super::*;
     use crate::ConfigStore;
     use std::{future::ready, sync::Arc};
-    use troop_store::{MemoryStore, Outcome};
+    use troop_store::{MemoryStore, Outcome, feature_level::KNOWN_LEVEL};
 
     impl NodeVersions for LackingNodes {
         fn lacking(&self, _: u32) -> BoxFuture<'_, Result<LackingNodes, String>> {
@@ -262,48 +254,43 @@ mod tests {
     async fn the_level_is_high_from_the_first_mark_to_the_last() {
         let (store, [one, other]) = (store(&[], &[]), [1, 2].map(Uuid::from_u128));
         assert_eq!(
-            write(&store, level_marks::put(CLAIMS_LEVEL, "a", one)).await,
-            Ok(4)
+            write(&store, level_marks::put(KNOWN_LEVEL, "a", one)).await,
+            Ok(KNOWN_LEVEL)
         );
         assert_eq!(
-            write(&store, level_marks::put(CLAIMS_LEVEL, "b", other)).await,
-            Ok(4)
+            write(&store, level_marks::put(KNOWN_LEVEL, "b", other)).await,
+            Ok(KNOWN_LEVEL)
         );
         assert_eq!(
-            write(&store, level_marks::delete(CLAIMS_LEVEL, "a", one)).await,
-            Ok(4)
+            write(&store, level_marks::delete(KNOWN_LEVEL, "a", one)).await,
+            Ok(KNOWN_LEVEL)
         );
         assert_eq!(
-            write(&store, level_marks::delete(CLAIMS_LEVEL, "b", other)).await,
-            Ok(3)
+            write(&store, level_marks::delete(KNOWN_LEVEL, "b", other)).await,
+            Ok(BASE_LEVEL)
         );
     }
 
     #[tokio::test]
     async fn the_level_falls_again_when_the_chunks_of_a_dropped_upload_are_deleted() {
         let (store, key) = (store(&[], &[]), troop_store::StageId::new(0, 1).chunk_key(0));
-        let (level, at_most) = (CLAIMS_LEVEL, None);
-        assert_eq!(write(&store, FeatureLevel { level, at_most }.put()).await, Ok(4));
-        assert_eq!(write(&store, Op::Delete { key }).await, Ok(3));
+        let (level, at_most) = (KNOWN_LEVEL, None);
+        assert_eq!(
+            write(&store, FeatureLevel { level, at_most }.put()).await,
+            Ok(KNOWN_LEVEL)
+        );
+        assert_eq!(write(&store, Op::Delete { key }).await, Ok(BASE_LEVEL));
     }
 
     #[tokio::test]
     async fn nothing_is_marked_while_a_node_is_older_or_silent() {
         for (store, expected) in [
-            (store(&["n2"], &[]), "needs feature level 4: upgrade n2 first"),
+            (store(&["n2"], &[]), "needs feature level 10: upgrade n2 first"),
             (store(&[], &["n3"]), "they do not respond: n3"),
         ] {
-            let refused = write(&store, level_marks::put(CLAIMS_LEVEL, "a", Uuid::nil())).await;
+            let refused = write(&store, level_marks::put(KNOWN_LEVEL, "a", Uuid::nil())).await;
             assert!(refused.unwrap_err().to_string().ends_with(expected));
-            assert!(!read(&*store, |view| level_marks::any(view, CLAIMS_LEVEL)).unwrap());
+            assert!(!read(&*store, |view| level_marks::any(view, KNOWN_LEVEL)).unwrap());
         }
-    }
-
-    #[tokio::test]
-    async fn a_block_waits_for_an_older_node_but_not_for_a_silent_one() {
-        let mark = || level_marks::put(7, CALLER_BLOCKS, Uuid::nil());
-        assert_eq!(write(&store(&[], &["n3"]), mark()).await, Ok(7));
-        let refused = write(&store(&["n2"], &["n3"]), mark()).await;
-        assert!(refused.unwrap_err().to_string().ends_with("upgrade n2 first"));
     }
 }

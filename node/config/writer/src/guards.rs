@@ -4,15 +4,14 @@
 //! transaction that ends the guard. That transaction also starts an ordinary guard, which monitors the change on all
 //! nodes.
 
-mod level;
 mod pending_change;
 mod request;
 mod stored;
 mod timers;
 
-pub use level::{leave_level, release_level};
 pub(crate) use pending_change::PENDING_MAX_BYTES;
 pub use pending_change::PendingChange;
 pub use request::{CONFIRM_TIMES, GuardRequest, WATCH_TIMES};
+pub(crate) use stored::parts_prefix;
 pub use stored::{CommittedRollout, GuardRow, RolloutRow, StoredGuard};
 pub use timers::GuardTimers;

@@ -10,6 +10,7 @@ mod batch;
 mod change_sets;
 mod config_store;
 mod document;
+pub mod downgrade;
 mod error;
 pub mod expiry;
 pub mod feature_level;

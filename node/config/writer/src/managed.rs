@@ -3,10 +3,9 @@
 //! an entity, or make another entity refer to it, is rejected. The controller's own writes are not checked here.
 
 use crate::error::ChangeError;
-use troop_catalog::{decode, label, level_marks};
+use troop_catalog::{decode, label};
 use troop_schema::{Entity, Record, Registry, managed};
-use troop_store::{Key, Op, ReadView, ViewError, feature_level::CLAIMS_LEVEL};
-use uuid::Uuid;
+use troop_store::{Key, Op, ReadView, ViewError};
 
 const KIND: &str = "kubernetes";
 
@@ -20,23 +19,18 @@ pub fn has_controller(view: &dyn ReadView) -> Result<bool, ViewError> {
     Ok(view.get(&state_key())?.is_some())
 }
 
-/// Returns the operations that store the Kubernetes controller's state. They require feature level 4, because older
-/// nodes would not protect the controller's entities.
-pub fn put_state(state: Vec<u8>) -> [Op; 2] {
-    let (key, value) = (state_key(), state.into());
-    [
-        Op::Put { key, value },
-        level_marks::put(CLAIMS_LEVEL, KIND, Uuid::nil()),
-    ]
+/// Returns the operation that stores the Kubernetes controller's state.
+pub fn put_state(state: Vec<u8>) -> Op {
+    Op::Put {
+        key: state_key(),
+        value: state.into(),
+    }
 }
 
-/// Returns the operations that delete the Kubernetes controller's state, which turns its entities into ordinary
+/// Returns the operation that deletes the Kubernetes controller's state, which turns its entities into ordinary
 /// entities.
-pub fn release() -> [Op; 2] {
-    [
-        Op::Delete { key: state_key() },
-        level_marks::delete(CLAIMS_LEVEL, KIND, Uuid::nil()),
-    ]
+pub fn release() -> Op {
+    Op::Delete { key: state_key() }
 }
 
 pub(crate) fn refuse_changes(

@@ -8,15 +8,12 @@ mod counted;
 mod steps;
 
 pub use counted::Retention;
-pub use steps::{Step, floor_without_archive, removal};
+pub use steps::{Step, removal};
 
 use crate::guards::StoredGuard;
 use counted::HistoryStats;
 use troop_schema::Registry;
-use troop_store::{
-    Event, ReadView, Revision, ViewError,
-    feature_level::{LEVEL_BEFORE, read_level},
-};
+use troop_store::{Event, ReadView, Revision, ViewError};
 
 /// The leader's state for compacting the history. It must be given raw views of the store, so that events are still
 /// encrypted when they are copied to the archive.
@@ -59,14 +56,7 @@ impl Compactor {
             .into_iter()
             .map(|guard| guard.revision);
         let below = guarded.fold(self.counted.floor(retention, now_ms), Revision::min);
-        let mut below = below.max(self.counted.outdated_below).max(history.floor()?);
-        // Before a downgrade, remove the archive, because older versions cannot purge it. No guard is pending during a
-        // downgrade.
-        if read_level(view)?.at_most == Some(LEVEL_BEFORE) {
-            below = below
-                .max(floor_without_archive(view)?)
-                .max(self.counted.floor_of_clients(retention));
-        }
+        let below = below.max(self.counted.outdated_below).max(history.floor()?);
         let floors = Some((below, history.archive()?.map(|archive| archive.from)));
         if self.removed != floors {
             if let Some(step) = removal(view, below)? {

@@ -22,7 +22,7 @@ pub(crate) use consulted::{Consulted, sees};
 pub use masks::refuse_mask;
 pub(crate) use masks::{is_sent_back_unchanged, refuse_masks};
 pub use members::Members;
-pub use ownership::{conflicts, refuse_overlap};
+pub use ownership::{conflicts, order_role_change, refuse_overlap};
 pub use requester::Requester;
 pub use role::{ADMIN, BUILT_IN_ROLES, EntityRights, Rights, Role, StoredRole, is_role_name, roles};
 pub use visible::{VisibleStore, VisibleView, masked, masked_write};

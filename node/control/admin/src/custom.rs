@@ -13,11 +13,11 @@ mod changes;
 mod config;
 mod consumer_groups;
 mod consumers;
+mod downgrade;
 mod effective_plugins;
 mod encryption;
 mod events;
 mod explain;
-mod feature_level;
 mod filter_chains;
 mod fixed;
 pub(crate) mod guards;
@@ -88,6 +88,7 @@ pub(crate) fn table() -> impl Iterator<Item = &'static EndpointDef> {
         lookup::ENDPOINTS,
         lua_plugins::ENDPOINTS,
         members::ENDPOINTS,
+        downgrade::ENDPOINTS,
         metrics::ENDPOINTS,
         plugins::ENDPOINTS,
         key_rotations::ENDPOINTS,

@@ -35,7 +35,7 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use troop_schema::{Flavor, Registry};
 use troop_settings::Settings;
-use troop_store::feature_level::{CLAIMS_LEVEL, KNOWN_LEVEL};
+use troop_store::feature_level::BASE_LEVEL;
 
 pub(crate) use self::access::{AdminRoleCommand, AdminTokenCommand, AuditCommand};
 pub(crate) use self::block::{BlockArgs, BlockCommand};
@@ -337,8 +337,7 @@ fn interval(text: &str) -> Result<Duration, String> {
 /// The help of `troop downgrade --level`.
 fn downgrade_levels() -> String {
     format!(
-        "The feature level (data format version) to return to: 1 (the default), or {CLAIMS_LEVEL} to {}. Use 9 to go back to troop 0.6.0, 8 for 0.5.0, 7 for 0.4.0, 6 for 0.3.0, and 5 for 0.2.0. Level 1 allows neither encryption at rest nor nodes with the role `edge`",
-        KNOWN_LEVEL - 1
+        "The feature level (data format version) to return to. Without this flag, the cluster returns to level {BASE_LEVEL}, which the previous release supports, and stays there until `troop downgrade --cancel`"
     )
 }
 

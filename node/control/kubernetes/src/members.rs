@@ -109,7 +109,7 @@ pub async fn release_entities(cluster: Arc<Cluster>, store: Arc<ConfigStore>) {
         let releasing = store.write_rows(
             "troop",
             Conditions::default(),
-            managed::release().into(),
+            vec![managed::release()],
             WRITE_DEADLINE,
         );
         if let Ok(Outcome::Applied(_)) = releasing.await {

@@ -127,13 +127,6 @@ impl ClusterControl for AdminCluster {
         status.map(Ok).boxed()
     }
 
-    fn nodes_for_change(&self) -> BoxFuture<'_, Result<Vec<MemberStatus>, ControlError>> {
-        let nodes = ClusterHealth(&self.cluster).nodes_for_change();
-        nodes
-            .map_err(|error| ControlError::Unavailable(error.to_string()))
-            .boxed()
-    }
-
     fn create_token(&self, request: TokenRequest) -> BoxFuture<'_, Result<NewToken, ControlError>> {
         let role = match request.role {
             MemberRole::Voter => Role::Voter,

@@ -1,4 +1,4 @@
-//! Gives the Admin API access to voters, certificates of nodes, the feature level and encryption at rest.
+//! Gives the Admin API access to voters, certificates of nodes and encryption at rest.
 
 use crate::admin_cluster::{AdminCluster, change_failed};
 use futures_util::{FutureExt, future::BoxFuture};
@@ -7,7 +7,6 @@ use troop_admin::{ControlError, EncryptionControl, MemberControl, NodeId, VoterC
 use troop_api_types::certificates::{AuthorityInfo, AuthorityReplacement, Certificates, NodeCertificate};
 use troop_cluster::{
     certificates::{CertificateError, ClusterCertificates, NodeCertificateStatus, Pki},
-    feature_levels::{FeatureLevelError, FeatureLevels},
     fingerprint::Fingerprint,
     voters::{self, Voters},
 };
@@ -19,15 +18,6 @@ fn certificate_failed(error: CertificateError) -> ControlError {
         CertificateError::Refused(_) => ControlError::Conflict(text),
         CertificateError::Unknown(_) => ControlError::NotFound(text),
         CertificateError::Propose(ProposeError::Unknown { .. }) => ControlError::Unknown(text),
-        _ => ControlError::Unavailable(text),
-    }
-}
-
-fn level_failed(error: FeatureLevelError) -> ControlError {
-    let text = error.to_string();
-    match error {
-        FeatureLevelError::Refused(_) => ControlError::Conflict(text),
-        FeatureLevelError::Propose(ProposeError::Unknown { .. }) => ControlError::Unknown(text),
         _ => ControlError::Unavailable(text),
     }
 }
@@ -100,14 +90,6 @@ impl MemberControl for AdminCluster {
                 .replace_authority()
                 .await
                 .map_err(certificate_failed)
-        }
-        .boxed()
-    }
-
-    fn allow_downgrade(&self, is_allowed: bool) -> BoxFuture<'_, Result<u32, ControlError>> {
-        async move {
-            let level = FeatureLevels(&self.cluster).allow_downgrade(is_allowed).await;
-            level.map(|level| level.level).map_err(level_failed)
         }
         .boxed()
     }

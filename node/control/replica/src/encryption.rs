@@ -4,16 +4,14 @@ use futures_util::{FutureExt as _, TryFutureExt as _, future::BoxFuture};
 use std::sync::Arc;
 use troop_admin::{ControlError, EncryptionControl};
 use troop_api_types::encryption::EncryptionStatus;
-use troop_cluster::{
-    cluster::Cluster, edges::EdgeTracker, feature_levels::FeatureLevels, members::Members, writer::Writer,
-};
+use troop_cluster::{cluster::Cluster, edges::EdgeTracker, members::Members, writer::Writer};
 use troop_encryption::{
     Change, EncryptedStore, Keys, Step,
     rewriter::{BeginError, Node, NodeKeys, Rewriter},
 };
 use troop_runtime::{Shutdown, TaskSet};
 use troop_settings::Settings;
-use troop_store::{Guard, Outcome, ProposeError, Revision, WritableStore};
+use troop_store::{Outcome, ProposeError, Revision, WritableStore};
 
 /// Starts encryption at rest. Returns the rewriter, and the encrypting store that all readers and writers of the
 /// configuration must use.
@@ -45,10 +43,6 @@ struct EncryptionNode {
 impl Node for EncryptionNode {
     fn is_leader(&self) -> Option<bool> {
         crate::leadership::leads(&self.cluster)
-    }
-
-    fn require_support(&self) -> Result<Guard, String> {
-        FeatureLevels(&self.cluster).check_encryption()
     }
 
     fn keys_of_nodes(&self, ask_again: bool) -> BoxFuture<'_, Result<Vec<NodeKeys>, String>> {

@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Limits)
     .summary("Limits tokens or money per day or month.")
-    .level(4)
+    .replaceable()
     .properties(&[Property::KeepsStateByCaller, Property::FailsClosed])
     .fields(&[("budgets.name", Meaning::Budget)])
     .lint(lint);

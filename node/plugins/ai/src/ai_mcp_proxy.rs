@@ -31,7 +31,7 @@ use troop_schema::{
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Unknown)
     .extra_kib(6)
     .summary("APIs as MCP tools, and access lists for tools.")
-    .level(4)
+    .replaceable()
     .fields(&[("allowed_origins", Meaning::LiteralOrigins)])
     .privilege(Privilege::SharesTools)
     .properties(&[Property::ProtectsByBody])

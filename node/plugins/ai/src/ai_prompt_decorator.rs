@@ -5,7 +5,7 @@ use crate::{
     model_list,
     native::{ClientFormat, Prompt},
     request::{BodyLimit, is_messages_request, read_json, refusal},
-    schema::{llm_format_with_levels, max_body_field},
+    schema::{llm_format_field, max_body_field},
     threads,
 };
 use serde::Deserialize;
@@ -74,7 +74,7 @@ impl Plugin for AiPromptDecorator {
                         .describe("Messages that are added to each chat request."),
                 ),
                 ("max_request_body_size", max_body_field()),
-                ("llm_format", llm_format_with_levels()),
+                ("llm_format", llm_format_field()),
             ],
         )
         .check(Check::AtLeastOneOf(vec![

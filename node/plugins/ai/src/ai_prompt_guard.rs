@@ -7,7 +7,7 @@ use crate::{
     model_list,
     native::ClientFormat,
     request::{BodyLimit, json_text, refusal},
-    schema::{llm_format_with_levels, max_body_field},
+    schema::{llm_format_field, max_body_field},
     threads,
 };
 use ambiguity::{has_other_charset, is_ambiguous};
@@ -94,7 +94,7 @@ impl Plugin for AiPromptGuard {
                          checked.",
                     ),
                 ),
-                ("llm_format", llm_format_with_levels().access(Access::Opaque)),
+                ("llm_format", llm_format_field().access(Access::Opaque)),
             ],
         )
         .check(Check::AtLeastOneOf(vec![

@@ -11,7 +11,7 @@ mod response;
 mod translated_request;
 mod upstream_request;
 
-use crate::schema::{NEWER_PROVIDERS, llm_format_with_levels, max_body_field};
+use crate::schema::{llm_format_field, max_body_field};
 use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
@@ -63,17 +63,14 @@ impl Plugin for AiProxy {
             ),
             (
                 "llm_format",
-                llm_format_with_levels().describe(
+                llm_format_field().describe(
                     "API format in which clients send their requests. Formats other than `openai` require \
                      the route type `llm/v1/chat`. The formats `bedrock` and `gemini` work only with the \
                      provider of the same name.",
                 ),
             ),
         ];
-        // The targets of `ai-proxy-advanced` have the same fields, and have had these values from the start.
-        let shape = endpoints::proxy_shape(fields, None)
-            .since_when(5, &[("model.provider", NEWER_PROVIDERS)])
-            .since_when(5, &[("route_type", endpoints::ENDPOINTS)]);
+        let shape = endpoints::proxy_shape(fields, None);
         PluginSchema::with_config("ai-proxy", shape)
             .config_rule(endpoints::has_endpoint)
             .check(

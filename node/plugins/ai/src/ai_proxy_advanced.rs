@@ -13,7 +13,7 @@ mod targets;
 #[cfg(test)]
 mod tests;
 
-use crate::{ai_proxy::endpoints::TRANSLATED_MESSAGES, schema::llm_format_field};
+use crate::schema::llm_format_field;
 use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
@@ -26,7 +26,7 @@ use troop_schema::{
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Forwards)
     .extra_kib(2)
     .summary("Several models, with balancing and failover.")
-    .level(4)
+    .replaceable()
     .privilege(Privilege::CloudIdentity)
     .fields(&[("targets.model.options.upstream_url", Meaning::Url)])
     .properties(&[Property::ProtectsByBody])
@@ -81,7 +81,6 @@ impl Plugin for AiProxyAdvanced {
         // `embeddings` and `vectordb` are used only by the unsupported `semantic` algorithm. `genai_category` follows
         // from `route_type`.
         let shape = Shape::new(fields)
-            .since_when(5, TRANSLATED_MESSAGES)
             .leaving_out("embeddings", None)
             .leaving_out("vectordb", None)
             .leaving_out("genai_category", None);

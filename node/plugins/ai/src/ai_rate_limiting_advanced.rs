@@ -30,7 +30,7 @@ const ABOUT_HIDE_CLIENT_HEADERS: &str = "\
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Limits)
     .extra_kib(1)
     .summary("Limits tokens or costs per minute or hour.")
-    .level(4)
+    .replaceable()
     .properties(&[Property::KeepsStateByCaller, Property::FailsClosed])
     .fields(&[("namespace", Meaning::Counters)])
     .lint(lint);

@@ -18,18 +18,12 @@ const PROVIDERS: [&str; 9] = [
     "huggingface",
 ];
 
-pub(crate) const NEWER_PROVIDERS: &str = "cerebras dashscope deepseek ollama vllm xai";
+const NEWER_PROVIDERS: &str = "cerebras dashscope deepseek ollama vllm xai";
 
 /// Returns `PROVIDERS` followed by the providers that later versions added, which reuse the same formats. The
 /// transformer plugins do not support the added providers.
 pub(crate) fn newer_providers() -> impl Iterator<Item = &'static str> {
     PROVIDERS.into_iter().chain(NEWER_PROVIDERS.split(' '))
-}
-
-/// Returns `llm_format` for a plugin that is older than Anthropic's format. That value needs cluster feature level 5,
-/// because older nodes treat it as `openai`.
-pub(crate) fn llm_format_with_levels() -> Field {
-    llm_format_field().values_since(5, ["anthropic"])
 }
 
 pub(crate) fn llm_format_field() -> Field {
@@ -153,13 +147,7 @@ fn model() -> Field {
 fn options() -> Field {
     let text = |text| Field::string().describe(text);
     let cost = |text| Field::number().gt(0).describe(text);
-    let cache_cost = |text| {
-        Field::number()
-            .between(0, 1e12)
-            .unlisted()
-            .since(5)
-            .describe(text)
-    };
+    let cache_cost = |text| Field::number().between(0, 1e12).unlisted().describe(text);
     Field::record(vec![
         (
             "max_tokens",

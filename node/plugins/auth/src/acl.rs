@@ -78,7 +78,6 @@ fn schema() -> PluginSchema {
                 Field::boolean()
                     .default(false)
                     .unlisted()
-                    .since(4)
                     .access(Access::Selects)
                     .describe("Whether `allow` and `deny` may also contain the names of consumer groups."),
             ),

@@ -18,7 +18,7 @@ use url_template::UrlTemplate;
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .summary("Another server decides who may pass.")
-    .level(4)
+    .replaceable()
     .properties(&[Property::ProtectsByBody])
     .fields(&[("response_headers_regex", Meaning::Pattern)]);
 
@@ -84,7 +84,7 @@ fn call_fields() -> Vec<(&'static str, Field)> {
         ),
         (
             "trust_forward_header",
-            Field::boolean().default(false).unlisted().since(5).access(Access::Opaque).describe(
+            Field::boolean().default(false).unlisted().access(Access::Opaque).describe(
                 "Whether `X-Forwarded-*` headers from a proxy in `trusted_ips` are passed to the \
                  authorization server.",
             ).protects_when(false),

@@ -82,7 +82,6 @@ fn schema() -> PluginSchema {
             (
                 "algorithms",
                 Field::array(Field::string().one_of(ALGORITHMS).or_unlisted(["hmac-sha224"]))
-                    .values_since(4, ["hmac-sha224"])
                     .default(json!(ALGORITHMS))
                     .access(Access::Accepts)
                     .describe("Signature algorithms that are accepted."),

@@ -16,7 +16,7 @@ use users::Users;
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .summary("Passwords are in an htpasswd file.")
-    .level(4);
+    .replaceable();
 
 /// The verified passwords of all instances of the plugin. An entry takes about 60 bytes.
 static VERIFIED: SecretTable<()> = SecretTable::new(16 * 1024);

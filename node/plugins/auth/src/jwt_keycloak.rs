@@ -32,7 +32,7 @@ use troop_schema::{
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .extra_kib(12)
     .summary("Clients send a token of Keycloak.")
-    .level(3)
+    .replaceable()
     .fields(&[("cafile", Meaning::File)])
     .essential("allowed_iss audience_required algorithm scope roles")
     .lint(lint);

@@ -68,7 +68,7 @@ fn schema() -> PluginSchema {
             ),
             (
                 "key_in_bearer",
-                Field::boolean().default(false).unlisted().since(5).access(Access::Accepts).describe(
+                Field::boolean().default(false).unlisted().access(Access::Accepts).describe(
                     "Whether the key may be sent as `Authorization: Bearer KEY`. If the request also has a \
                      key under a name listed in `key_names`, that key is used instead.",
                 ),

@@ -8,7 +8,7 @@ use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, Privilege,
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Terminates)
     .summary("Consumers list and rotate their own API keys.")
-    .level(8)
+    .replaceable()
     .properties(&[Property::NeedsCaller])
     .privilege(Privilege::Credentials);
 

@@ -31,7 +31,7 @@ use troop_stdx::memory::Part;
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .extra_kib(2)
     .summary("Clients show a TLS certificate.")
-    .level(4)
+    .replaceable()
     .fields(&[
         ("subject_regex", Meaning::Pattern),
         ("ca_certificates", Meaning::Authority),

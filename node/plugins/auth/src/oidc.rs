@@ -26,7 +26,7 @@ use troop_schema::{
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .extra_kib(11)
     .summary("OpenID Connect, with the settings that Kong's plugin of this name has.")
-    .level(3)
+    .replaceable()
     .fields(&[("filters", Meaning::Pattern)])
     .essential("discovery client_id client_secret redirect_uri scope bearer_only")
     .lint(lint);

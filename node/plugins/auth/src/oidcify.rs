@@ -34,7 +34,7 @@ use troop_schema::{
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .extra_kib(12)
     .summary("OpenID Connect, with the settings that Kong's plugin of this name has.")
-    .level(3)
+    .replaceable()
     .fields(&[("ca_cert_files", Meaning::File)])
     .essential("issuer client_id client_secret redirect_uri scopes")
     .lint(lint);

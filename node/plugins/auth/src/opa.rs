@@ -14,7 +14,7 @@ use troop_schema::{
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
     .summary("A policy in Open Policy Agent decides who may pass.")
-    .level(4)
+    .replaceable()
     .properties(&[Property::NamesCaller, Property::ProtectsByBody])
     .essential("opa_host opa_port opa_path opa_protocol");
 

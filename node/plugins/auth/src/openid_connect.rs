@@ -33,7 +33,7 @@ use troop_schema::{
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authenticates)
     .extra_kib(10)
     .summary("People log in at an identity provider.")
-    .level(3)
+    .replaceable()
     .essential("issuer client_id client_secret redirect_uri scopes audience_required auth_methods")
     .lint(lint);
 

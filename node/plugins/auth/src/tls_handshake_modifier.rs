@@ -8,7 +8,7 @@ use troop_schema::{Category, Descriptor, Effect, Field, PluginSchema, Property};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Transforms)
     .summary("Clients are asked for any TLS certificate.")
-    .level(4)
+    .replaceable()
     .properties(&[Property::FailsClosed, Property::AffectsHandshakes]);
 
 pub struct TlsHandshakeModifier;

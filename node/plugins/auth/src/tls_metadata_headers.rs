@@ -12,7 +12,7 @@ use troop_schema::{Category, Check, Descriptor, Effect, Field, PluginSchema, Pro
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Transforms)
     .summary("The service gets the client's TLS certificate.")
-    .level(4)
+    .replaceable()
     .properties(&[Property::FailsClosed, Property::AffectsHandshakes]);
 
 pub struct TlsMetadataHeaders;

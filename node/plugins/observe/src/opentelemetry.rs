@@ -11,7 +11,7 @@ use crate::{
 use serde_json::json;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Node, Plugin, Scripts, Setup};
-use troop_plugins_shared::config::ssl_verify_since;
+use troop_plugins_shared::config::ssl_verify;
 use troop_schema::{Category, Check, Descriptor, Effect, Field, PluginSchema, Shape, TrafficEffect, typedef};
 use troop_telemetry::Exposition;
 
@@ -148,7 +148,7 @@ fn schema() -> PluginSchema {
             ),
         ),
         ("propagation", propagation_field("w3c")),
-        ("ssl_verify", ssl_verify_since(10)),
+        ("ssl_verify", ssl_verify().since(10)),
     ];
     let config = Shape::new(fields).check(Check::AtLeastOneOf(vec!["traces_endpoint", "logs_endpoint"]));
     PluginSchema::with_config("opentelemetry", config).old_name("endpoint", typedef::url(), "traces_endpoint")

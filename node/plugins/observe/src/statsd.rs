@@ -67,7 +67,6 @@ fn metric() -> Field {
                 .required()
                 .one_of(metrics::NAMES)
                 .or_unlisted(metrics::ENTERPRISE_NAMES)
-                .values_since(4, metrics::ENTERPRISE_NAMES)
                 .describe(
                     "Metric to send. Latencies are in ms, and sizes are in bytes. `shdict_usage` is \
                      accepted but never sent.",

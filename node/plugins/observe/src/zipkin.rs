@@ -11,7 +11,7 @@ use crate::{
 use serde_json::Value;
 use std::sync::Arc;
 use troop_plugin_api::{Handler, Misconfigured, Node, Plugin, Setup};
-use troop_plugins_shared::config::ssl_verify_since;
+use troop_plugins_shared::config::ssl_verify;
 use troop_schema::{
     Category, Descriptor, Effect, Field, FieldError, Masking, PluginSchema, TrafficEffect, typedef,
 };
@@ -214,7 +214,7 @@ fn schema() -> PluginSchema {
             ),
             ("queue", queue_field()),
             ("propagation", propagation_field("b3")),
-            ("ssl_verify", ssl_verify_since(10)),
+            ("ssl_verify", ssl_verify().since(10)),
         ],
     )
     .protocols(typedef::PROTOCOLS)

@@ -13,7 +13,7 @@ use troop_schema::{
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
     .summary("Only some countries may pass.")
-    .level(8)
+    .replaceable()
     .essential("database allow deny")
     .fields(&[("database", Meaning::File)]);
 

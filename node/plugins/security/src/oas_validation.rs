@@ -18,7 +18,7 @@ use troop_schema::{
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
     .extra_kib(1)
     .summary("Requests must fit an OpenAPI document.")
-    .level(5)
+    .replaceable()
     .properties(&[Property::ProtectsByBody, Property::SkipsEnvelopes]);
 
 pub struct OasValidation;

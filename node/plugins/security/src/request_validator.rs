@@ -20,7 +20,7 @@ use troop_schema::{
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Security, Effect::Authorizes)
     .summary("Requests must fit a schema.")
-    .level(4)
+    .replaceable()
     .properties(&[Property::ProtectsByBody, Property::SkipsEnvelopes]);
 
 pub struct RequestValidator;

@@ -56,20 +56,14 @@ pub fn flag(default: bool) -> Field {
     Field::boolean().required().default(default)
 }
 
-/// The `ssl_verify` field, which Kong added in 3.13 to plugins that did not verify certificates before.
+/// The `ssl_verify` field, which Kong added in 3.13 to plugins that did not verify certificates before. Read it as an
+/// `Option<bool>`, so that only an explicit false turns verification off.
 pub fn ssl_verify() -> Field {
-    ssl_verify_since(4)
-}
-
-/// The `ssl_verify` field of a plugin that has it from this feature level on. Read it as an `Option<bool>`, so that only
-/// an explicit false turns verification off.
-pub fn ssl_verify_since(level: u32) -> Field {
     let about = "Whether the server's certificate is verified against the CAs in the node setting \
                  `trusted_certificates`.";
     Field::boolean()
         .default(true)
         .unlisted()
-        .since(level)
         .describe(about)
         .protects_when(true)
 }

@@ -64,7 +64,7 @@ impl Clients {
 
     /// The field declares no default, so that a written 64 is stored. Nodes below feature level 10 need it.
     pub fn field() -> (&'static str, Field) {
-        let field = Field::integer().between(16, 128).unlisted().since(8).describe(
+        let field = Field::integer().between(16, 128).unlisted().describe(
             "IPv6 addresses that agree in this many leading bits share one counter. If null, the length is 64, because \
              a client usually gets a whole /64. With 128, each address has its own counter.",
         );

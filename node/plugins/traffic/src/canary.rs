@@ -9,7 +9,7 @@ use troop_schema::{Category, Check, Descriptor, Effect, Field, Match, Meaning, P
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Reroutes)
     .summary("A share of the clients gets a new version.")
-    .level(4)
+    .replaceable()
     .fields(&[
         ("upstream_host", Meaning::Upstream),
         ("upstream_port", Meaning::Port),

@@ -155,7 +155,6 @@ fn schema() -> PluginSchema {
                 .default("consumer")
                 .one_of(["consumer", "credential", "ip", "service", "header", "path"])
                 .or_unlisted([handler::BY_GROUP])
-                .values_since(4, [handler::BY_GROUP])
                 .describe(limits::ABOUT_LIMIT_BY),
         ),
         (
@@ -225,10 +224,7 @@ fn schema() -> PluginSchema {
 }
 
 fn max_concurrent_requests() -> Field {
-    let limit = Field::integer()
-        .between(1, in_flight::COUNT_MAX)
-        .unlisted()
-        .since(9);
+    let limit = Field::integer().between(1, in_flight::COUNT_MAX).unlisted();
     limit.on_traffic(TrafficEffect::Bounds(Bound::Concurrency)).describe(
         "Maximum number of requests that each caller, as `limit_by` defines it, may have in flight on one node. A request \
          counts until its response, event stream or WebSocket ends. `policy` does not apply to this limit.",

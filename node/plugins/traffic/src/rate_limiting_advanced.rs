@@ -30,7 +30,7 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Traffic, Effect::Limits
     .on_traffic(TrafficEffect::AddsToResponses)
     .extra_kib(1)
     .summary("Limits requests in sliding windows.")
-    .level(4)
+    .replaceable()
     .properties(&[Property::KeepsStateByCaller])
     .fields(&[("namespace", Meaning::Counters)])
     .essential("limit window_size window_type identifier strategy")

@@ -97,7 +97,6 @@ fn schema() -> PluginSchema {
                 "except_addresses",
                 Field::array(typedef::ip_or_cidr())
                     .unlisted()
-                    .since(8)
                     .describe("IP addresses and ranges of clients whose requests are not terminated."),
             ),
         ],

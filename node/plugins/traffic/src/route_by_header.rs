@@ -10,7 +10,7 @@ use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema};
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Reroutes)
     .summary("Headers select another upstream.")
-    .level(4)
+    .replaceable()
     .fields(&[("rules.upstream_name", Meaning::Upstream)]);
 
 pub struct RouteByHeader;

@@ -29,7 +29,7 @@ impl Plugin for GrpcGateway {
             "Path of the gRPC service's `.proto` file on each node. The methods in the file must have the \
              `google.api.http` option.",
         );
-        let use_response_body = Field::boolean().default(false).unlisted().since(6).describe(
+        let use_response_body = Field::boolean().default(false).unlisted().describe(
             "If true, and a method's `google.api.http` option names a field in `response_body`, only that \
              field is returned. Otherwise the whole response message is returned.",
         );

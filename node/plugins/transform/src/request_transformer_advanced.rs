@@ -14,7 +14,7 @@ use troop_schema::{Category, Descriptor, Effect, Field, Meaning, PluginSchema, T
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transforms)
     .on_traffic(TrafficEffect::None)
     .summary("Also changes nested JSON, and keeps only allowed fields.")
-    .level(4)
+    .replaceable()
     .fields(&[("", Meaning::Template), ("replace.uri", Meaning::Path)]);
 
 pub struct RequestTransformerAdvanced {

@@ -15,7 +15,7 @@ const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transf
     .on_traffic(TrafficEffect::None)
     .properties(&[troop_schema::Property::SkipsEnvelopes])
     .summary("Also changes nested JSON, by status, or with Lua.")
-    .level(4)
+    .replaceable()
     .fields(&[("transform.functions", Meaning::Script)]);
 
 pub struct ResponseTransformerAdvanced {

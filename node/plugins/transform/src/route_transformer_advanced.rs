@@ -17,7 +17,7 @@ use troop_schema::{
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Reroutes)
     .summary("Templates give another host, port or path.")
-    .level(4)
+    .replaceable()
     .fields(&[
         ("", Meaning::Template),
         ("host", Meaning::Upstream),

@@ -11,7 +11,7 @@ use troop_schema::{Category, Descriptor, Effect, Field, FieldError, Masking, Plu
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Changes, Effect::Transforms)
     .summary("Lua changes the gateway's own responses.")
-    .level(4)
+    .replaceable()
     .privilege(Privilege::RunsCode);
 
 pub(crate) struct ExitTransformer(pub Arc<Runtime>);

@@ -19,12 +19,10 @@ use serde::{Deserialize, Serialize};
 use std::{ops::Range, time::Duration};
 use thiserror::Error;
 use troop_client::ServerCheck as _;
-use troop_store::feature_level::FIRST_LEVEL;
 use uuid::Uuid;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// The newest format of the identity file. It has the same fields as format 1, and is written from feature level 2 on.
-/// Its purpose is to lock out versions that know only format 1, because they do not check the feature level.
+/// The format in which the identity file is written. Files of format 1 have the same fields, and are read as well.
 const FORMAT: u64 = 2;
 const FIRST_FORMAT: u64 = 1;
 /// How many former CAs a node remembers, because a join token for one of them may still be in its settings. A CA is
@@ -79,7 +77,6 @@ pub struct NodeIdentity {
     former: Vec<Fingerprint>,
     key_der: Secret<Vec<u8>>,
     key_pem: Secret<String>,
-    format: u64,
 }
 
 impl NodeIdentity {
@@ -108,7 +105,6 @@ impl NodeIdentity {
             former: Vec::new(),
             key_der: Secret::new(pair.serialize_der()),
             key_pem,
-            format: FIRST_FORMAT,
         })
     }
 
@@ -116,7 +112,6 @@ impl NodeIdentity {
     pub(crate) fn renewed(&self, certificate: NodeCertificate, key: NodeKey) -> Result<Self, IdentityError> {
         let mut renewed = Self::new(self.name.clone(), certificate, key)?;
         renewed.former.clone_from(&self.former);
-        renewed.format = self.format;
         let before = self.ca_fingerprint();
         if renewed.ca_fingerprint() != before {
             renewed.former.retain(|former| *former != before);
@@ -147,23 +142,10 @@ impl NodeIdentity {
         Ok(changed)
     }
 
-    /// Returns a copy of this identity that is saved in the file format of the given feature level.
-    pub(crate) fn at_level(&self, level: u32) -> Self {
-        let format = if level > FIRST_LEVEL { FORMAT } else { FIRST_FORMAT };
-        NodeIdentity {
-            format,
-            ..self.clone()
-        }
-    }
-
-    pub(crate) fn format(&self) -> u64 {
-        self.format
-    }
-
     /// Serializes the identity as JSON, including the private key.
     pub fn to_json(&self) -> Secret<Vec<u8>> {
         let document = Document {
-            format: self.format,
+            format: FORMAT,
             name: self.name.clone(),
             certificate: self.pem.certificate_pem.clone(),
             ca: self.pem.ca_pem.clone(),
@@ -187,7 +169,6 @@ impl NodeIdentity {
         let former = former.collect::<Result<_, _>>();
         Ok(NodeIdentity {
             former: former.map_err(|_| IdentityError::Part("list of former authorities"))?,
-            format: found,
             ..Self::from_parts(document.name, pem, document.key)?
         })
     }
@@ -363,13 +344,9 @@ mod tests {
     }
 
     #[test]
-    fn the_format_depends_on_the_feature_level() {
-        for (level, format) in [(1, 1), (2, 2), (3, 2)] {
-            let text = identity().at_level(level).to_json().into_inner();
-            let document: serde_json::Value = serde_json::from_slice(&text).unwrap();
-            assert_eq!(document["format"], format);
-            assert_eq!(NodeIdentity::from_json(&text).unwrap().format(), format);
-        }
+    fn a_file_of_the_first_format_is_read() {
+        let read = edited(|document| document["format"] = FIRST_FORMAT.into()).unwrap();
+        assert_eq!(read.name(), "node-7");
     }
 
     #[test]

@@ -11,7 +11,6 @@ use crate::{
         fingerprint::Fingerprint,
         identity::{IdentityError, validity_ms},
     },
-    duties::feature_levels::{FeatureLevels, LEVEL_CHANGED, SECOND_LEVEL},
     membership::{edges::EdgeTracker, members::Members},
     records::{
         authority_records::{self, Authorities, Replacement},
@@ -28,7 +27,7 @@ use thiserror::Error;
 use troop_proto::peer as wire;
 use troop_runtime::blocking;
 use troop_stdx::clock::now_ms;
-use troop_store::{Op, Outcome, ProposeError, ReadError, Store, feature_level, read};
+use troop_store::{Op, Outcome, ProposeError, ReadError, Store, read};
 
 /// A certificate is renewed when less than `1 / RENEWED_PART` of its validity is left: four months for a one-year
 /// certificate.
@@ -94,23 +93,17 @@ pub struct NodeCertificateStatus {
 pub struct Pki<'a>(pub &'a Cluster);
 
 impl Pki<'_> {
-    /// Keeps this node's certificate up to date until the node leaves the cluster. The same loop prepares the Raft log
-    /// for a downgrade, because `troop downgrade` waits for both the identity file and the log.
+    /// Keeps this node's certificate up to date until the node leaves the cluster.
     pub async fn keep_certificate(self) {
         let mut last_error = None;
         while !self.0.has_departed() {
-            let refreshed = self.refresh_identity(false).map_err(|error| error.to_string());
-            let prepared = FeatureLevels(self.0).prepare_log().await;
-            let error = refreshed.and(prepared.map_err(|error| error.to_string())).err();
+            let error = self.refresh_identity(false).err().map(|error| error.to_string());
             if let Some(error) = error.as_ref().filter(|_| error != last_error) {
-                tracing::error!(
-                    error,
-                    "cannot update the certificate or the log of this node; retrying"
-                );
+                tracing::error!(error, "cannot update the certificate of this node; retrying");
             }
             if let Some(error) = &error {
                 troop_telemetry::background::retrying(
-                    "the certificate or the log of this node cannot be updated",
+                    "the certificate of this node cannot be updated",
                     error,
                 );
             }
@@ -131,7 +124,6 @@ impl Pki<'_> {
             Err(MemberRecordsError::NoAuthority) => return Ok(()),
             found => found?,
         };
-        let level = read(&*self.0.store, feature_level::read_level).map_err(MemberRecordsError::from)?;
         let (current, now) = (self.0.identity.load(), now_ms());
         let is_foreign = current.ca_fingerprint() != authorities.fingerprint();
         let renews = renew || is_foreign || is_due(&current.validity_ms(), now);
@@ -142,9 +134,7 @@ impl Pki<'_> {
         } else {
             current.trusting(&others(&authorities))?
         };
-        let next = next.at_level(level.level);
-        let is_same = next.authorities() == current.authorities() && next.format() == current.format();
-        if is_same && !renews {
+        if !renews && next.authorities() == current.authorities() {
             return Ok(());
         }
         // Write in a blocking section, so that the other tasks of this thread do not wait for the disk.
@@ -211,23 +201,17 @@ impl Pki<'_> {
     /// Starts the replacement of the cluster's CA. The leader performs the remaining steps in the background.
     pub async fn replace_authority(self) -> Result<(), CertificateError> {
         self.0.store.linearize(CALL_TIMEOUT).await?;
-        let level = FeatureLevels(self.0).require_level(SECOND_LEVEL, "a new authority");
-        let level = level.map_err(CertificateError::Refused)?;
         let next = Authority::create(self.0.identity.cluster_id(), now_ms())?;
-        let (mut guards, ops) = authority_records::introduce(&next);
-        guards.push(level);
+        let (guards, ops) = authority_records::introduce(&next);
         match self.0.writer.write(guards, ops).await? {
             Outcome::Applied(revision) => {
                 tracing::warn!(authority = %next.fingerprint(), "replacing the certificate authority of the cluster");
                 let applied = self.0.wait_until_applied(revision).await;
                 applied.map_err(CertificateError::Unavailable)
             }
-            Outcome::Refused { .. } if read(&*self.0.store, authority_records::is_replacing)? => {
-                Err(CertificateError::Refused(
-                    "the authority is being replaced already: `troop cert list` shows how far it is".into(),
-                ))
-            }
-            Outcome::Refused { .. } => Err(CertificateError::Refused(LEVEL_CHANGED.into())),
+            Outcome::Refused { .. } => Err(CertificateError::Refused(
+                "the authority is being replaced already: `troop cert list` shows how far it is".into(),
+            )),
         }
     }
 

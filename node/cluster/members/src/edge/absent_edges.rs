@@ -8,7 +8,6 @@
 use crate::{
     credentials::token::Role,
     duties::clocks::trusted_time_ms,
-    duties::feature_levels::{FeatureLevels, SECOND_LEVEL},
     records::{
         member_records::{self, ABSENT, MEMBER_RECORDS_MAX, MemberRecordsError, NodeRow},
         stopped_edges::{self, ROWS_PER_READ, StoppedEdge},
@@ -152,13 +151,7 @@ impl EdgeList<'_> {
         }
         returned.dedup_by_key(|(id, ..)| *id);
         returned.truncate(BATCH_MAX.min(MEMBER_RECORDS_MAX - nodes));
-        let level = FeatureLevels(self.0).require_level(SECOND_LEVEL, "an edge");
-        let level = level.inspect_err(|_| {
-            let cause =
-                "the cluster is prepared for an older version; stop the edge, or cancel the downgrade";
-            troop_telemetry::background::retrying("an edge has returned and cannot be listed", &cause);
-        })?;
-        let (mut ids, mut guards, mut ops) = (Vec::new(), vec![level], Vec::new());
+        let (mut ids, mut guards, mut ops) = (Vec::new(), Vec::new(), Vec::new());
         for (id, guard, value) in returned {
             ids.push(id);
             guards.push(guard);

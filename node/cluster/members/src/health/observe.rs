@@ -5,18 +5,11 @@ use crate::{
     credentials::token::Role,
     health::watch::timed_report_of,
     membership::edges::EdgeTracker,
-    records::member_records::MemberRecordsError,
-    state::{
-        cluster::Cluster,
-        own_report::Reporter,
-        probes::{self, REPEAT_FOR},
-        reports,
-    },
+    state::{cluster::Cluster, own_report::Reporter, reports},
 };
 use futures_util::future::join_all;
 use std::{
     collections::BTreeMap,
-    future::ready,
     time::{Duration, Instant},
 };
 use troop_api_types::cluster::{ClusterStatus, MemberRole, MemberStatus, NodeRole, ReasonCode, Verdict};
@@ -112,16 +105,6 @@ impl ClusterHealth<'_> {
             warnings: troop_health::sentences(&verdict.reasons),
             verdict: Some(verdict),
         }
-    }
-
-    /// Returns the status of all nodes, for a change that depends on every member's version. Members that do not
-    /// respond are asked again for a while.
-    pub async fn nodes_for_change(self) -> Result<Vec<MemberStatus>, MemberRecordsError> {
-        self.0.admitted()?;
-        let is_known = |node: &MemberStatus| node.feature_level.is_some() || node.role == MemberRole::Edge;
-        let probe = || self.judged_status(false, ready(BTreeMap::new()));
-        let status = probes::repeat(REPEAT_FOR, probe, |status| status.members.iter().all(is_known)).await;
-        Ok(status.members)
     }
 
     fn expiring_certificates(self) -> Option<String> {

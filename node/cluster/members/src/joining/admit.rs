@@ -10,7 +10,6 @@ use crate::{
         peer::PeerIdentity,
         token::{JoinToken, NotARole, Role},
     },
-    duties::feature_levels::{FeatureLevels, SECOND_LEVEL},
     joining::address_claims::{Refusal, claim_address},
     records::{
         authority_records,
@@ -178,7 +177,8 @@ impl AdmitService {
         if token.ca() != authority.map_err(|e| e.to_string())?.fingerprint() {
             return Err("the join token is for another cluster, or for an authority that was replaced: make a new one with `troop token create`".into());
         }
-        FeatureLevels(&self.cluster).check_feature_level(request.feature_level)?;
+        let level = self.cluster.feature_level().map_err(|e| e.to_string())?.level;
+        check_level(request.feature_level, level)?;
         let skew = now_ms().abs_diff(request.clock_ms);
         if skew > CLOCK_SKEW_MAX_MS {
             return Err(format!(
@@ -208,15 +208,6 @@ impl AdmitService {
         })
     }
 
-    /// Returns the guards for the write that admits a node in this role.
-    fn role_guards(&self, role: Role) -> Result<Vec<Guard>, String> {
-        let levels = FeatureLevels(&self.cluster);
-        match role {
-            Role::Edge => Ok(vec![levels.require_level(SECOND_LEVEL, "an edge")?]),
-            Role::Voter | Role::Learner => Ok(Vec::new()),
-        }
-    }
-
     /// Writes the record of a node, which assigns its id. The same write redeems one use of the token, if there is one,
     /// and claims the address.
     async fn add_node(
@@ -242,7 +233,6 @@ impl AdmitService {
                 .map_or(wanted.unwrap_or(Role::Voter), |(role, ..)| *role);
             let (mut guards, mut ops) = claim_address(&self.cluster, address, role).await?;
             guards.push(Guard::Absent(key.clone()));
-            guards.extend(self.role_guards(role)?);
             if let Some((_, guard, op)) = redeemed {
                 guards.push(guard);
                 ops.push(op);
@@ -339,4 +329,26 @@ fn wanted_role(request: &wire::JoinRequest) -> Result<Option<Role>, String> {
     let role = Some(&request.role).filter(|role| !role.is_empty());
     role.map(|role| role.parse().map_err(|e: NotARole| e.to_string()))
         .transpose()
+}
+
+/// Fails if a joining node that supports feature levels up to `known` cannot run at the cluster's `level`.
+fn check_level(known: u32, level: u32) -> Result<(), String> {
+    if known < level {
+        return Err(format!(
+            "the cluster uses feature level {level}, and the joining node knows up to {known}: install the version of the other nodes on it"
+        ));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_joins_only_if_it_knows_the_level_of_the_cluster() {
+        for (known, level, joins) in [(8, 9, false), (9, 9, true), (9, 10, false), (10, 9, true)] {
+            assert_eq!(check_level(known, level).is_ok(), joins, "{known} {level}");
+        }
+    }
 }

@@ -3,6 +3,7 @@
 
 use crate::{
     credentials::authority::Authority,
+    duties::base_level,
     joining::{
         announce::Announcer,
         bootstrap::{self, Seed},
@@ -14,11 +15,7 @@ use bytes::Bytes;
 use std::time::{Duration, Instant};
 use troop_proto::peer as wire;
 use troop_stdx::clock::now_ms;
-use troop_store::{
-    Guard, Op, Outcome, ReadView, Revision,
-    feature_level::{AUTOMATIC_LEVEL, FeatureLevel},
-    read,
-};
+use troop_store::{Guard, Op, Outcome, ReadView, Revision, feature_level::FeatureLevel, read};
 
 /// Pause between two attempts to register or to bootstrap.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -149,7 +146,7 @@ impl Registration<'_> {
         let row = NodeRow::first_node(self.0.identity.name().to_owned(), now_ms());
         let row = row.to_bytes().map_err(|e| e.to_string())?;
         let authority = Bytes::copy_from_slice(authority.to_bytes().expose());
-        // Never lower the feature level: the roles in a restored snapshot may need a higher one.
+        // Never lower the feature level: the entities in a restored snapshot may need a higher one.
         let restored = self.0.feature_level().map_err(|e| e.to_string())?;
         // If the guard fails, an earlier attempt succeeded.
         let guards = vec![Guard::Absent(member_records::authority_key())];
@@ -162,12 +159,11 @@ impl Registration<'_> {
                 key: member_records::first_node_key(),
                 value: row,
             },
-            FeatureLevel {
-                level: restored.level.max(AUTOMATIC_LEVEL),
-                at_most: None,
-            }
-            .put(),
         ];
+        ops.extend(base_level::ops(FeatureLevel {
+            at_most: None,
+            ..restored
+        }));
         let ancestor = bootstrap::restored_from(&self.0.dir).map_err(|e| e.to_string())?;
         ops.extend(ancestor.map(|cluster_id| Op::Put {
             key: member_records::ancestor_key(&cluster_id),

@@ -2,10 +2,7 @@
 
 use crate::{
     credentials::token::{JoinToken, Role, TokenId, TokenOptions, TokenRow},
-    duties::{
-        clocks::agreed_time_ms,
-        feature_levels::{FeatureLevels, LEVEL_CHANGED, SECOND_LEVEL},
-    },
+    duties::clocks::agreed_time_ms,
     records::member_records::{self, MemberRecordsError},
     state::cluster::Cluster,
 };
@@ -56,11 +53,6 @@ impl JoinTokens<'_> {
         if !(1..=USES_MAX).contains(&uses) {
             return Err(TokensError::Invalid(format!("uses must be from 1 to {USES_MAX}")));
         }
-        let mut guards = Vec::new();
-        if role == Role::Edge {
-            let level = FeatureLevels(self.0).require_level(SECOND_LEVEL, "an edge");
-            guards.push(level.map_err(TokensError::Invalid)?);
-        }
         let now = now_ms();
         // Use the CA from the store, not the issuer of this node's certificate, which may be outdated and about to be
         // renewed.
@@ -78,14 +70,16 @@ impl JoinTokens<'_> {
             key: member_records::token_key(&token.id()),
             value: Bytes::from(row.to_bytes()),
         });
-        guards.push(Guard::Absent(member_records::token_key(&token.id())));
+        let guards = vec![Guard::Absent(member_records::token_key(&token.id()))];
         match self.0.writer.write(guards, ops).await? {
             Outcome::Applied(revision) => {
                 // A timeout is ignored: the token is valid even if this node has not applied the write yet.
                 let _ = self.0.wait_until_applied(revision).await;
                 Ok((token, row))
             }
-            Outcome::Refused { .. } => Err(TokensError::Invalid(LEVEL_CHANGED.into())),
+            Outcome::Refused { .. } => Err(TokensError::Invalid(
+                "a token with the same id exists: try again".into(),
+            )),
         }
     }
 

@@ -90,11 +90,6 @@ pub fn authorities(view: &dyn ReadView) -> Result<Authorities, MemberRecordsErro
     })
 }
 
-/// Whether a replacement of the certificate authority is in progress.
-pub(crate) fn is_replacing(view: &dyn ReadView) -> Result<bool, MemberRecordsError> {
-    Ok(authorities(view)?.replacement.is_some())
-}
-
 /// Returns the step that starts a CA replacement. Its guards fail if a replacement is already in progress.
 pub fn introduce(next: &Authority) -> Step {
     let guards = vec![Guard::Absent(next_key()), Guard::Absent(previous_key())];

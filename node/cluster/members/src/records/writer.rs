@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 use tokio::time::timeout;
+use troop_catalog::level_marks;
 use troop_stdx::clock::now_ms;
 use troop_store::{
     Ensure, Guard, Op, Outcome, ProposeError, ReadError, RequestId, Revision, Store, Txn, WritableStore,
@@ -47,7 +48,7 @@ impl Writer {
         ensures: Vec<Ensure>,
     ) -> Result<Outcome, ProposeError> {
         let changes_entity = |op: &Op| match op {
-            Op::Put { key, .. } | Op::Delete { key } => !key.is_system(),
+            Op::Put { key, .. } | Op::Delete { key } => !key.is_system() && !level_marks::is_mark(key),
             Op::Unstage { .. } => true,
             // A rewrite only encrypts or decrypts what a row holds.
             Op::Rewrite { .. } | Op::Emit { .. } | Op::CompactEvents { .. } => false,

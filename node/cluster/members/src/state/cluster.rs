@@ -215,15 +215,6 @@ impl Cluster {
         read(&*self.store, feature_level::read_level)
     }
 
-    /// Returns the index of the last log entry that may contain an [`Op::Rewrite`](troop_store::Op::Rewrite), or `None`
-    /// if the log has no such entry. The index is the revision of the data keys, which are written after the last
-    /// rewrite.
-    pub(crate) fn last_rewrite(&self) -> Result<Option<u64>, ViewError> {
-        let keys = read(&*self.store, |view| view.get(&troop_encryption::ring_key()))?;
-        let last = keys.map(|row| row.modified.get());
-        Ok(last.filter(|last| *last > self.store.purged_index()))
-    }
-
     /// Waits until this node has applied its own write.
     pub(crate) async fn wait_until_applied(&self, revision: Revision) -> Result<(), String> {
         writer::wait_until_applied(&*self.store, revision, WRITE_DEADLINE).await

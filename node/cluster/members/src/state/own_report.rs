@@ -1,7 +1,7 @@
 //! Collects this node's own health state, and builds its reports to other nodes.
 
 use crate::{
-    credentials::{fingerprint::Fingerprint, identity::NodeIdentity},
+    credentials::fingerprint::Fingerprint,
     state::{cluster::Cluster, cluster_time::SourceTime, reports},
 };
 use bytes::Bytes;
@@ -93,18 +93,7 @@ impl Reporter<'_> {
                 .collect(),
             issued_at_ms: validity.start,
             expires_at_ms: validity.end,
-            file_format: self.file_format(&identity),
         }
-    }
-
-    /// Returns the newest format version among this node's identity file and Raft log. Older versions of troop refuse
-    /// anything above 1.
-    pub(crate) fn file_format(self, identity: &NodeIdentity) -> u32 {
-        let log = match self.0.last_rewrite() {
-            Ok(None) => 1,
-            Ok(Some(_)) | Err(_) => 2,
-        };
-        u32::try_from(identity.format()).unwrap_or(u32::MAX).max(log)
     }
 
     pub(crate) fn self_report(self) -> SelfReport {

@@ -4,7 +4,6 @@ use bytes::Bytes;
 use troop_api_types::cluster::{ClosedListener, Reason};
 use troop_health::{Report, SelfReport, StateDigest};
 use troop_proto::peer as wire;
-use troop_store::feature_level::FIRST_LEVEL;
 
 /// Encodes a node's health report into the two wire fields: `warnings`, which earlier releases read, and `observation`.
 pub(crate) fn encode(report: &SelfReport) -> (Vec<String>, Bytes) {
@@ -39,7 +38,7 @@ pub(crate) fn of_member(report: wire::NodeReport, clock_ahead_ms: Option<i64>) -
         served_revision: report.served_revision,
         applied_index: report.applied_index,
         last_log_index: report.last_log_index,
-        feature_level: report.feature_level.max(FIRST_LEVEL),
+        feature_level: report.feature_level,
         state,
         clock_ahead_ms,
         address: None,

@@ -42,7 +42,6 @@ pub(crate) fn table() -> Entity {
             ),
         ],
     )
-    .since(7, Some("a block"))
     .at("caller-blocks")
     .found_by("address")
     .with_ttl()

@@ -22,6 +22,4 @@ pub(crate) fn table() -> Entity {
     .admits(Admission::Caller)
     .on_traffic(TrafficEffect::Name, "name")
     .found_by("name")
-    // Memberships declare no level, because they cannot exist without a group.
-    .since(4, None)
 }

@@ -34,7 +34,6 @@ const PROTOCOLS_OF_FIELDS: [(&str, &[&str]); 7] = [
 
 pub(crate) fn table() -> Entity {
     let table = Entity::table("listeners", [address_fields(), tls_fields()].concat())
-        .since(4, None)
         .found_by("name")
         .check(Check::in_own_words(
             vec!["verify_client", "ca_certificates"],
@@ -109,7 +108,7 @@ fn address_fields() -> Vec<(&'static str, Field)> {
         ),
         (
             "quic",
-            Field::boolean().default(false).unlisted().since(6).access(Access::Accepts).describe(
+            Field::boolean().default(false).unlisted().access(Access::Accepts).describe(
                 "Whether an `https` listener also serves HTTP/3, on the UDP port with the same number.",
             ),
         ),

@@ -30,7 +30,6 @@ pub(crate) fn table() -> Entity {
         ],
     )
     .of_credentials()
-    .since(4, None)
     .at("mtls-auths")
     .nested_at("mtls-auth")
     .cached_by(vec!["subject_name", "ca_certificate"])

@@ -118,11 +118,7 @@ fn ordering() -> Field {
     ];
     let about = "Overrides the order in which plugins run. It cannot be set on an instance that is scoped to \
                  a consumer or a consumer group.";
-    Field::record(sides)
-        .nullable()
-        .unlisted()
-        .since(4)
-        .describe(about)
+    Field::record(sides).nullable().unlisted().describe(about)
 }
 
 /// Kong: the error message for an unknown plugin, split into the parts before and after the plugin's name.

@@ -131,7 +131,6 @@ fn fields() -> Vec<(&'static str, Field)> {
                 .between(1, 65535)
                 .default(443)
                 .unlisted()
-                .since(5)
                 .describe("Port to use in redirects to HTTPS."),
         ),
         (
@@ -240,14 +239,14 @@ fn protocols() -> Field {
 }
 
 fn preserve_port() -> Field {
-    Field::boolean().default(false).unlisted().since(6).describe(
+    Field::boolean().default(false).unlisted().describe(
         "Whether `X-Forwarded-Host` and `X-Forwarded-Port` have the port from the client's `Host` header; \
          null means false.",
     )
 }
 
 fn preserve_path() -> Field {
-    Field::boolean().default(false).unlisted().since(6).describe(
+    Field::boolean().default(false).unlisted().describe(
         "Whether the path is forwarded exactly as the client sent it, including double slashes and \
          percent-encoding. A path with a `..` segment is then rejected with 400. Null means false.",
     )
@@ -266,7 +265,7 @@ fn allow_ambiguous_paths() -> Field {
 }
 
 fn full_request_buffering() -> Field {
-    Field::boolean().default(false).unlisted().since(7).describe(
+    Field::boolean().default(false).unlisted().describe(
         "Whether the gateway always receives the whole request body before forwarding it, however fast the client is and \
          whatever `request_buffering` says. A body that finds no room is [refused](limits.md#buffering). Null means false.",
     )
@@ -283,14 +282,14 @@ fn exempt_from() -> Field {
         Risk::Response,
         Risk::Silent,
     ];
-    names.unlisted().since(9).risks(&risks).describe(
+    names.unlisted().risks(&risks).describe(
         "Names of the plugins from which the route is [exempt](../concepts/plugins.md#exempt-a-route). Such a plugin runs only \
          if it is configured on the route itself.",
     )
 }
 
 fn access_log() -> Field {
-    Field::string().one_of(["all", "failures", "off"]).default("all").unlisted().since(9).risks(&[]).describe(
+    Field::string().one_of(["all", "failures", "off"]).default("all").unlisted().risks(&[]).describe(
         "Which requests or sessions of the route get a line in the access log. A failure has a status of 400 or higher, or \
          a response that broke off. Null means `all`.",
     )
@@ -299,13 +298,10 @@ fn access_log() -> Field {
 fn alpn() -> Field {
     // The TLS handshake encodes the length of an ALPN name in one byte.
     let name = Field::string().matches("^[!-~]{1,255}$");
-    typedef::short_list(name, ALPN_NAMES_MAX)
-        .unlisted()
-        .since(6)
-        .describe(
-            "Application protocols (ALPN) that a `tls` route negotiates, in order of preference. If null, no \
+    typedef::short_list(name, ALPN_NAMES_MAX).unlisted().describe(
+        "Application protocols (ALPN) that a `tls` route negotiates, in order of preference. If null, no \
          protocol is negotiated.",
-        )
+    )
 }
 
 fn alpn_needs_tls(route: &Record) -> Result<(), String> {
@@ -322,7 +318,7 @@ fn alpn_needs_tls(route: &Record) -> Result<(), String> {
 }
 
 fn listeners() -> Field {
-    Field::set(typedef::utf8_name()).len_min(1).unlisted().since(4).hazard(Hazard::MatchedValue).describe(
+    Field::set(typedef::utf8_name()).len_min(1).unlisted().hazard(Hazard::MatchedValue).describe(
         "Names of the listeners on which the route is served. If null, the route is served on the ports of \
          `proxy_listen` and `stream_listen`.",
     )

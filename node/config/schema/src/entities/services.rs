@@ -56,7 +56,6 @@ pub(crate) fn table() -> Entity {
                 "protocol",
                 typedef::protocol()
                     .or_unlisted(websocket::PROTOCOLS)
-                    .values_since(4, websocket::PROTOCOLS)
                     .required()
                     .default("http")
                     .risks(DECIDES_ROUTING)
@@ -65,7 +64,7 @@ pub(crate) fn table() -> Entity {
             ),
             (
                 "host",
-                typedef::may_name_endpoints(typedef::host())
+                typedef::host()
                     .required()
                     .describe("Host name or IP address of the service, or the name of an upstream."),
             ),
@@ -221,29 +220,21 @@ fn tls_sans() -> Field {
     ];
     let about = "Subject alternative names that are accepted in the service's certificate, in addition to \
                  `tls_server_name`, or to the names of the service and the route if that is null.";
-    Field::record(names)
-        .nullable()
-        .unlisted()
-        .since(4)
-        .describe(about)
+    Field::record(names).nullable().unlisted().describe(about)
 }
 
 fn tls_server_name() -> Field {
     let about = "Server name (SNI) that is sent to the service and expected in its certificate. If null, the \
                  certificate may be for the service's host, for the target or the `host_header` of its \
                  upstream, or for a host that a route with `preserve_host` lists.";
-    typedef::sni().unlisted().since(4).describe(about)
+    typedef::sni().unlisted().describe(about)
 }
 
 fn http2() -> Field {
     let about = "Whether the gateway uses HTTP/2 instead of HTTP/1.1 towards the service. Without TLS, it \
                  uses prior knowledge (h2c). The gateway does not fall back to HTTP/1.1 if the service lacks \
                  HTTP/2.";
-    Field::boolean()
-        .default(false)
-        .unlisted()
-        .since(4)
-        .describe(about)
+    Field::boolean().default(false).unlisted().describe(about)
 }
 
 fn proxy_protocol() -> Field {
@@ -252,28 +243,19 @@ fn proxy_protocol() -> Field {
     Field::string()
         .one_of(["off", "v1", "v2"])
         .unlisted()
-        .since(8)
         .describe(about)
 }
 
 fn max_concurrent_requests() -> Field {
     let about = "Maximum number of concurrent requests from each node to the service; null means no limit.";
-    Field::integer()
-        .between(1, i32::MAX)
-        .unlisted()
-        .since(5)
-        .describe(about)
+    Field::integer().between(1, i32::MAX).unlisted().describe(about)
 }
 
 fn max_waiting_requests() -> Field {
     let about = "Maximum number of requests that queue on each node once `max_concurrent_requests` is \
                  reached. A request waits for at most `connect_timeout`. If the queue is full, new requests \
                  get a 503.";
-    Field::integer()
-        .between(0, i32::MAX)
-        .unlisted()
-        .since(5)
-        .describe(about)
+    Field::integer().between(0, i32::MAX).unlisted().describe(about)
 }
 
 fn waiting_needs_limit(service: &Record) -> Result<(), String> {

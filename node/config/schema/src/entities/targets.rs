@@ -33,7 +33,7 @@ pub(crate) fn table() -> Entity {
             ),
             (
                 "target",
-                typedef::may_name_endpoints(Field::string())
+                Field::string()
                     .required()
                     .custom(target)
                     .describe("Host name or IP address with an optional port. The default port is 8000."),
@@ -48,14 +48,14 @@ pub(crate) fn table() -> Entity {
             ),
             (
                 "failover",
-                Field::boolean().default(false).unlisted().since(4).describe(
+                Field::boolean().default(false).unlisted().describe(
                     "Whether this is a backup target, which gets requests only while the other targets are \
                      unavailable.",
                 ),
             ),
             (
                 "zone",
-                Field::string().unlisted().since(6).describe(
+                Field::string().unlisted().describe(
                     "Availability zone of the target. If the upstream sets `prefer_zone`, each node \
                      prefers the targets whose zone equals its own `zone` setting.",
                 ),

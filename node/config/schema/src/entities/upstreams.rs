@@ -116,11 +116,11 @@ pub(crate) fn table() -> Entity {
             ),
             (
                 "sticky_sessions_cookie",
-                typedef::cookie_name().unlisted().since(4).describe("Cookie that pins a client to a target if `algorithm` is `sticky-sessions`."),
+                typedef::cookie_name().unlisted().describe("Cookie that pins a client to a target if `algorithm` is `sticky-sessions`."),
             ),
             (
                 "sticky_sessions_cookie_path",
-                typedef::path().default("/").unlisted().since(4).describe("`Path` attribute of the cookie that the load balancer sets."),
+                typedef::path().default("/").unlisted().describe("`Path` attribute of the cookie that the load balancer sets."),
             ),
             (
                 "slots",
@@ -292,37 +292,25 @@ fn ejection_time() -> Field {
     let about = "Seconds between trial requests to a target that passive checks have marked unhealthy. A \
                  successful trial request makes the target healthy again. 0 disables trial requests. If null, \
                  the time is 10 seconds, unless active checks bring unhealthy targets back.";
-    Field::number()
-        .between(0, 65535)
-        .unlisted()
-        .since(5)
-        .describe(about)
+    Field::number().between(0, 65535).unlisted().describe(about)
 }
 
 fn max_ejection_percent() -> Field {
     let about = "Passive checks do not mark a target address unhealthy if more than this percentage of the \
                  upstream's addresses would then be unhealthy. They also keep the addresses without which the \
                  upstream could not serve, unless this field is 100.";
-    Field::integer()
-        .between(0, 100)
-        .unlisted()
-        .since(5)
-        .describe(about)
+    Field::integer().between(0, 100).unlisted().describe(about)
 }
 
 fn slow_start() -> Field {
     let about = "Time over which a new or recovered target ramps up from 10% to 100% of its weight, in \
                  seconds. 0 disables slow start.";
-    seconds(0).unlisted().since(5).describe(about)
+    seconds(0).unlisted().describe(about)
 }
 
 fn prefer_zone() -> Field {
     let about = "Whether a node prefers the healthy targets in its own zone.";
-    Field::boolean()
-        .default(false)
-        .unlisted()
-        .since(6)
-        .describe(about)
+    Field::boolean().default(false).unlisted().describe(about)
 }
 
 fn healthchecks() -> Field {

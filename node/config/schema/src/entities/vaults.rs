@@ -7,7 +7,6 @@ mod external;
 use crate::{
     entity::Entity,
     field::{Field, Shape},
-    level_requirement::Trigger,
     traffic::TrafficEffect,
     typedef,
 };
@@ -18,15 +17,6 @@ pub const EXTERNAL_VAULTS: [&str; 3] = ["aws", "fs", "hcv"];
 /// The vault type names that cannot be used as a vault's `prefix`. The other type names stay allowed, because stored
 /// vaults may already use them as a prefix.
 const KINDS: [&str; 1] = ["env"];
-
-const EXTERNAL_VAULT: Trigger = Trigger::Text {
-    find: |name| {
-        EXTERNAL_VAULTS
-            .contains(&name)
-            .then(|| format!("the vault {name}"))
-    },
-    listed: "any value other than `env`",
-};
 
 pub(crate) fn table() -> Entity {
     let table = Entity::table(
@@ -41,7 +31,6 @@ pub(crate) fn table() -> Entity {
                 "name",
                 Field::string()
                     .required()
-                    .requiring(4, EXTERNAL_VAULT)
                     .describe("Type of the vault: `env` (environment variables of the node), `fs` (files on the node), `hcv` (HashiCorp Vault) or `aws` (AWS Secrets Manager)."),
             ),
             (

@@ -1,6 +1,6 @@
 //! Lists the entities, plugins and fields that need a feature level, for the manual.
 
-use super::{BUILT_IN, LOWEST_MARKED};
+use super::BUILT_IN;
 use crate::{
     descriptor::Descriptors,
     level_requirement::{Conditions, Trigger},
@@ -16,7 +16,7 @@ pub fn features_of(level: u32, plugins: &Descriptors) -> Vec<String> {
     let entities = BUILT_IN.iter();
     let mut features = Vec::from_iter(entities.flat_map(|(entity, rules)| of_level(rules, entity)));
     for (name, descriptor) in plugins.iter() {
-        if descriptor.level == Some(level) && level >= LOWEST_MARKED {
+        if descriptor.level == Some(level) {
             features.push(format!("the plugin `{name}`"));
         }
         features.extend(of_level(plugins.level_rules(name), &format!("`{name}`")));
@@ -31,7 +31,6 @@ fn described(rule: &LevelRule, owner: &str) -> String {
         Trigger::IsSet => format!("the field `{path}` of {owner}"),
         Trigger::Has(value) => format!("the value `{value}` in `{path}` of {owner}"),
         Trigger::Meets(conditions) => format!("`{path}` of {owner}, if {}", clauses(conditions)),
-        Trigger::Text { listed, .. } => format!("{listed} in `{path}` of {owner}"),
     }
 }
 

@@ -1,11 +1,10 @@
 //! A client's request for a guarded change, and the operations that this request adds to the change's transaction.
 
 use super::{
-    level,
     pending_change::PendingChange,
     stored::{GuardRow, RolloutRow, StoredGuard, part_key},
 };
-use crate::{error::ChangeError, idempotency::stores_response};
+use crate::{error::ChangeError, feature_level::raise_for, idempotency::stores_response};
 use std::{collections::BTreeSet, ops::RangeInclusive, time::Duration};
 use troop_api_types::guards::{GuardState, Rollout};
 use troop_catalog::PLUGIN_CODE;
@@ -126,7 +125,7 @@ impl GuardRequest {
             harmed_routes: None,
             undo_refused_at_ms: None,
         };
-        ops.extend([row.put_pending(), level::mark()]);
+        ops.push(row.put_pending());
         let place = row.rollout.map(|rollout| rollout.place);
         Ok(place.map(|place| Guard::Absent(part_key(place, 0))))
     }
@@ -143,11 +142,10 @@ fn hold_back(
 ) -> Result<RolloutRow, ChangeError> {
     let place = free_place(view, ended)?;
     let (responses, held): (Vec<Op>, Vec<Op>) = std::mem::take(ops).into_iter().partition(stores_response);
-    let raise = level::raise_for(view, &held)?;
+    let raise = raise_for(view, &held)?;
     *ops = PendingChange::parts(view, registry, place, held)?;
     let parts = ops.len() as u32;
     ops.extend(responses);
-    ops.extend(level::rollout_marks(place));
     ops.extend(raise);
     Ok(RolloutRow {
         parts,

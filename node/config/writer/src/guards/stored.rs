@@ -88,7 +88,7 @@ pub struct CommittedRollout {
 pub struct RolloutRow {
     /// The number of system rows in which the pending change is stored.
     pub(super) parts: u32,
-    /// The storage slot that holds the rows of the pending change. Any slot other than 0 needs feature level 6.
+    /// The storage slot that holds the rows of the pending change.
     #[serde(default)]
     pub(super) place: u16,
     pub progress: Rollout,
@@ -117,7 +117,7 @@ pub(super) fn part_key(place: u16, number: u32) -> Key {
 }
 
 /// Returns the key prefix of all rows that store the pending changes of rollouts.
-pub(super) fn parts_prefix() -> Key {
+pub(crate) fn parts_prefix() -> Key {
     Key::system(ROLLOUT_TABLE, &[])
 }
 

@@ -61,13 +61,6 @@ pub fn removal(view: &dyn ReadView, below: Revision) -> Result<Option<Step>, Vie
     compaction(view, below)
 }
 
-/// Returns the lowest value of `below` for which [`removal`] deletes the entire archive.
-pub fn floor_without_archive(view: &dyn ReadView) -> Result<Revision, ViewError> {
-    let history = view.history();
-    let after_first = history.archive()?.map_or(0, |archive| archive.from.get() + 1);
-    Ok(history.complete_floor()?.max(Revision::new(after_first)))
-}
-
 /// Returns the next write that removes events caused by proxy clients before revision `below`, archiving the operator
 /// changes among them. Call it only when [`removal`] has nothing left to do.
 pub(super) fn archiving(

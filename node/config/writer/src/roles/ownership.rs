@@ -14,10 +14,13 @@ use crate::{
 };
 use serde_json::Value;
 use std::collections::HashMap;
-use troop_catalog::{Catalog, label};
+use troop_catalog::{Catalog, PreparedWrite, label};
 use troop_schema::{Entity, Record, Registry};
 use troop_stdx::clock::now_ms;
-use troop_store::{Guard, Key, ReadView, ViewError, feature_level::level_guard};
+use troop_store::{
+    Guard, Key, ReadView, ViewError,
+    feature_level::{level_guard, read_level},
+};
 
 /// The entity types that can use owned hosts, paths or upstreams. Each is listed with the fields that determine what it
 /// uses and where that traffic goes.
@@ -148,6 +151,26 @@ impl Ownership {
         }
         Ok(Some(level_guard(view)?))
     }
+}
+
+/// Extends `write`, which stores or deletes the role `name`, so that it refuses all writes that were checked against the
+/// claims before it. `owns` is whether the role owns hosts, paths or upstreams after the write.
+pub fn order_role_change(
+    write: &mut PreparedWrite,
+    view: &dyn ReadView,
+    name: &str,
+    owns: bool,
+) -> Result<(), ChangeError> {
+    // The precondition is needed even if the role seems to own nothing, because this node may not have applied the role's
+    // latest version yet.
+    write.guards.push(level_guard(view)?);
+    let mut stored = roles(view)?.into_iter();
+    if owns
+        || stored.any(|(role, rights)| role == name && rights.is_some_and(|rights| rights.owns_something()))
+    {
+        write.ops.push(read_level(view)?.put());
+    }
+    Ok(())
 }
 
 /// Rejects the claims in `rights` if any of them overlaps a claim of another role.

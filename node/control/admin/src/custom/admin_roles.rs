@@ -5,10 +5,7 @@
 use crate::{
     access::{Needs, tokens},
     context::ApiContext,
-    custom::{
-        feature_level,
-        row::{Content, EndpointDef, handler},
-    },
+    custom::row::{Content, EndpointDef, handler},
     endpoint::ApiRequest,
     entities::{deleted, read_response},
     error::{ApiError, ApiResult},
@@ -28,7 +25,7 @@ use troop_writer::{
     joined,
     roles::{
         BUILT_IN_ROLES, EntityRights, Members, Rights, Role, StoredRole, conflicts, is_role_name,
-        refuse_overlap, roles,
+        order_role_change, refuse_overlap, roles,
     },
 };
 
@@ -148,9 +145,6 @@ async fn put(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         conflicts: None,
     };
     let owns = rights.owns_something();
-    if owns {
-        feature_level::check_nodes(api, feature_level::CLAIMS).await?;
-    }
     let value = StoredRole::new(rights.clone()).to_bytes();
     let prepare = |view: &dyn ReadView, _: &mut WriteContext<'_>| {
         let key = StoredRole::key(name);
@@ -169,7 +163,7 @@ async fn put(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             ],
             ..PreparedWrite::of_record(Record::new())
         };
-        feature_level::add_to(&mut write, api, view, name, owns)?;
+        order_role_change(&mut write, view, name, owns)?;
         Ok(Some(write))
     };
     let mut revision = Revision::ZERO;
@@ -218,7 +212,7 @@ async fn delete(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             ops: vec![Op::Delete { key }, Members::default().put(name)],
             ..PreparedWrite::of_record(Record::new())
         };
-        feature_level::add_to(&mut write, api, view, name, false)?;
+        order_role_change(&mut write, view, name, false)?;
         Ok(Some(write))
     };
     api.write(request, prepare, deleted).await

@@ -7,10 +7,7 @@ use crate::{
     access::Needs,
     commit::Committed,
     context::ApiContext,
-    custom::{
-        feature_level,
-        row::{Content, EndpointDef, handler},
-    },
+    custom::row::{Content, EndpointDef, handler},
     endpoint::ApiRequest,
     entities::read_response,
     error::{ApiError, ApiResult},
@@ -27,11 +24,7 @@ use troop_catalog::{Catalog, PluginCode, PluginCodeError, Validated};
 use troop_runtime::blocking;
 use troop_schema::{Record, WriteContext};
 use troop_stdx::clock::now_ms;
-use troop_store::{
-    Op, ReadView, Revision,
-    feature_level::{CLAIMS_LEVEL, read_level},
-    read,
-};
+use troop_store::{Op, ReadView, Revision};
 use troop_writer::{ChangeError, Reads, joined, no_change};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
@@ -116,17 +109,11 @@ async fn put(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let compiled = joined(blocking::spawn(move || node_info.compile_plugin(&code.0, &code.1)).await);
     let compiled =
         compiled.map_err(|reason| ApiError::bad(format!("plugin '{name}' cannot be loaded: {reason}")))?;
-    if PluginCode::needs_level(name, &files, api.registry().descriptors()) {
-        feature_level::check_nodes(api, feature_level::PLUGINS).await?;
-        feature_level::follow_plugins(api, request, true).await?;
-    }
     let change = write(api, request, {
         let (name, compiled) = (name.to_owned(), compiled.clone());
         move |catalog, view| prepare(catalog, view, &name, &files, &compiled)
     });
-    let changed = change.await;
-    update_feature_level(api, request).await;
-    let (is_new, committed) = changed?;
+    let (is_new, committed) = change.await?;
     let document = json!(UploadedPlugin {
         name: name.to_owned(),
         version: compiled.version,
@@ -158,25 +145,7 @@ async fn delete(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         Ok(Change::of(ops))
     };
     let (_, committed) = write(api, request, remove).await?;
-    update_feature_level(api, request).await;
     Ok(committed.on(response::empty(StatusCode::NO_CONTENT)))
-}
-
-/// Adjusts the cluster's feature level to what the uploaded plugins need. A failure is only logged, because a level
-/// that stays too high merely prevents a downgrade until the next upload or removal.
-async fn update_feature_level(api: &ApiContext, request: &ApiRequest) {
-    let is_raised = read(&*api.whole_store, read_level).is_ok_and(|now| now.level >= CLAIMS_LEVEL);
-    let is_needed = || {
-        read(&*api.whole_store, |view| {
-            PluginCode::any_needs_level(view, api.registry().descriptors())
-        })
-        .is_ok_and(|(is_needed, _)| is_needed)
-    };
-    if is_raised != is_needed()
-        && let Err(error) = feature_level::follow_plugins(api, request, false).await
-    {
-        tracing::warn!(%error, "the feature level does not follow the uploaded plugins");
-    }
 }
 
 fn check_allowed(api: &ApiContext, request: &ApiRequest) -> Result<(), ApiError> {

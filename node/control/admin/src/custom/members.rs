@@ -1,13 +1,9 @@
-//! `/troop/voters`, `/troop/certificates` and `/troop/downgrade`: changing the Raft voters, managing node certificates,
-//! and preparing the cluster for a downgrade to an older version.
+//! `/troop/voters` and `/troop/certificates`: changing the Raft voters, and managing node certificates.
 
 use crate::{
     access::Needs,
     context::ApiContext,
-    custom::{
-        feature_level::{in_use::refuse_if_in_use, stored_defaults::drop_stored_defaults},
-        row::{Content, EndpointDef, handler},
-    },
+    custom::row::{Content, EndpointDef, handler},
     endpoint::ApiRequest,
     error::{ApiError, ApiResult},
     node::{members::VoterChange, traits::NodeId},
@@ -15,17 +11,7 @@ use crate::{
 };
 use http::StatusCode;
 use serde_json::{Value, json};
-use troop_api_types::members::{ChangedVoters, Downgrade};
-use troop_store::{
-    Store,
-    feature_level::{CLAIMS_LEVEL, KNOWN_LEVEL, read_level},
-    read,
-};
-use troop_writer::{
-    ChangeError,
-    guards::{leave_level, release_level},
-    no_change,
-};
+use troop_api_types::members::ChangedVoters;
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     EndpointDef::post("/troop/voters", Needs::Admin, handler!(change_voters))
@@ -41,11 +27,6 @@ pub(super) const ENDPOINTS: &[EndpointDef] = &[
     )
     .summary("Begin to replace the certificate authority of the nodes")
     .responds(202, Content::Object),
-    EndpointDef::post("/troop/downgrade", Needs::Admin, handler!(allow_downgrade))
-        .summary("Prepare the cluster for nodes of the version before this one"),
-    EndpointDef::delete("/troop/downgrade", Needs::Admin, handler!(end_downgrade))
-        .summary("End the preparation for an older version")
-        .responds(204, Content::Nothing),
 ];
 
 /// Promotes and demotes nodes in a single membership change. An example body is `{"promote": [4, 5], "demote": [1],
@@ -113,46 +94,4 @@ async fn replace_authority(api: &ApiContext, _: &ApiRequest) -> ApiResult {
     api.cluster.replace_authority().await?;
     let certificates = api.cluster.certificates().await?;
     Ok(response::json(StatusCode::ACCEPTED, &json!(certificates)))
-}
-
-/// Prepares the cluster for a downgrade. The body, such as `{"level": 4}`, gives the feature level that the older
-/// version supports.
-async fn allow_downgrade(api: &ApiContext, request: &ApiRequest) -> ApiResult {
-    let within = api.options.write_timeout;
-    let wanted: Option<u32> = match request.payload.fields().get("level") {
-        None | Some(Value::Null) => Some(1),
-        Some(Value::String(text)) => text.parse().ok(),
-        Some(value) => value.as_u64().and_then(|level| level.try_into().ok()),
-    };
-    let level = match wanted {
-        Some(1) => {
-            refuse_if_in_use(api, CLAIMS_LEVEL).await?;
-            drop_stored_defaults(api, request, CLAIMS_LEVEL).await?;
-            release_level(&api.whole_store, &request.actor, within).await?;
-            api.cluster.allow_downgrade(true).await?
-        }
-        Some(level @ 4..KNOWN_LEVEL) => {
-            refuse_if_in_use(api, level + 1).await?;
-            drop_stored_defaults(api, request, level + 1).await?;
-            leave_level(&api.whole_store, level + 1, &request.actor, within).await?;
-            api.whole_store.linearize(within).await.map_err(no_change)?;
-            read(&*api.whole_store, read_level)?.level
-        }
-        _ => {
-            return Err(ApiError::bad(format!(
-                "level: expected 1, or 4 to {}",
-                KNOWN_LEVEL - 1
-            )));
-        }
-    };
-    if Some(level) > wanted.max(Some(CLAIMS_LEVEL)) {
-        let text = format!("the cluster still has feature level {level}: try again");
-        return Err(ChangeError::Unavailable(text).into());
-    }
-    Ok(response::ok(&json!(Downgrade { feature_level: level })))
-}
-
-async fn end_downgrade(api: &ApiContext, _: &ApiRequest) -> ApiResult {
-    api.cluster.allow_downgrade(false).await?;
-    Ok(response::empty(StatusCode::NO_CONTENT))
 }

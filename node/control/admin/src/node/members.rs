@@ -29,10 +29,6 @@ pub trait MemberControl: ClusterControl {
     /// Starts replacing the cluster's certificate authority, and returns without waiting for the replacement to finish.
     fn replace_authority(&self) -> BoxFuture<'_, Result<(), ControlError>>;
 
-    /// Prepares the cluster for a downgrade to the previous version, or cancels the preparation if `is_allowed` is
-    /// false. Returns the resulting feature level.
-    fn allow_downgrade(&self, is_allowed: bool) -> BoxFuture<'_, Result<u32, ControlError>>;
-
     /// Returns the interface that controls encryption at rest, or `None` while the node is starting.
     fn encryption(&self) -> Option<Arc<dyn EncryptionControl>>;
 }

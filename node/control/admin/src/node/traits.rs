@@ -97,13 +97,6 @@ pub trait ClusterControl: Send + Sync + 'static {
     /// state unless `alone` is set.
     fn status(&self, alone: bool) -> BoxFuture<'_, Result<ClusterStatus, ControlError>>;
 
-    /// Returns the status of all nodes, for a change that depends on each member's version. An implementation may retry
-    /// nodes that do not respond.
-    fn nodes_for_change(&self) -> BoxFuture<'_, Result<Vec<MemberStatus>, ControlError>> {
-        let status = self.status(false);
-        Box::pin(async move { status.await.map(|status| status.members) })
-    }
-
     fn create_token(&self, request: TokenRequest) -> BoxFuture<'_, Result<NewToken, ControlError>>;
 
     /// Returns the join tokens that are still valid.

@@ -1,4 +1,4 @@
-//! How a role gets hosts, paths and upstreams: what others have there already, other owners, and older nodes.
+//! How a role gets hosts, paths and upstreams: what others have there already, and other owners.
 
 use crate::{
     claims::{OF_B, claimed},
@@ -6,9 +6,8 @@ use crate::{
     teams::Teams,
 };
 use serde_json::{Value, json};
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::atomic::Ordering;
 use troop_schema::Flavor;
-use troop_store::{MemoryStore, RequestId, Txn, feature_level, read};
 
 #[tokio::test]
 async fn a_change_set_from_before_the_claim_is_not_applied() {
@@ -119,53 +118,5 @@ async fn a_node_that_lags_does_not_miss_a_claim() {
     assert_eq!(
         teams.set_role("a", json!({ "hosts": ["c.test"] })).await.status,
         409
-    );
-}
-
-#[tokio::test]
-async fn claims_need_nodes_that_know_them_and_keep_older_ones_out() {
-    let store = Arc::new(MemoryStore::new());
-    let teams = Teams::on(Flavor::default(), store.clone()).await;
-    let level = || read(&*store, feature_level::read_level).unwrap().level;
-    let claims = json!({ "hosts": ["b.test"] });
-    for (known, status, part) in [
-        (Some(3), 409, "upgrade lone"),
-        (None, 503, "lone"),
-        (Some(4), 200, ""),
-    ] {
-        *teams.guarded.test_admin.node.known_level.lock().unwrap() = known;
-        let set = teams.set_role("b", claims.clone()).await;
-        assert!(set.status == status && set.text.contains(part), "{set:?}");
-        assert_eq!(level() == 4, status == 200);
-    }
-    teams.set_role("c", json!({ "hosts": ["c.test"] })).await;
-    teams.set_role("b", json!({})).await;
-    assert_eq!(level(), 4);
-    teams
-        .guarded
-        .prepare("DELETE", "/troop/admin-roles/c", Value::Null)
-        .await;
-    assert_eq!(level(), 3);
-
-    let held = feature_level::FeatureLevel {
-        level: 1,
-        at_most: Some(1),
-    };
-    let txn = Txn {
-        request: RequestId {
-            client: 1,
-            sequence: 1,
-        },
-        guards: Vec::new(),
-        ops: vec![held.put()],
-        ensures: Vec::new(),
-        stamped_at_ms: 0,
-        actor: String::new(),
-    };
-    store.apply(&txn).unwrap();
-    let set = teams.set_role("b", claims).await;
-    assert!(
-        set.status == 409 && set.text.contains("downgrade --cancel"),
-        "{set:?}"
     );
 }

@@ -11,6 +11,7 @@ mod claim_changes;
 mod claims;
 mod consistency;
 mod declarative_config;
+mod downgrade;
 mod effective_plugins;
 mod endpoints;
 #[path = "../support/follower.rs"]

@@ -1,4 +1,4 @@
-//! Endpoints for voters, certificates of nodes, encryption at rest and the way back to an older version.
+//! Endpoints for voters, certificates of nodes and encryption at rest.
 
 use crate::test_admin::TestAdmin;
 use serde_json::json;
@@ -43,17 +43,6 @@ async fn certificates_are_listed_and_renewed() {
     }
     let refused = test_admin.post("/troop/certificates/authority", json!({})).await;
     assert_eq!(refused.message(), (409, "it is being replaced already"));
-}
-
-#[tokio::test]
-async fn the_way_back_to_an_older_version_names_the_feature_level() {
-    let test_admin = TestAdmin::new();
-    let allowed = test_admin.post("/troop/downgrade", json!({})).await;
-    assert_eq!((allowed.status, allowed.body), (200, json!({"feature_level": 1})));
-    assert_eq!(
-        test_admin.send("DELETE", "/troop/downgrade", None).await.status,
-        204
-    );
 }
 
 #[tokio::test]

@@ -191,24 +191,3 @@ async fn an_archive_behind_which_an_older_version_has_compacted_is_not_read_and_
     compact(&store, LIMITS);
     assert_eq!(copies(&store), 0);
 }
-
-#[tokio::test]
-async fn a_downgrade_erases_the_archive_and_no_new_one_begins() {
-    let (admin, store) = test_admin();
-    write(&admin, "POST", "/services", service()).await;
-    flood(&store, "plugin", "sessions", 400);
-    compact(&store, LIMITS);
-    assert_eq!(copies(&store), 2);
-    write(&admin, "PATCH", "/services/s", json!({"port": 81})).await;
-    let lowered = troop_store::feature_level::FeatureLevel {
-        level: 1,
-        at_most: Some(1),
-    };
-    apply(&store, "leader", Vec::new(), vec![lowered.put()]);
-    for changes in [0, 400] {
-        flood(&store, "plugin", "sessions", changes);
-        compact(&store, LIMITS);
-        assert_eq!(copies(&store), 0);
-        assert!(store.summary().unwrap().events_kept < 400);
-    }
-}

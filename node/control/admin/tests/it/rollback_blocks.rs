@@ -96,7 +96,6 @@ async fn a_consumer_returns_with_the_block_that_it_had_when_it_was_deleted() {
                 });
                 assert_eq!(block, expected, "seed {seed}, step {step}: {id} after {rollback}");
             }
-            // The store's revision can be later, because the node lowers its feature level after the last block is deleted.
             let newest = test_admin.get("/troop/history?size=1").await.body["data"][0]["revision"].as_u64();
             let deleted = before.into_iter().filter(|(id, _)| !after.contains_key(id));
             deletions.extend(deleted.map(|(id, block)| ((id, newest.unwrap()), block)));

@@ -13,7 +13,6 @@ use troop_api_types::{
     guards::{RolloutNodeState, RolloutReport},
     traffic::TrafficReport,
 };
-use troop_catalog::level_marks;
 use troop_reason::Reason;
 use troop_store::{
     Key, MemoryStore, Op, RequestId, Revision, Txn, key::ROLLOUT_TABLE, read, state_machine::RESTORED_CHANNEL,
@@ -161,7 +160,6 @@ impl Cluster {
 #[tokio::test]
 async fn a_rollout_outlives_its_leader_and_other_writes_and_is_one_revision_of_its_author() {
     let mut cluster = Cluster::rolling().await;
-    assert!(read(&*cluster.store, |view| level_marks::any(view, 5)).unwrap());
     let served = cluster.served().unwrap();
     assert_eq!((served.percent_on(1), served.percent_on(2)), (10, 0));
     cluster.serve([10, 10]);
@@ -575,33 +573,29 @@ async fn a_plain_guard_outlasts_a_stall_but_does_not_pass_after_silence_or_a_res
 }
 
 #[tokio::test]
-async fn level_5_is_given_up_only_after_the_rollout() {
+async fn a_downgrade_waits_for_the_end_of_a_rollout() {
     let cluster = Cluster::rolling().await;
-    for (level, status) in [(3, 400), (4, 409)] {
-        let refused = cluster
-            .admin
-            .post("/troop/downgrade", json!({"level": level}))
-            .await;
-        assert_eq!(refused.status, status);
-    }
+    let refused = cluster.admin.post("/troop/downgrade", json!({"level": 9})).await;
+    let (status, message) = refused.message();
+    assert!(
+        status == 409 && message.contains("a roll-out is pending"),
+        "{message}"
+    );
     cluster.act("undo").await;
-    cluster.admin.post("/troop/downgrade", json!({"level": 4})).await;
-    assert!(!read(&*cluster.store, |view| level_marks::any(view, 5)).unwrap());
-    assert!(read(&*cluster.store, |view| level_marks::any(view, 4)).unwrap());
+    let prepared = cluster.admin.post("/troop/downgrade", json!({"level": 9})).await;
+    assert_eq!(prepared.status, 200);
 }
 
 #[tokio::test]
 async fn a_rollout_that_waits_makes_way_for_another_and_goes_on_after_it() {
     let mut cluster = Cluster::rolling().await;
     cluster.wait_for_traffic().await;
-    assert!(!read(&*cluster.store, |view| level_marks::any(view, 6)).unwrap());
     let first = cluster.rollout;
 
     cluster
         .begin("PATCH", "/services/idle", json!({"port": 82}))
         .await;
     cluster.after(0, "pending", "stage 1").await;
-    assert!(read(&*cluster.store, |view| level_marks::any(view, 6)).unwrap());
     assert_eq!(cluster.served().unwrap().revision.get(), cluster.rollout);
     let third = cluster.admin.post("/services?rollout=5s", service("third")).await;
     assert_eq!(third.status, 409);
@@ -613,13 +607,6 @@ async fn a_rollout_that_waits_makes_way_for_another_and_goes_on_after_it() {
     assert_eq!(cluster.act("confirm").await, 200);
     assert_eq!(cluster.port().await, 81);
     assert_eq!(cluster.admin.get("/services/idle").await.body["port"], 82);
-
-    // A downgrade by two levels needs no stop at the level between.
-    let downgrade = cluster.admin.post("/troop/downgrade", json!({"level": 4})).await;
-    assert!(
-        !read(&*cluster.store, |view| level_marks::any(view, 6)).unwrap(),
-        "{downgrade:?}"
-    );
 }
 
 #[tokio::test]

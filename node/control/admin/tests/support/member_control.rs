@@ -90,10 +90,6 @@ impl MemberControl for SingleNode {
         Box::pin(async move { Err(ControlError::Conflict("it is being replaced already".into())) })
     }
 
-    fn allow_downgrade(&self, is_allowed: bool) -> BoxFuture<'_, Result<u32, ControlError>> {
-        Box::pin(async move { Ok(if is_allowed { 1 } else { 2 }) })
-    }
-
     fn encryption(&self) -> Option<Arc<dyn EncryptionControl>> {
         let encryption = Arc::clone(&self.encryption);
         Some(encryption)

@@ -45,8 +45,6 @@ pub struct SingleNode {
     pub health: Mutex<Health>,
     /// Whether it serves nothing new.
     pub lags: AtomicBool,
-    /// The newest feature level that it knows; `None` as if it did not respond.
-    pub known_level: Mutex<Option<u32>>,
     /// The counts of requests before any revision, and since.
     pub counted: Mutex<[TrafficReport; 2]>,
     pub rollout_reports: Mutex<Vec<RolloutReport>>,
@@ -65,7 +63,6 @@ impl SingleNode {
             stopped: AtomicBool::new(false),
             health: Mutex::new(Health::GOOD),
             lags: AtomicBool::new(false),
-            known_level: Mutex::new(Some(KNOWN_LEVEL)),
             counted: Mutex::default(),
             rollout_reports: Mutex::default(),
             fleet: OnceLock::new(),
@@ -119,10 +116,7 @@ impl ClusterControl for SingleNode {
             served_revision: Some(revision),
             lag: Some(0),
             router_flavor: Some("traditional_compatible".into()),
-            feature_level: *self
-                .known_level
-                .lock()
-                .expect("invariant: no thread panics while holding the lock"),
+            feature_level: Some(KNOWN_LEVEL),
             connected: true,
             ..MemberStatus::default()
         };

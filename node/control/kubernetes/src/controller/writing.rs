@@ -194,7 +194,7 @@ impl Writing {
         change.require([state]);
         change.rely_on(std::mem::take(&mut plan.conditions));
         let position = serde_json::to_vec(&api.position()).expect("invariant: texts and numbers are JSON");
-        plan.ops.extend(put_state(position));
+        plan.ops.push(put_state(position));
         block_in_place(|| read(&**store, |view| change.add(view, std::mem::take(&mut plan.ops))))?;
         let committed = change.commit().await?;
         if let Some(revision) = committed {

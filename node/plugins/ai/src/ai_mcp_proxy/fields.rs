@@ -69,14 +69,14 @@ pub(super) fn all() -> Fields {
         ),
         (
             "allowed_origins",
-            Field::array(Field::string()).unlisted().since(5).describe(
+            Field::array(Field::string()).unlisted().describe(
                 "Origins from which web pages may send cross-origin MCP requests, such as \
                  `https://app.example`. `*` allows all origins.",
             ),
         ),
         (
             "forward_client_token",
-            Field::boolean().default(false).unlisted().since(5).describe(
+            Field::boolean().default(false).unlisted().describe(
                 "Whether the bearer token of an authenticated MCP client is forwarded to the APIs that the \
                  tools call. The MCP specification forbids this.",
             ).protects_when(false),

@@ -8,7 +8,7 @@ use crate::{
 };
 use http::Uri;
 use serde_json::Value;
-use troop_schema::{Conditions, Field, FieldError, Kind, Shape};
+use troop_schema::{Field, FieldError, Kind, Shape};
 use troop_web::query::encoded;
 
 /// The route types that correspond to endpoints of OpenAI's API. Each name ends with the endpoint's path in that API.
@@ -18,23 +18,6 @@ pub(crate) const ENDPOINTS: &str = "llm/v1/batches llm/v1/files llm/v1/embedding
 /// The providers that serve the endpoints in `ENDPOINTS`. For other providers, requests to the Responses API are
 /// translated.
 const WITH_ENDPOINTS: [&str; 5] = ["openai", "azure", "mistral", "vllm", "xai"];
-
-/// Anthropic's format with these providers needs cluster feature level 5, because older nodes would forward the
-/// requests untranslated.
-pub(crate) const TRANSLATED_MESSAGES: Conditions = &[
-    ("llm_format", "anthropic"),
-    (
-        "targets.model.provider",
-        "azure bedrock cerebras cohere deepseek gemini huggingface llama2 mistral ollama openai vllm xai",
-    ),
-];
-pub(crate) const TRANSLATED_RESPONSES: Conditions = &[
-    ("route_type", "llm/v1/responses"),
-    (
-        "model.provider",
-        "anthropic bedrock cerebras cohere deepseek gemini huggingface llama2 ollama",
-    ),
-];
 
 /// Returns the schema of a model that accepts all route types and providers. It includes the fields in `more`, and
 /// `alias` as the field `model.model_alias` if it is given.

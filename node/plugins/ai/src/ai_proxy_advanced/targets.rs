@@ -3,7 +3,7 @@
 
 use crate::{
     ai_proxy::{
-        endpoints::{TRANSLATED_RESPONSES, has_endpoint, proxy_shape},
+        endpoints::{has_endpoint, proxy_shape},
         handler::ModelProxy,
         options::ProxyOptions,
     },
@@ -57,9 +57,7 @@ pub(super) fn field() -> Field {
         "Name that clients send in `model` to select this target. Targets without an alias receive the \
          requests that do not match any alias.",
     );
-    let shape = proxy_shape(fields, Some(alias))
-        .since_when(5, TRANSLATED_RESPONSES)
-        .since_when(5, &[("model.provider", "dashscope")]);
+    let shape = proxy_shape(fields, Some(alias));
     let target = Field::record_of(shape.leaving_out("metadata", None)).custom(has_endpoint);
     Field::array(target)
         .required()

@@ -1,30 +1,12 @@
-//! The file `budgets`, in which releases up to 0.4.0 keep the spending. It has a header with the format version, and then
+//! The file `budgets`, in which releases up to 0.6.0 may leave the spending. It has a header with the format version, and then
 //! blocks of shares, each with a length and a checksum.
 
 use super::{account::BudgetKey, spending::Spending};
-use bytes::{Buf, BufMut};
+use bytes::Buf;
 use siphasher::sip::SipHasher13;
 use troop_ledger::accounts::AccountKey as _;
 
 const HEAD: &[u8] = b"troop budgets 1\n";
-
-/// Returns the content of a file with all the spending.
-pub fn write(spending: &Spending) -> Vec<u8> {
-    let (mut out, mut position) = (HEAD.to_vec(), 0);
-    loop {
-        let (changes, mut block) = (spending.changes_since(position), Vec::new());
-        BudgetKey::write(&changes.shares, &mut block);
-        if !block.is_empty() {
-            out.put_u32_le(block.len() as u32);
-            out.put_u64_le(SipHasher13::new().hash(&block));
-            out.put_slice(&block);
-        }
-        position = changes.position;
-        if !changes.has_more {
-            return out;
-        }
-    }
-}
 
 /// Merges the content of a file into the spending, which may be done repeatedly. Returns the number of bytes that were
 /// skipped because their block is damaged, or `None` if the header is unknown.

@@ -7,13 +7,14 @@ use super::{
 };
 use crate::call_limits::Measure;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
+use siphasher::sip::SipHasher13;
 use std::{
     sync::Arc,
     thread,
     time::{Duration, Instant},
 };
 use troop_ledger::{
-    accounts::{AccountSync, Amounts, SHARES_MAX, Table},
+    accounts::{AccountKey as _, AccountSync, Amounts, SHARES_MAX, Table},
     book::Book,
     storage::{MemoryStorage, Storage},
 };
@@ -175,11 +176,15 @@ fn a_message_has_the_bytes_of_version_one() {
 
 #[test]
 fn a_file_that_is_cut_or_damaged_keeps_its_other_blocks() {
-    let mut whole = released_file::write(&Spending::default());
+    let mut whole = b"troop budgets 1\n".to_vec();
     for (owner, amount) in [(0, 1), (1, 10), (2, 100)] {
         let spending = Spending::default();
         spend(&spending, owner, amount);
-        whole.extend(&released_file::write(&spending)[16..]);
+        let mut block = Vec::new();
+        BudgetKey::write(&spending.changes_since(0).shares, &mut block);
+        whole.extend((block.len() as u32).to_le_bytes());
+        whole.extend(SipHasher13::new().hash(&block).to_le_bytes());
+        whole.extend(block);
     }
     assert_eq!(
         (&whole[..20], whole.len()),

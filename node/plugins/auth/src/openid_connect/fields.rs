@@ -377,7 +377,6 @@ fn authorization() -> Fields {
             "consumer_groups_claim",
             texts()
                 .unlisted()
-                .since(5)
                 .access(Access::Requirement).describe("Path to the claim that lists the client's consumer groups."),
         ),
         (

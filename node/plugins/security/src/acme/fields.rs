@@ -169,7 +169,6 @@ fn on_demand_limit() -> Field {
         .between(0, ON_DEMAND_LIMIT_MAX)
         .default(DEFAULT_ON_DEMAND_LIMIT)
         .unlisted()
-        .since(6)
         .describe(
             "Maximum number of on-demand certificates per week for one registered domain, such as \
              `example.com`. A certificate is on demand if a client's first request for a host name triggers \
@@ -181,7 +180,6 @@ fn on_demand_limit() -> Field {
 fn local_domains() -> Field {
     Field::array(Field::string().custom(local_name))
         .unlisted()
-        .since(5)
         .describe(
             "Host names, such as `shop.localhost`, whose certificates are signed by the cluster's own CA. \
              The syntax is the same as for `domains`.",

@@ -25,7 +25,6 @@ impl JsonFormat {
             .one_of(["protobuf", "kong"])
             .default("protobuf")
             .unlisted()
-            .since(5)
             .describe(
                 "Format of Protobuf's timestamps, durations, field masks and wrapper types in JSON \
                  responses. `protobuf` is the standard JSON mapping, and `kong` matches Kong's output.",

@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     credentials::{authority::Authority, data_dir::DataDir},
-    duties::{certificates::Pki, feature_levels::FeatureLevels},
+    duties::{base_level, certificates::Pki},
     edge::absent_edges::EdgeList,
     health::observe::ClusterHealth,
     joining::{admit::AdmitService, tokens::JoinTokens},
@@ -12,7 +12,7 @@ use crate::{
         members::Members,
         voters::{VoterChange, Voters},
     },
-    records::member_records,
+    records::{member_records, writer::WRITE_DEADLINE},
     startup::bootstrap_or_register,
     state::{cluster::ClusterAddresses, own_report::Reporter},
     testing,
@@ -21,9 +21,14 @@ use crate::{
 use futures_util::FutureExt as _;
 use std::{collections::BTreeSet, net::TcpListener, path::Path, sync::Arc};
 use tokio::{runtime::Handle, sync::watch};
+use troop_catalog::level_marks;
 use troop_raft_store::{Options, RaftStore};
 use troop_stdx::clock::now_ms;
-use troop_store::Op;
+use troop_store::{
+    Op,
+    feature_level::{self, FeatureLevel},
+    read,
+};
 
 async fn start(path: &Path) -> Arc<Cluster> {
     let authority = testing::cluster(1);
@@ -140,11 +145,7 @@ async fn a_change_is_not_refused_after_one_missed_probe() {
         );
         began.elapsed()
     };
-    let nodes = async {
-        assert_eq!(ClusterHealth(&cluster).nodes_for_change().await.unwrap().len(), 2);
-        began.elapsed()
-    };
-    let waited: [Duration; 3] = tokio::join!(promotion, status, nodes).into();
+    let waited: [Duration; 2] = tokio::join!(promotion, status).into();
     assert!(waited.iter().all(|time| *time > REPORT_TIMEOUT * 2), "{waited:?}");
     cluster.store.stop().await;
 }
@@ -232,20 +233,6 @@ async fn a_rotation_waits_some_time_for_a_stopped_edge_that_it_would_lock_out() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_downgrade_is_refused_while_an_edge_may_be_restarting() {
-    let directory = tempfile::tempdir().unwrap();
-    let cluster = start(directory.path()).await;
-    stop_edge(&cluster, 100).await;
-    let refusal = FeatureLevels(&cluster)
-        .allow_downgrade(true)
-        .await
-        .unwrap_err()
-        .to_string();
-    assert!(refusal.ends_with("(`troop node remove`): 100"), "{refusal}");
-    cluster.store.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_oldest_records_of_absent_edges_are_purged_and_such_an_edge_can_return() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = start(directory.path()).await;
@@ -321,22 +308,63 @@ async fn the_topics_of_a_source_keep_their_released_names_and_encodings() {
     cluster.store.stop().await;
 }
 
+/// Stores a level without the marks of the base level, as an earlier release would have left it.
+async fn leave_at(cluster: &Cluster, level: u32, at_most: Option<u32>) {
+    let marks = level_marks::put_base().map(|op| match op {
+        Op::Put { key, .. } => Op::Delete { key },
+        other => other,
+    });
+    let ops = marks.chain([FeatureLevel { level, at_most }.put()]).collect();
+    cluster.writer.write(Vec::new(), ops).await.unwrap();
+    cluster.store.linearize(WRITE_DEADLINE).await.unwrap();
+}
+
+/// Returns the bytes of the stored level, as release 0.6.0 reads them, and whether the base level has its marks.
+fn stored_level(cluster: &Cluster) -> (Vec<u8>, bool) {
+    let row = read(&*cluster.store, |view| view.get(&feature_level::key())).unwrap();
+    let has_base = read(&*cluster.store, level_marks::has_base).unwrap();
+    (row.unwrap().value.to_vec(), has_base)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_absent_edge_is_not_listed_again_during_a_downgrade() {
+async fn a_lower_level_rises_to_the_base_level_and_a_higher_one_stays() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = start(directory.path()).await;
-    stop_edge(&cluster, 100).await;
-    for (level, at_most, listed) in [(1, Some(1), 0), (3, None, 1)] {
-        let put = troop_store::feature_level::FeatureLevel { level, at_most }.put();
-        cluster.writer.write(Vec::new(), vec![put]).await.unwrap();
-        let report = wire::EdgeReport {
-            node_id: 100,
-            applied_index: u64::MAX,
-            ..wire::EdgeReport::default()
-        };
-        cluster.edges.record(100, 1, vec![report]);
-        let updated = EdgeList(&cluster).update_edge_list().await;
-        assert_eq!(cluster.admitted_edges().unwrap().len(), listed, "{updated:?}");
+    cluster.store.linearize(WRITE_DEADLINE).await.unwrap();
+    assert_eq!(stored_level(&cluster), (vec![9, 0, 0, 0, 0, 0, 0, 0], true));
+    let unlimited = (1..=10).map(|level| (level, None));
+    for (level, at_most) in unlimited.chain([(1, Some(1))]) {
+        leave_at(&cluster, level, at_most).await;
+        base_level::run(&cluster).await;
+        let expected = [level.max(9).to_le_bytes(), [0; 4]].concat();
+        assert_eq!(stored_level(&cluster), (expected, true), "{level}");
     }
+    // A second run writes nothing.
+    let applied = *cluster.store.applied().borrow();
+    base_level::migrate(&cluster).await.unwrap();
+    assert_eq!(*cluster.store.applied().borrow(), applied);
     cluster.store.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_raises_the_level_without_the_help_of_the_leader() {
+    let (directory, authority) = (tempfile::tempdir().unwrap(), testing::cluster(1));
+    let first = open_with_port(directory.path(), &authority, 1).await;
+    let second = open_with_port(directory.path(), &authority, 2).await;
+    bootstrap_or_register(Arc::clone(&first), Some(authority), Vec::new()).await;
+    leave_at(&first, 3, None).await;
+    first.store.add_learner(2, &second.advertise).await.unwrap();
+    let migrated = async {
+        while second.store.linearize(WRITE_DEADLINE).await.is_err() {
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        base_level::run(&second).await;
+    };
+    tokio::time::timeout(Duration::from_secs(60), migrated)
+        .await
+        .unwrap();
+    first.store.linearize(WRITE_DEADLINE).await.unwrap();
+    assert_eq!(stored_level(&first), (vec![9, 0, 0, 0, 0, 0, 0, 0], true));
+    second.store.stop().await;
+    first.store.stop().await;
 }

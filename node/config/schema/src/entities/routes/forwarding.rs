@@ -20,12 +20,10 @@ const WEIGHT_MAX: u32 = 1_000_000;
 const RETRIES_MAX: u32 = 100;
 
 pub(super) fn fields() -> [(&'static str, Field); 4] {
-    let filters = filters::field().unlisted().since(4).risks(&[
-        Risk::Rules,
-        Risk::Request,
-        Risk::Response,
-        Risk::Silent,
-    ]);
+    let filters =
+        filters::field()
+            .unlisted()
+            .risks(&[Risk::Rules, Risk::Request, Risk::Response, Risk::Silent]);
     [
         ("backends", backends()),
         (
@@ -91,7 +89,7 @@ fn backends() -> Field {
             ),
         ),
     ]);
-    typedef::short_list(backend.custom(fails_only_on_purpose), BACKENDS_MAX).unlisted().since(4).risks(&[Risk::Backend, Risk::Rules]).describe(
+    typedef::short_list(backend.custom(fails_only_on_purpose), BACKENDS_MAX).unlisted().risks(&[Risk::Backend, Risk::Rules]).describe(
         "Services among which the route's traffic is split by weight. This is an alternative to `service`.",
     )
 }
@@ -142,7 +140,6 @@ fn timeouts() -> Field {
     ])
     .nullable()
     .unlisted()
-    .since(4)
     .hazard(Hazard::Timeout)
     .describe(
         "Timeouts of this route. After a timeout the client gets a 504, or a truncated response if the \
@@ -172,7 +169,6 @@ fn retry() -> Field {
     ])
     .nullable()
     .unlisted()
-    .since(4)
     .risks(&[Risk::Backend, Risk::Rules])
     .describe("Retry policy of this route. It overrides the service's `retries`.")
 }

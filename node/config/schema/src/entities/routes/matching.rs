@@ -36,7 +36,6 @@ pub(super) fn field() -> Field {
     Field::record(vec![("rules", rules), ("wildcard", wildcard), ("order", order)])
         .nullable()
         .unlisted()
-        .since(4)
         .hazard(Hazard::MatchedValue)
         .describe(
             "Matching rules, as an alternative to `paths`, `methods` and `headers`. Routes with `match` \

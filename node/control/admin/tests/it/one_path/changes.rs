@@ -130,9 +130,9 @@ pub fn edit(random: &mut StdRng, team: Option<&str>) -> Edit {
             }
         }
     };
-    if entity == "routes" && random.random_ratio(1, 10) {
+    if entity == "routes" && random.random_ratio(1, 4) {
         // This field needs the newest feature level.
-        after["preserve_path"] = json!(true);
+        after["allow_ambiguous_paths"] = json!(true);
     }
     let id = id(entity, number);
     (after["id"], after["tags"]) = (json!(id), json!([tag]));

@@ -17,7 +17,7 @@ const STEPS: usize = 25;
 async fn a_dry_run_gives_what_the_write_gives_and_a_retry_gets_the_first_response() {
     let mut seen = BTreeMap::<String, u32>::new();
     for_seeds(CASES, async |random| {
-        let level = pick(random, &[4, 5, u32::MAX, u32::MAX]);
+        let level = pick(random, &[9, 9, u32::MAX, u32::MAX]);
         let cluster = populated(random, level).await;
         let mut keyed: Vec<(Change, String, Reply)> = Vec::new();
         for _ in 0..STEPS {

@@ -34,7 +34,6 @@ pub(super) fn run(args: &ExemptArgs, changer: &mut Changer<'_>) -> Result<(), Co
     } else if !names.iter().any(|other| other == name) {
         names.push(json!(name));
     }
-    // A route without the field needs no feature level.
     let names = if names.is_empty() {
         Value::Null
     } else {

@@ -7,7 +7,6 @@ use troop_schema::{Check, Field, Masking, Match, typedef};
 pub(crate) fn field() -> Field {
     let provider = Field::string()
         .one_of(["rfc2136", "httpreq", "cloudflare", "route53"])
-        .values_since(7, ["cloudflare", "route53"])
         .required()
         .describe(
             "How the plugin creates the challenge's TXT record. `rfc2136` sends dynamic updates to a \
@@ -23,7 +22,6 @@ pub(crate) fn field() -> Field {
     Field::record(fields.into_iter().flatten().collect())
     .nullable()
     .unlisted()
-    .since(6)
     .describe(
         "Enables and configures the DNS-01 challenge. With DNS-01, an entry of `domains` that starts with \
          `*.` gets a wildcard certificate. If this field is null, the plugin tries the challenge `http-01` \
@@ -63,7 +61,6 @@ fn of_name_server() -> Vec<(&'static str, Field)> {
                     "hmac-sha384",
                     "hmac-sha512",
                 ])
-                .values_since(7, ["hmac-sha1", "hmac-sha224"])
                 .default(DEFAULT_TSIG_ALGORITHM)
                 .describe("Algorithm of the `rfc2136` provider's TSIG key."),
         ),
@@ -117,9 +114,7 @@ fn of_apis() -> Vec<(&'static str, Field)> {
             ),
         ),
     ];
-    fields
-        .map(|(name, field)| (name, field.unlisted().since(7)))
-        .into()
+    fields.map(|(name, field)| (name, field.unlisted())).into()
 }
 
 fn of_lookups() -> Vec<(&'static str, Field)> {
@@ -143,14 +138,14 @@ fn of_lookups() -> Vec<(&'static str, Field)> {
         ),
         (
             "propagation_delay",
-            Field::integer().between(0, 3_600).unlisted().since(7).describe(
+            Field::integer().between(0, 3_600).unlisted().describe(
                 "A fixed time to wait for the challenge record, in seconds. If set, the plugin does not ask name \
                  servers whether the record has appeared.",
             ),
         ),
         (
             "follow_cnames",
-            Field::boolean().default(true).unlisted().since(7).describe(
+            Field::boolean().default(true).unlisted().describe(
                 "Whether the plugin looks for a CNAME at `_acme-challenge`, and creates the record at its target.",
             ),
         ),

@@ -1,11 +1,11 @@
 //! Tests of clients that use Anthropic's Messages API or OpenAI's Responses API with models of other providers.
 
 use super::{
-    AiProxy, anthropic,
+    anthropic,
     exchanges::{call, events, sent},
 };
 use serde_json::{Value, json};
-use troop_plugin_api::{Plugin as _, ReplyBody};
+use troop_plugin_api::ReplyBody;
 
 fn for_messages(provider: &str, name: &str, options: Value) -> Value {
     json!({
@@ -166,37 +166,6 @@ fn counts_and_what_cannot_be_translated_reach_no_model() {
     ] {
         let (own, text) = call(config, path, &request, &[]).refused().expect("a reply");
         assert!(own == status && text.contains(word), "{own} {text}");
-    }
-}
-
-#[test]
-fn only_what_the_last_release_would_misread_needs_level_5() {
-    let plugins = troop_schema::Descriptors::of([
-        AiProxy.schema(),
-        crate::ai_proxy_advanced::AiProxyAdvanced.schema(),
-    ]);
-    let (plain, responses) = (
-        anthropic(json!({})),
-        anthropic(json!({"route_type": "llm/v1/responses"})),
-    );
-    let balanced = |format: &str, target: &Value| {
-        (
-            "ai-proxy-advanced",
-            json!({"llm_format": format, "targets": [target]}),
-        )
-    };
-    for ((name, config), expected) in [
-        (("ai-proxy", plain.clone()), false),
-        (("ai-proxy", openai()), true),
-        (("ai-proxy", responses.clone()), true),
-        (balanced("anthropic", &plain), false),
-        (balanced("anthropic", &openai()), true),
-        (balanced("openai", &responses), true),
-    ] {
-        let plugin = json!({"name": name, "config": config});
-        let record = plugin.as_object().expect("an object");
-        let needed = troop_schema::feature_level::need_of("plugins", record, &plugins, false);
-        assert_eq!(needed.is_some_and(|(level, _)| level == 5), expected, "{plugin}");
     }
 }
 
