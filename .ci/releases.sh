@@ -1,20 +1,18 @@
 # shellcheck shell=bash
-# Binaries of earlier releases, for the upgrade tests. Each is built once, from the history of this clone, and kept.
+# The binary of the latest release, for the upgrade tests. It is built once, from the history of this clone, and kept.
 # Sourced by ./ci.
 : "${cache:?}" "${target:?}"
 
-build_releases() { # COMMIT OR ITS FOLDER...
+build_latest_release() {
     local release
     export TROOP_RELEASES=${TROOP_RELEASES:-$cache/releases}
-    for release in "$@"; do
-        release=$(basename "$release")
-        [ -x "$TROOP_RELEASES/troop-$release" ] || build_release "$release" || return
-    done
+    release=$(cat tests/released/latest)
+    [ -x "$TROOP_RELEASES/troop-$release" ] || build_release "$release"
 }
 
 dev_profile() { sed -n '/^\[profile\.dev\]/,/^\[profile\.release\]/p' Cargo.toml | sed '$d'; }
 
-# A release is built with its own toolchain and crates. It gets this tree's profile and target directory, so that releases
+# A release is built with its own toolchain and crates. It gets this tree's profile and target directory, so that the two
 # share the dependencies that they have in common. By their number of codegen units, cargo keeps their own crates apart.
 build_release() { # COMMIT
     local source status=0
@@ -23,8 +21,6 @@ build_release() { # COMMIT
     source=$(mktemp -d)
     mkdir -p "$source/.cargo" "$TROOP_RELEASES"
     { cat .cargo/config.toml && dev_profile; } >"$source/.cargo/config.toml"
-    # These call jemalloc by names with a prefix, which the archive of this tree lacks. So cargo compiles theirs.
-    case $1 in 4d2ff84 | 176282f) sed -i '/^JEMALLOC_OVERRIDE /d' "$source/.cargo/config.toml" ;; esac
     git archive "$1" | tar --extract --touch --directory "$source" &&
         (cd "$source" && install_toolchain && CARGO_TARGET_DIR=$target CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_CODEGEN_UNITS=8 \
             build_troop --quiet --package troop-jepsen) &&

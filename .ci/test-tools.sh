@@ -76,8 +76,7 @@ provide() { # NAME
         'oidc-provider and Chromium') provide oidc-provider && provide Chromium ;;
         podman) prepare_containers ;;
         'podman and cargo-deb') provide podman && install_cargo_deb ;;
-        'the latest release') build_releases "$(cat tests/released/latest)" ;;
-        'the older releases') build_releases tests/released/*/ ;;
+        'the latest release') build_latest_release ;;
         *) missing "$1" "\`provide\` in .ci/test-tools.sh does not know it" ;;
     esac
 }

@@ -115,7 +115,7 @@ run_ignored_tests() { # [ARGUMENTS OF CARGO TEST]
 }
 
 # Prints those lines of `list_ignored_tests` that belong to this tier. With --all or --rest, arguments also select tests of
-# the tier before a release, unless these need the older releases, each of which takes minutes to build.
+# the tier before a release.
 select_ignored_tests() { # [ARGUMENTS OF CARGO TEST]
     awk -F '\t' -v tier="$tier" -v has_arguments=$(($# > 0)) '
         NR == FNR { if (/^[^#]/) listed[$0] = 0; next }
@@ -126,7 +126,7 @@ select_ignored_tests() { # [ARGUMENTS OF CARGO TEST]
                 listed[entry]++; is_listed = 1
             }
             if (tier == "before-release") is_selected = is_listed
-            else is_selected = has_arguments ? $2 != "the older releases" : !is_listed
+            else is_selected = has_arguments || !is_listed
             if (is_selected) print
         }
         END {

@@ -31,5 +31,10 @@ fn main() {
     ledger::record(&binary, &[], &folder, ledger::NAME);
     ledger::record(&binary, &[data::ENCRYPTION_KEY], &folder, ledger::ENCRYPTED_NAME);
     voter_change::record(&binary, &folder);
+    let previous = fs::read_to_string(release::latest_file()).expect("the previous release");
+    if previous.trim() != commit {
+        fs::remove_file(release::folder(previous.trim()).join("interface.txt"))
+            .expect("a recorded interface");
+    }
     fs::write(release::latest_file(), format!("{commit}\n")).expect("a file");
 }

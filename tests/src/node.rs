@@ -287,19 +287,15 @@ impl Node {
 
     fn command_to(&self, verb: &str) -> Command {
         let conf = self.home.path().join("troop.conf");
-        // The first release refuses this name in its file, and ignores the variable.
-        let by_variable = |name: &str| self.program.is_some() && name == "admin_gui_listen";
-        let (variables, lines): (Vec<_>, Vec<_>) =
-            self.settings.iter().partition(|(name, _)| by_variable(name));
-        let lines = lines.iter().map(|(name, value)| format!("{name} = {value}\n"));
+        let lines = self
+            .settings
+            .iter()
+            .map(|(name, value)| format!("{name} = {value}\n"));
         fs::write(&conf, lines.collect::<String>()).expect("a settings file");
         let mut command = match &self.program {
             Some(program) => program::command_of(program),
             None => program::command(),
         };
-        for (name, value) in variables {
-            command.env(format!("KONG_{}", name.to_uppercase()), value);
-        }
         command.envs(&self.variables);
         // A file written to the working directory by mistake must not end up in the source tree.
         command

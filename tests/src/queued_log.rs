@@ -7,7 +7,7 @@ use std::{
 };
 
 /// Queuing a line wakes the thread that writes it. With a file as its output, that thread sleeps again when the queue
-/// is empty. A process that has ended, is paused or is of an earlier release is not waited for.
+/// is empty. A process that has ended or is paused is not waited for.
 pub(crate) fn wait_until_written(pid: u32) {
     let threads = fs::read_dir(format!("/proc/{pid}/task"))
         .into_iter()

@@ -1,8 +1,8 @@
-//! What earlier releases offered and stored, as recorded in `tests/released/COMMIT/`.
+//! What releases offered and stored, as recorded in `tests/released/COMMIT/`.
 //!
-//! `interface.txt` has one line for each thing that programs may rely on ([`interface`]). Each `NAME.tar.gz` is a data
-//! directory that the release wrote, `NAME.snapshot` its snapshot, and `NAME.json` what both hold ([`data`]). These
-//! files never change; `examples/record_release.rs` writes those of a new release, and its commit into `latest`.
+//! Each `NAME.tar.gz` is a data directory that the release wrote, `NAME.snapshot` its snapshot, and `NAME.json` what both
+//! hold ([`data`]). These files never change. The latest release also has `interface.txt`, with one line for each thing
+//! that programs may rely on ([`interface`]). `examples/record_release.rs` records a new release.
 
 pub mod data;
 pub mod interface;
@@ -53,16 +53,13 @@ pub fn latest_file() -> PathBuf {
     folder("").join("latest")
 }
 
-/// For tests that are marked "needs the latest release".
+/// The binary of the latest release, in the directory that `TROOP_RELEASES` names. It is for tests that are marked "needs
+/// the latest release".
 pub fn latest_binary() -> PathBuf {
-    binary(read(&latest_file()).trim())
-}
-
-/// The binary of a release, in the directory that `TROOP_RELEASES` names.
-pub fn binary(commit: &str) -> PathBuf {
+    let commit = read(&latest_file());
     let usual = || Path::new(&env::var_os("HOME").unwrap_or_default()).join(".cache/troop/releases");
     let directory = env::var_os("TROOP_RELEASES").map_or_else(usual, PathBuf::from);
-    let path = directory.join(format!("troop-{commit}"));
+    let path = directory.join(format!("troop-{}", commit.trim()));
     fs::canonicalize(&path).unwrap_or_else(|error| {
         panic!(
             "{}: {error}; `./ci test --before-release` builds it",
