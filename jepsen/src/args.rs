@@ -226,15 +226,6 @@ impl RunArgs {
         })
     }
 
-    /// The version before an upgrade has no edges.
-    pub fn started_edges(&self, kinds: &[Kind]) -> u8 {
-        if kinds.contains(&Kind::Upgrade) {
-            0
-        } else {
-            self.edges
-        }
-    }
-
     pub fn span(&self) -> Duration {
         Duration::from_secs_f64(self.minutes * 60.0)
     }
@@ -286,13 +277,9 @@ impl RunArgs {
     /// The requested workloads. `all` means all that are possible with these faults.
     pub fn workloads(&self, kinds: &[Kind]) -> Result<Vec<&'static str>, String> {
         let obstacle = |name: &str| {
-            if kinds.contains(&Kind::Upgrade) && workload::NEW.contains(&name) {
-                Some("the fault upgrade, because the previous version does not support it")
-            } else if kinds.iter().any(|kind| kind.is_greedy()) && workload::PROXIED.contains(&name) {
-                Some("greedy faults, because it expects every proxy to respond at all times")
-            } else {
-                None
-            }
+            let is_greedy = kinds.iter().any(|kind| kind.is_greedy());
+            (is_greedy && workload::PROXIED.contains(&name))
+                .then_some("greedy faults, because it expects every proxy to respond at all times")
         };
         let mut names = Vec::new();
         for name in &self.workloads {
@@ -348,24 +335,6 @@ mod tests {
                 .all(|kind| !kind.is_network_fault())
         );
         assert_eq!(args.workloads(&[]).unwrap(), workload::NAMES);
-    }
-
-    #[test]
-    fn with_an_upgrade_there_are_no_edges_and_only_workloads_of_the_previous_version() {
-        let upgrade = [Kind::KillOne, Kind::Upgrade];
-        let all = run(&[]);
-        assert_eq!(
-            (all.started_edges(&[Kind::KillOne]), all.started_edges(&upgrade)),
-            (1, 0)
-        );
-        let names = all.workloads(&upgrade).unwrap();
-        assert!(names.contains(&"set") && !names.contains(&"backup"), "{names:?}");
-        let refused = run(&["--workloads", "set,backup"]).workloads(&upgrade);
-        assert!(
-            refused
-                .unwrap_err()
-                .contains("the workload backup is not possible")
-        );
     }
 
     #[test]

@@ -165,7 +165,6 @@ fn cluster_config(
             .into_iter()
             .flat_map(|(flag, value)| [flag.to_owned(), value])
             .collect(),
-        new_flags: Vec::new(),
         variables: Vec::from_iter((!args.full_histories).then_some(("SHORT_HISTORIES", "1"))),
         own_disks: false,
         files_max: None,

@@ -80,8 +80,8 @@ fn requirement_text(requirement: Requirement) -> &'static str {
         Requirement::Disks => " (needs a separate disk for each node)",
         Requirement::Shim => " (needs a C compiler)",
         Requirement::Previous => " (needs --previous)",
-        Requirement::Edges => " (needs --edges, without --previous)",
-        Requirement::NetworkAndEdges => " (needs network namespaces and --edges, without --previous)",
+        Requirement::Edges => " (needs --edges)",
+        Requirement::NetworkAndEdges => " (needs network namespaces and --edges)",
     }
 }
 

@@ -49,7 +49,7 @@ impl RunSettings {
     ) -> Self {
         RunSettings {
             nodes: args.nodes,
-            edges: args.started_edges(kinds),
+            edges: args.edges,
             minutes: args.minutes,
             seed,
             kinds: kinds.to_vec(),

@@ -51,7 +51,7 @@ pub fn capabilities(args: &RunArgs, with_namespaces: bool) -> Capabilities {
         disks: with_namespaces && Disk::are_possible().is_ok(),
         shim: Shim::is_possible().is_ok(),
         previous: args.previous.is_some(),
-        edges: args.edges > 0 && args.previous.is_none(),
+        edges: args.edges > 0,
     }
 }
 
@@ -84,7 +84,7 @@ pub async fn run(args: &RunArgs, seed: u64) -> Result<Report> {
     fs::create_dir_all(&out).with_context(|| format!("making {}", out.display()))?;
     let setting = RunSettings::of(args, seed, &kinds, &names, version(&program));
     let need = |requirement| kinds.iter().any(|kind| kind.needs() == requirement);
-    let limits_staleness = names.contains(&health::NAME) && has_flag(&program, "--ready-max-staleness");
+    let limits_staleness = names.contains(&health::NAME);
     let is_greedy = kinds.iter().any(|kind| kind.is_greedy());
     let mut config = ClusterConfig {
         files_max: is_greedy.then_some(greedy::NODE_FILES_MAX),
@@ -102,15 +102,6 @@ pub async fn run(args: &RunArgs, seed: u64) -> Result<Report> {
         },
         directory: out.join("nodes"),
         flags: flags(args),
-        // The clients ask for readiness as a load balancer does, but need no notice.
-        new_flags: [
-            "--history-max-changes",
-            &HISTORY_EVENTS.to_string(),
-            "--drain-notice",
-            "0",
-        ]
-        .map(str::to_owned)
-        .into(),
         // An edge that starts alone has to lose unsynced data, if that is possible.
         own_disks: need(Requirement::Disks)
             || need(Requirement::NetworkAndEdges) && Disk::are_possible().is_ok(),
@@ -121,15 +112,13 @@ pub async fn run(args: &RunArgs, seed: u64) -> Result<Report> {
     };
     if is_greedy {
         greedy::raise_file_limit()?;
-        if has_flag(&config.program, "--memory-limit") {
-            let limit = format!("{}m", isolation::MEMORY_MAX_BYTES >> 20);
-            config.new_flags.extend(["--memory-limit".to_owned(), limit]);
-        }
+        let limit = format!("{}m", isolation::MEMORY_MAX_BYTES >> 20);
+        config.flags.extend(["--memory-limit".to_owned(), limit]);
     }
     if config.own_disks {
         Disk::prepare()?;
     }
-    let edges = usize::from(args.started_edges(&kinds));
+    let edges = usize::from(args.edges);
     let cluster = Cluster::create(config, usize::from(args.nodes), edges, network)
         .await
         .context("starting the cluster")?;
@@ -166,20 +155,14 @@ pub(crate) fn version(program: &Path) -> String {
         .unwrap_or_default()
 }
 
-/// Earlier releases can be tested, too.
-fn has_flag(program: &Path, flag: &str) -> bool {
-    let output = Command::new(program)
-        .args(["start", "--help"])
-        .env_clear()
-        .output();
-    output.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains(flag))
-}
-
 fn flags(args: &RunArgs) -> Vec<String> {
     let flags = [
         ("--raft-snapshot-every", args.snapshot_every.to_string()),
         ("--raft-log-keep", args.log_keep.to_string()),
         ("--drain-timeout", "2s".to_owned()),
+        // The clients ask for readiness as a load balancer does, but need no notice.
+        ("--drain-notice", "0".to_owned()),
+        ("--history-max-changes", HISTORY_EVENTS.to_string()),
         ("--workers", "1".to_owned()),
         ("--log-level", "info".to_owned()),
     ];

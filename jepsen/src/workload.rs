@@ -32,9 +32,6 @@ pub const NAMES: [&str; 11] = [
     "health",
 ];
 
-/// Those that the previous version does not support, so that they are left out of a run with an upgrade.
-pub const NEW: [&str; 5] = ["rollback", "guard", "confirm", "backup", "health"];
-
 /// Those that expect every proxy to respond, which it need not in the first seconds of a greedy fault.
 pub const PROXIED: [&str; 3] = ["served", "guard", "health"];
 

@@ -29,8 +29,6 @@ pub struct ClusterConfig {
     pub directory: PathBuf,
     /// Flags besides the addresses.
     pub flags: Vec<String>,
-    /// Flags that the previous version does not have.
-    pub new_flags: Vec<String>,
     /// Environment variables of the nodes, which inherit only `PATH`.
     pub variables: Vec<(&'static str, &'static str)>,
     /// Whether each node has its own disk.
@@ -281,9 +279,6 @@ impl Node {
             command.args(["--join", address]).env("TROOP_TOKEN", token);
         }
         command.args(&self.config.flags);
-        if self.config.previous.is_none() {
-            command.args(&self.config.new_flags);
-        }
         if let Some(limit) = self.config.staleness_max_of(self.host_index) {
             command.args(["--ready-max-staleness", &format!("{}s", limit.as_secs())]);
         }
