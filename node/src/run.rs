@@ -56,6 +56,8 @@ pub fn prepare(args: &StartArgs) -> Result<(Loaded, Prepared)> {
     Ok((loaded, prepared))
 }
 
+const OLD_CLUSTER: &str = "the cluster runs a release before 0.6.0, which this release does not work with: upgrade it through 0.6.0. This node can start with its previous release or with 0.6.0";
+
 /// Runs a node until it is told to stop.
 pub fn start(args: &StartArgs) -> ExitCode {
     if let Err(error) = troop_runtime::catch_reload_signals() {
@@ -70,6 +72,7 @@ pub fn start(args: &StartArgs) -> ExitCode {
         Ok(ExitReason::Stopped) => ExitCode::SUCCESS,
         Ok(ExitReason::Removed) => ExitCode::from(troop_cli::exit::REMOVED),
         Ok(ExitReason::Duplicate | ExitReason::Abandoned) => ExitCode::from(troop_cli::exit::FAILED),
+        Ok(ExitReason::OldCluster) => report_error(troop_cli::exit::FAILED, &*anyhow::anyhow!(OLD_CLUSTER)),
         Err(error) => report_error(exit_code_of(&error), &*crate::host::full_disk::with_hint(error)),
     }
 }

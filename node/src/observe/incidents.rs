@@ -41,6 +41,7 @@ fn code(kind: IncidentKind) -> ReasonCode {
         IncidentKind::EdgeDiverged => ReasonCode::EdgeDiverged,
         IncidentKind::EdgeStateSaved => ReasonCode::EdgeStateSaved,
         IncidentKind::HandshakeRefused => ReasonCode::HandshakeRefused,
+        IncidentKind::ReleaseTooOld => ReasonCode::ReleaseTooOld,
         IncidentKind::RestartNeeded => ReasonCode::RestartNeeded,
     }
 }

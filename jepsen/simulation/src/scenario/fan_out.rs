@@ -198,6 +198,7 @@ async fn follow(
                     node_id: edge.node_id(),
                     source: source_id,
                     served_revision,
+                    feature_level: troop_store::feature_level::KNOWN_LEVEL,
                     ..wire::EdgeReport::default()
                 }];
                 send(Part::Reports(wire::EdgeReports { edges })).await?;

@@ -451,6 +451,9 @@ reason_codes! {
     /// TLS handshakes with another node fail repeatedly. That node may have missed a CA rotation, belong to another
     /// cluster, or have an expired certificate or a wrong clock.
     HandshakeRefused = "handshake_refused": Warning,
+    /// A node runs a release that is too old, and the other nodes refuse it. [Upgrade it](../operate/upgrade.md) through
+    /// the release that the message names.
+    ReleaseTooOld = "release_too_old": Warning,
     /// The cluster was reset to an older state, for example by a restore. An edge node still had the newer
     /// configuration, and has [saved it to a file](../operate/recovery.md#edges-with-lost-changes). The warning ends
     /// when you delete that file.

@@ -47,6 +47,7 @@ pub enum IncidentKind {
     EdgeDiverged,
     EdgeStateSaved,
     HandshakeRefused,
+    ReleaseTooOld,
     RestartNeeded,
 }
 

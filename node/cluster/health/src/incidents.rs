@@ -104,6 +104,11 @@ const TEXTS: &[(Code, &str, &str)] = &[
         "Correct that, or stop the node that does not belong to the cluster",
     ),
     (
+        Code::ReleaseTooOld,
+        "a node is refused, because it runs a release before 0.6.0",
+        "Upgrade it through 0.6.0",
+    ),
+    (
         Code::BackgroundFailing,
         "a dependency or work in the background fails",
         "Correct the cause; the log of the node has more",

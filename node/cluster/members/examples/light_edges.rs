@@ -229,6 +229,7 @@ async fn follow(
             node_id: edge.node_id(),
             source: *id,
             served_revision,
+            feature_level: troop_store::feature_level::KNOWN_LEVEL,
             ..EdgeReport::default()
         };
         let reports = Part::Reports(EdgeReports { edges: vec![report] });

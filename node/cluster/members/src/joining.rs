@@ -9,6 +9,7 @@ pub mod counter_secret;
 pub(crate) mod discovery;
 pub(crate) mod empty_node;
 pub mod ephemeral;
+pub(crate) mod old_cluster;
 pub(crate) mod register;
 pub(crate) mod start_anew;
 pub(crate) mod start_files;

@@ -1,9 +1,11 @@
 //! Connects a node that has started to its cluster: a member registers, and an edge follows the log.
 
+pub use crate::joining::old_cluster::until_in_old_cluster;
+
 use crate::{
     credentials::authority::Authority,
     edge::follow::EdgeFollower,
-    joining::{bootstrap::Seed, register::Registration},
+    joining::{bootstrap::Seed, old_cluster::are_of_old_cluster, register::Registration},
     state::cluster::Cluster,
 };
 use std::sync::Arc;
@@ -16,6 +18,10 @@ pub async fn bootstrap_or_register(
     seeds: Vec<Seed>,
 ) {
     if !cluster.is_edge() {
+        // This node is about to exit, and would stay in the membership as a learner that does not respond.
+        if are_of_old_cluster(&cluster, &seeds).await {
+            return;
+        }
         return Registration(&cluster).become_member(new_authority, seeds).await;
     }
     tokio::select! {

@@ -3,6 +3,7 @@
 mod empty_members;
 mod epochs;
 mod interrupted_changes;
+mod old_nodes;
 mod slow_links;
 
 use crate::{

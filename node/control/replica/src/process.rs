@@ -29,6 +29,8 @@ pub enum ExitReason {
     Removed,
     Duplicate,
     Abandoned,
+    /// The node was started in a cluster whose release it does not work with.
+    OldCluster,
 }
 
 impl<'a> Process<'a> {

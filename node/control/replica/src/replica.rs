@@ -19,6 +19,7 @@ use troop_catalog::CurrentCatalog;
 use troop_cluster::{
     absent_edges::EdgeList,
     cluster::{Cluster, Departure},
+    startup::until_in_old_cluster,
 };
 use troop_encryption::rewriter::Rewriter;
 use troop_gateway::sharing::rollout_reports::RolloutReports;
@@ -133,6 +134,10 @@ impl Replica {
         };
         tokio::select! {
             () = process.shutdown.draining() => ExitReason::Stopped,
+            () = until_in_old_cluster(&self.cluster) => {
+                process.shutdown.drain("the cluster runs a release before 0.6.0");
+                ExitReason::OldCluster
+            }
             why = departed => {
                 let (reason, exit_reason) = match why {
                     Some(Departure::Duplicate) => ("another process runs as this node", ExitReason::Duplicate),

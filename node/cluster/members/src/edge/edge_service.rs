@@ -12,8 +12,8 @@ use futures_util::{
 };
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, watch},
-    task::JoinSet,
+    sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch},
+    task::{JoinError, JoinSet},
     time::{Interval, interval, timeout},
 };
 use tonic::{Extensions, Request, Response, Status, Streaming};
@@ -27,7 +27,7 @@ use troop_telemetry::incident::{self, IncidentKind::EdgeDiverged};
 pub(crate) const STATUS_INTERVAL: Duration = Duration::from_millis(400);
 /// Status messages are aligned to multiples of this time, so that an idle node wakes once for many edges.
 const STATUS_STEP: Duration = Duration::from_millis(100);
-/// Longest wait for the first message of a stream.
+/// The longest wait for the first message of a stream, and for the first report.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest that one call waits for edges to serve a revision. Callers with a longer timeout call again.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -158,12 +158,14 @@ impl edges_server::Edges for EdgeService {
             edge: caller,
             stream: rand::random(),
         };
+        let (accepted, first_report) = oneshot::channel();
         let following = Following {
             cluster: Arc::clone(&self.cluster),
             edge: caller,
             connection,
             cluster_check: Arc::clone(&self.cluster_check),
-            reading: JoinSet::from_iter([read_reports(lease, requests)]),
+            reading: JoinSet::from_iter([read_reports(lease, requests, accepted)]),
+            first_report: Some(first_report),
             queued: follower.is_none().then_some(PURGED).into_iter().collect(),
             follower,
             received: start.received,
@@ -261,13 +263,27 @@ impl Drop for Lease {
 }
 
 /// Reads an edge's reports until it closes the stream. This runs separately from sending, so that the edge does not
-/// count as silent while replies wait for a slow link.
-async fn read_reports(lease: Lease, mut requests: Streaming<wire::FollowRequest>) -> Result<(), Status> {
+/// count as silent while replies wait for a slow link. `accepted` is notified when the first report has shown that the
+/// edge's release is supported.
+async fn read_reports(
+    lease: Lease,
+    mut requests: Streaming<wire::FollowRequest>,
+    accepted: oneshot::Sender<()>,
+) -> Result<(), Status> {
     let cluster = &lease.cluster;
+    let mut accepted = Some(accepted);
     while let Some(request) = requests.message().await? {
         match request.part {
             Some(follow_request::Part::Reports(reports)) => {
-                cluster.edges.record(lease.edge, lease.stream, reports.edges)
+                if let Some(accepted) = accepted.take() {
+                    // The first report is that of the sender itself.
+                    let level = reports.edges.first().map_or(0, |own| own.feature_level);
+                    cluster.connector.old_nodes.record(lease.edge, level);
+                    cluster.connector.old_nodes.check(lease.edge)?;
+                    // The receiver is gone only if the stream has ended.
+                    let _ = accepted.send(());
+                }
+                cluster.edges.record(lease.edge, lease.stream, reports.edges);
             }
             Some(follow_request::Part::Content(mark)) => {
                 // Close the stream. Which of the two states is correct is decided when the edge reconnects.
@@ -284,6 +300,15 @@ async fn read_reports(lease: Lease, mut requests: Streaming<wire::FollowRequest>
     Ok(())
 }
 
+/// Ends the stream to an edge in the way in which its reports have ended.
+fn end_of_reports(
+    ended: Result<Result<(), Status>, JoinError>,
+) -> Result<Option<follow_reply::Part>, Status> {
+    ended
+        .map_err(|error| Status::internal(error.to_string()))?
+        .map(|()| None)
+}
+
 /// One open stream to an edge.
 struct Following {
     cluster: Arc<Cluster>,
@@ -293,6 +318,8 @@ struct Following {
     cluster_check: Arc<dyn ClusterCheck>,
     /// The task that reads the reports. It ends with this stream.
     reading: JoinSet<Result<(), Status>>,
+    /// Nothing is sent until this says that the first report was accepted.
+    first_report: Option<oneshot::Receiver<()>>,
     /// The log reader for this edge. It is `None` while the edge fetches a snapshot; the stream then stays open only
     /// for the edge's reports.
     follower: Option<Follower>,
@@ -307,6 +334,16 @@ struct Following {
 impl Following {
     /// Waits for the next message to the edge. Returns `None` when the edge has closed the stream.
     async fn next_part(&mut self) -> Result<Option<follow_reply::Part>, Status> {
+        if let Some(first_report) = self.first_report.take() {
+            let accepted = timeout(START_TIMEOUT, first_report).await;
+            if accepted
+                .map_err(|_| Status::deadline_exceeded("no first report"))?
+                .is_err()
+            {
+                // The task that reads the reports has ended, and has the reason.
+                return self.reading.join_next().await.map_or(Ok(None), end_of_reports);
+            }
+        }
         if let Some(part) = self.queued.pop_front() {
             return Ok(Some(part));
         }
@@ -318,9 +355,7 @@ impl Following {
             return Ok(None);
         };
         tokio::select! {
-            Some(ended) = self.reading.join_next() => {
-                ended.map_err(|error| Status::internal(error.to_string()))?.map(|()| None)
-            }
+            Some(ended) = self.reading.join_next() => end_of_reports(ended),
             _ = self.status_due.tick() => {
                 self.status_due.reset_at(aligned_timer::last_within(STATUS_INTERVAL, STATUS_STEP));
                 // Authenticate again: the edge may have been removed, or its CA retired, since the stream was opened.

@@ -320,6 +320,8 @@ impl EdgeFollower<'_> {
         };
         let start = self.0.store.follow_start().map_err(|e| e.to_string())?;
         send(follow_request::Part::Start(start));
+        // The source sends nothing before the first report, so reporting at once saves a round trip.
+        send(self.reports());
         let opened = within(OPEN_TIMEOUT, client.follow(ReceiverStream::new(requests))).await;
         let mut incoming = Source::new(opened.map_err(|status| self.lost_by(&status))?, arrivals);
         self.0.freshness.source.send_replace(Some(asking));
@@ -413,7 +415,8 @@ impl EdgeFollower<'_> {
     }
 
     /// Opens a dedicated connection to a source, so that the log does not wait behind other calls. Behind a load
-    /// balancer each connection may lead to a different node, so the responding node is first asked for its id.
+    /// balancer each connection may lead to a different node, so the responding node is first asked for its id. Fails
+    /// if the release of that node is refused.
     async fn open(
         self,
         address: &str,
@@ -428,7 +431,12 @@ impl EdgeFollower<'_> {
         };
         let reply = announce::call_over(&identity, channel.clone(), request, OPEN_TIMEOUT).await;
         let node_id = reply.map_err(|status| self.lost_by(&status))?.node_id;
-        let asking = self.0.client_over(channel.clone(), node_id);
+        let mut asking = self.0.client_over(channel.clone(), node_id);
+        let report = within(OPEN_TIMEOUT, asking.report(wire::Empty {})).await;
+        let level = report.map_err(|status| self.lost_by(&status))?.feature_level;
+        let old_nodes = &self.0.connector.old_nodes;
+        old_nodes.record(node_id, level);
+        old_nodes.check(node_id).map_err(|status| self.lost_by(&status))?;
         let client = EdgeTracker(self.0).edges_client_over(node_id, channel);
         Ok((
             node_id,

@@ -116,6 +116,7 @@ impl AdmitService {
     }
 
     pub(crate) async fn admit(&self, request: wire::JoinRequest) -> Result<wire::Admission, Refusal> {
+        crate::transport::old_nodes::check_joining(request.feature_level)?;
         let token = self.check(&request)?;
         let wanted = wanted_role(&request)?;
         let store = &*self.cluster.store;

@@ -144,8 +144,26 @@ impl Members<'_> {
         if member.id == self.0.node_id() {
             return Ok(Reporter(self.0).report());
         }
-        let mut client = self.0.client(member.id, &member.address);
-        within(self.0.report_timeout(member.id), client.report(wire::Empty {})).await
+        self.report_at(member.id, &member.address, self.0.report_timeout(member.id))
+            .await
+    }
+
+    /// Asks another member for its report, which also says whether its release is refused.
+    pub(crate) async fn report_at(
+        self,
+        id: u64,
+        address: &str,
+        limit: Duration,
+    ) -> Result<wire::NodeReport, tonic::Status> {
+        let old_nodes = &self.0.connector.old_nodes;
+        // A refused member is still asked, so that its upgrade is noticed and it is not removed as dead meanwhile.
+        let mut client = match old_nodes.check(id) {
+            Ok(()) => self.0.client(id, address),
+            Err(_) => self.0.edge_client(id, address),
+        };
+        let report = within(limit, client.report(wire::Empty {})).await?;
+        old_nodes.record(id, report.feature_level);
+        Ok(report)
     }
 
     /// Whether a member would count towards a majority now.

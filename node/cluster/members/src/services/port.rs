@@ -50,8 +50,12 @@ pub fn serve(
 
 fn services(cluster: &Arc<Cluster>) -> Router {
     let store = Arc::clone(&cluster.store);
-    let cluster_check: Arc<dyn ClusterCheck> =
-        Arc::new(RequireMember::new(store, Arc::clone(&cluster.identity)));
+    let old_nodes = Arc::clone(&cluster.connector.old_nodes);
+    let cluster_check: Arc<dyn ClusterCheck> = Arc::new(RequireMember::new(
+        store,
+        Arc::clone(&cluster.identity),
+        old_nodes,
+    ));
     Server::builder()
         .http2_keepalive_interval(Some(listen::PINGS.interval))
         .http2_keepalive_timeout(Some(PING_REPLY_MAX))

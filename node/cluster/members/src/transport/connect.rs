@@ -8,6 +8,7 @@ use crate::{
     credentials::{current_identity::CurrentIdentity, identity::NodeIdentity, tls},
     transport::{
         liveness::{Arrivals, PING_REPLY_MAX, Pings, Watched},
+        old_nodes::OldNodes,
         refusals,
         sockets::{self, Socket},
     },
@@ -48,6 +49,7 @@ pub struct PeerConnector {
     backoffs: Mutex<HashMap<u64, Arc<Backoff>>>,
     /// The received-traffic counters of each node, keyed by its id and address.
     arrivals: Mutex<HashMap<(u64, String), Arc<Arrivals>>>,
+    pub(crate) old_nodes: Arc<OldNodes>,
 }
 
 impl PeerConnector {
@@ -59,6 +61,7 @@ impl PeerConnector {
             channels: Mutex::default(),
             backoffs: Mutex::default(),
             arrivals: Mutex::default(),
+            old_nodes: Arc::default(),
         }
     }
 
@@ -79,7 +82,7 @@ impl PeerConnector {
         Arc::clone(arrivals.entry((node_id, address.to_owned())).or_default())
     }
 
-    /// A channel for a single call to an edge.
+    /// A channel for a single call, such as one to an edge. It has no backoff, and also reaches a node that is refused.
     pub(crate) fn edge_channel(&self, node_id: u64, address: &str) -> Channel {
         let config = self.identity.peer_config(node_id);
         channel(&self.runtime, address, config, CONNECT_TIMEOUT)
@@ -101,6 +104,7 @@ impl Connector for PeerConnector {
                 member: Some(Member {
                     node_id,
                     backoff: self.backoff(node_id),
+                    old_nodes: Arc::clone(&self.old_nodes),
                 }),
                 ping_timeout: match class {
                     TrafficClass::Snapshot => SNAPSHOT_PING_TIMEOUT,
@@ -190,9 +194,16 @@ struct ChannelConnector {
 struct Member {
     node_id: u64,
     backoff: Arc<Backoff>,
+    old_nodes: Arc<OldNodes>,
 }
 
 impl Member {
+    /// Fails with the reason if the member is refused.
+    fn check_release(&self) -> Result<(), String> {
+        let checked = self.old_nodes.check(self.node_id);
+        checked.map_err(|refusal| refusal.message().to_owned())
+    }
+
     fn was_reached(&self, address: &str) {
         if self.backoff.reset() {
             tracing::info!(node_id = self.node_id, address, "member reachable again");
@@ -233,7 +244,7 @@ impl tower_service::Service<http::Uri> for ChannelConnector {
         } = self.clone();
         Box::pin(async move {
             if let Some(member) = &member
-                && let Err(reason) = member.backoff.check()
+                && let Err(reason) = member.check_release().and_then(|()| member.backoff.check())
             {
                 return Err(NotConnected { address, reason });
             }
@@ -250,7 +261,8 @@ impl tower_service::Service<http::Uri> for ChannelConnector {
                         timeout: ping_timeout,
                     };
                     let stream = Watched::new(stream, pings, Some(arrivals));
-                    Ok(TokioIo::new(refusals::Outgoing::new(stream, address)))
+                    let may_stay = move || member.as_ref().map_or(Ok(()), Member::check_release);
+                    Ok(TokioIo::new(refusals::Outgoing::new(stream, address, may_stay)))
                 }
                 Err(error) => {
                     refusals::outgoing(&address, &error);

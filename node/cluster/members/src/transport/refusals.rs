@@ -74,17 +74,26 @@ fn record(subject: &str, error: &io::Error, now: Instant) {
 }
 
 /// An outgoing connection that records a refusal of this node's certificate. In TLS 1.3, a client learns of the refusal
-/// only at its first read.
+/// only at its first read. The connection is closed as soon as this node refuses the other one.
 pub(crate) struct Outgoing<S> {
     stream: S,
     /// The address of the other node. It is cleared at the first read.
     address: Option<String>,
+    /// Fails with the reason once this node refuses the other one.
+    may_stay: Box<dyn Fn() -> Result<(), String> + Send>,
 }
 
 impl<S> Outgoing<S> {
-    pub(crate) fn new(stream: S, address: String) -> Self {
-        let address = Some(address);
-        Outgoing { stream, address }
+    pub(crate) fn new(
+        stream: S,
+        address: String,
+        may_stay: impl Fn() -> Result<(), String> + Send + 'static,
+    ) -> Self {
+        Outgoing {
+            stream,
+            address: Some(address),
+            may_stay: Box::new(may_stay),
+        }
     }
 }
 
@@ -94,6 +103,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Outgoing<S> {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        (self.may_stay)().map_err(io::Error::other)?;
         let read = ready!(Pin::new(&mut self.stream).poll_read(cx, buf));
         if let (Some(address), Err(error)) = (self.address.take(), &read) {
             outgoing(&address, error);

@@ -9,7 +9,7 @@ use crate::{
         epoch::{self, Epoch},
         member_records,
     },
-    transport::listen::Connection,
+    transport::{listen::Connection, old_nodes::OldNodes},
 };
 use std::sync::Arc;
 use tonic::{Code, Extensions, Request, Status, metadata::MetadataValue};
@@ -87,18 +87,19 @@ fn caller(connection: &Extensions) -> Result<(PeerIdentity, &CallerCertificate),
 }
 
 /// Accepts every node that has a certificate from the cluster's CA and no tombstone, except members from before a
-/// recovery.
+/// recovery and nodes of an old release.
 ///
 /// It does not require a record of the calling node. A member that was offline has outdated records, and must accept
 /// the new leader in order to get newer ones.
 pub struct RequireMember {
     store: Arc<RaftStore>,
     me: Arc<CurrentIdentity>,
+    old_nodes: Arc<OldNodes>,
 }
 
 impl RequireMember {
-    pub fn new(store: Arc<RaftStore>, me: Arc<CurrentIdentity>) -> Self {
-        RequireMember { store, me }
+    pub(crate) fn new(store: Arc<RaftStore>, me: Arc<CurrentIdentity>, old_nodes: Arc<OldNodes>) -> Self {
+        RequireMember { store, me, old_nodes }
     }
 
     fn is_fenced(&self, caller: PeerIdentity) -> Result<bool, Status> {
@@ -137,6 +138,7 @@ impl ClusterCheck for RequireMember {
         };
         match removed.map(|tombstone| tombstone.filter(|_| !votes())) {
             Ok(None) if self.is_fenced(identity)? => Err(refusal(Some(Exclusion::Recovery))),
+            Ok(None) if let Err(too_old) = self.old_nodes.check(identity.node_id) => Err(too_old),
             Ok(None) => Ok(AuthenticatedPeer {
                 node_id: identity.node_id,
                 is_edge: identity.is_edge,
