@@ -127,8 +127,7 @@ pub struct StateDigest {
     pub digest: Vec<u8>,
 }
 
-/// The health report that a node sends about itself. It is sent as JSON, so fields may be added but never renamed. For
-/// a node of an earlier release, only `reasons` is filled in.
+/// The health report that a node sends about itself. It is sent as JSON, so fields may be added but never renamed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SelfReport {

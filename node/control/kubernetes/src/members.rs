@@ -5,7 +5,7 @@ use futures_util::future::join_all;
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 use troop_catalog::Conditions;
-use troop_cluster::{cluster::Cluster, flavor_check::FLAVOR, leadership::Leadership, writer::WRITE_DEADLINE};
+use troop_cluster::{cluster::Cluster, leadership::Leadership, writer::WRITE_DEADLINE};
 use troop_endpoints::Supply;
 use troop_store::{Outcome, read};
 use troop_topics::Topic;
@@ -52,13 +52,8 @@ pub async fn without_setting(cluster: &Cluster) -> Vec<u64> {
 }
 
 async fn is_off(cluster: &Cluster, node: u64) -> bool {
-    let ask = |topic: Topic| cluster.channel().ask(node, topic, ());
-    match ask(KUBERNETES_ACCESS).await {
-        Ok(reply) => Access::Off.is(Some(&reply[..])),
-        // A node with an older version answers `FLAVOR` but not `KUBERNETES_ACCESS`, and counts as off. The query is
-        // repeated, because a node that was still starting answers both by now.
-        Err(_) => ask(FLAVOR).await.is_ok() && ask(KUBERNETES_ACCESS).await.is_err(),
-    }
+    let reply = cluster.channel().ask(node, KUBERNETES_ACCESS, ()).await;
+    Access::Off.is(reply.as_deref().ok())
 }
 
 /// Transfers leadership if this node is the leader and cannot watch the API server while another member can. The

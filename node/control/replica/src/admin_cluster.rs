@@ -2,7 +2,7 @@
 
 use crate::encryption::AdminEncryption;
 use bytes::Bytes;
-use futures_util::{FutureExt, TryFutureExt, future::BoxFuture};
+use futures_util::{FutureExt, future::BoxFuture};
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -13,7 +13,7 @@ use troop_admin::{
     Served, Serving, TokenInfo, TokenRequest, Traffic, UpstreamHealth, WaitScope,
 };
 use troop_api_types::{
-    cluster::{MemberStatus, Verdict},
+    cluster::Verdict,
     guards::RolloutReport,
     tail::{TailFilter, TailReport},
     traffic::{TrafficQuery, TrafficReport},
@@ -21,7 +21,6 @@ use troop_api_types::{
 use troop_backup::Backups;
 use troop_cluster::{
     cluster::Cluster,
-    flavor_check,
     leadership::{Leadership, TransferError},
     members::{self, MemberChangeError, Members},
     observe::ClusterHealth,
@@ -122,8 +121,7 @@ fn transfer_failed(error: TransferError) -> ControlError {
 
 impl ClusterControl for AdminCluster {
     fn status(&self, alone: bool) -> BoxFuture<'_, Result<ClusterStatus, ControlError>> {
-        let flavors = flavor_check::flavors(&self.cluster);
-        let status = ClusterHealth(&self.cluster).judged_status(alone, flavors);
+        let status = ClusterHealth(&self.cluster).judged_status(alone);
         status.map(Ok).boxed()
     }
 

@@ -21,8 +21,7 @@ pub async fn is_responsible(cluster: &Cluster) -> bool {
 }
 
 /// Returns the node that makes the backups in place of the leader, if the leader replied that it is not configured for
-/// them. A leader that does not reply, such as one of an older version, gets no substitute, because it may make the
-/// backups itself.
+/// them. A leader that does not reply gets no substitute, because it may make the backups itself.
 fn substitute(replies: &[NodeReply], leader: u64) -> Option<u64> {
     let saying = |answer: bool| {
         let replies = replies

@@ -169,10 +169,7 @@ impl Pki<'_> {
                 self.0.client(*id, address)
             };
             let renewed = within(CALL_TIMEOUT, client.renew_certificate(wire::Empty {})).await;
-            renewed.map(drop).map_err(|status| match status.code() {
-                tonic::Code::Unimplemented => OLDER_VERSION.to_owned(),
-                _ => status.message().to_owned(),
-            })
+            renewed.map(drop).map_err(|status| status.message().to_owned())
         });
         let outcomes = join_all(renewing).await;
         let failed = nodes.iter().zip(outcomes);

@@ -14,13 +14,6 @@ pub const FLAVOR: Topic = Topic::new("router_flavor");
 /// does not matter.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The flavor of each node, by node id. Nodes that do not respond, or do not know the query, are missing.
-pub async fn flavors(cluster: &Cluster) -> BTreeMap<u64, String> {
-    let replies = cluster.channel().ask_all(FLAVOR, ()).await.into_iter();
-    let reported = replies.filter_map(|one| Some((one.node, flavor_in(&one)?)));
-    reported.collect()
-}
-
 /// Periodically compares this node's `router_flavor` (`local_flavor`) with that of the other nodes, and logs changes. Never
 /// returns.
 pub async fn watch(cluster: Arc<Cluster>, local_flavor: &str) {

@@ -1,4 +1,4 @@
-//! The lowest `memory_limit` that other nodes report. Nodes that do not respond or run an earlier release are ignored.
+//! The lowest `memory_limit` that other nodes report. Nodes that do not respond are ignored.
 
 use crate::state::{cluster::Cluster, own_report::Reporter};
 use std::time::Instant;

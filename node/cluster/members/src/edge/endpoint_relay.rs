@@ -9,7 +9,7 @@ use crate::{
 use futures_util::future::{join, join_all};
 use std::{convert::Infallible, future::pending, time::Duration};
 use tokio::time::{sleep, timeout};
-use tonic::{Code, Status};
+use tonic::Status;
 use troop_endpoints::{HEARTBEAT_INTERVAL, Relay, Supply};
 use troop_proto::peer as wire;
 use troop_stdx::Backoff;
@@ -20,9 +20,6 @@ const SILENCE_MAX: Duration = HEARTBEAT_INTERVAL.saturating_add(IN_FLIGHT_MAX);
 /// The first pause of the backoff between attempts to reach one node.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// The pause after a node replied that it does not support the call. Such a node runs an earlier version, and that
-/// cannot change without a restart.
-const OLDER_VERSION_PAUSE: Duration = Duration::from_secs(10);
 /// How often a member checks whether the other members or their addresses have changed.
 const MEMBERS_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -107,11 +104,7 @@ async fn keep_receiving<'a>(open: impl Fn() -> (ClusterPeer, Relay<'a>)) -> Infa
         let (peer, relay) = open();
         let Err(status) = receive(peer, relay).await;
         tracing::debug!(reason = status.message(), "no endpoints from another node");
-        sleep(match status.code() {
-            Code::Unimplemented => OLDER_VERSION_PAUSE,
-            _ => backoff.next_delay(rand::random()),
-        })
-        .await;
+        sleep(backoff.next_delay(rand::random())).await;
     }
 }
 

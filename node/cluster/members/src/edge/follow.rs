@@ -17,7 +17,6 @@ use crate::{
         announce::{self, Announcer},
         bootstrap::Seed,
         catch_up::delete_edge_seeds,
-        start_anew,
     },
     membership::edges::{EdgeTracker, EdgesPeer},
     state::{
@@ -330,7 +329,6 @@ impl EdgeFollower<'_> {
         report_due.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut awaited, mut reported) = (0, 0);
         let mut is_new = true;
-        let mut compares_content = false;
         loop {
             tokio::select! {
                 message = incoming.next() => {
@@ -345,7 +343,6 @@ impl EdgeFollower<'_> {
                         }
                         SourceMessage::Status(status) => {
                             has_quorum.send_replace(status.has_quorum);
-                            compares_content = status.compares_content;
                             if self.take_status(&status)? {
                                 had_path_at = Instant::now();
                             } else if had_path_at.elapsed() > NO_PATH_TIMEOUT {
@@ -383,7 +380,7 @@ impl EdgeFollower<'_> {
             let reports = self.reports();
             reported = self.least_served();
             send(reports);
-            if compares_content && let Some(mark) = self.0.store.content_marks().latest() {
+            if let Some(mark) = self.0.store.content_marks().latest() {
                 send(follow_request::Part::Content(mark));
             }
         }
@@ -400,8 +397,7 @@ impl EdgeFollower<'_> {
     async fn compare_clocks(self) -> Infallible {
         loop {
             let asked = Instant::now();
-            // Errors are ignored: an earlier release does not know this topic, and any other failure also ends the log
-            // stream.
+            // Errors are ignored: a failure also ends the log stream.
             if let Ok(reply) = self.0.channel().ask(0, TIME, ()).await {
                 self.0.time.record_source(&reply, asked.elapsed());
             }
@@ -486,11 +482,7 @@ impl EdgeFollower<'_> {
             // A source with a quorum has accepted this node's state, so the state has not diverged.
             self.end_divergence();
             self.0.store.record_leader_contact();
-            self.0.edges.confirm_index(status.applied_index);
         }
-        // A source that does not compare content also ignores stop reports, because both came in the same release.
-        let ignores_stops = !status.compares_content;
-        self.0.edges.source_ignores_stops.send_replace(ignores_stops);
         take_duplicates(self.0, &status.duplicates);
         let has_path = !status.path.is_empty();
         self.0.edges.set_path(status.path.clone());
@@ -546,10 +538,7 @@ impl EdgeFollower<'_> {
             self.end_divergence();
             return true;
         };
-        let reason = match status.code() {
-            Code::Unimplemented => self.start_anew_later(),
-            _ => self.0.check_refusal(&status),
-        };
+        let reason = self.0.check_refusal(&status);
         incident::report(EdgeDiverged, "own", || {
             format!("this edge cannot replace its state: {reason}")
         });
@@ -559,28 +548,6 @@ impl EdgeFollower<'_> {
     fn end_divergence(self) {
         if self.0.edges.set_diverged(false) {
             incident::resolve(EdgeDiverged, "own");
-            start_anew::cancel(&self.0.dir);
-        }
-    }
-
-    /// Arranges for this edge to discard its state at its next start. Returns a message that tells the operator what to
-    /// do.
-    fn start_anew_later(self) -> String {
-        // Include the `join` addresses, at which any node may respond. Behind a load balancer, they are the only
-        // reachable addresses.
-        let at_join = self.0.join.iter().filter(|address| **address != self.0.advertise);
-        let at_join = at_join.map(|address| Seed {
-            id: announce::ANY_NODE,
-            address: address.clone(),
-        });
-        let sources: Vec<Seed> = self
-            .sources(&JoinResponders::default(), &[])
-            .into_iter()
-            .chain(at_join)
-            .collect();
-        match start_anew::request(&self.0.dir, &sources) {
-            Ok(()) => "its source runs an earlier release; restart this edge".to_owned(),
-            Err(error) => format!("{error}; remove this edge and join it again"),
         }
     }
 }

@@ -60,13 +60,8 @@ impl ClusterHealth<'_> {
         ids.contains(&self.0.node_id()).then_some(ids)
     }
 
-    /// Returns the cluster status with its health verdict. Asks all other nodes, unless `alone` is set. `flavors`
-    /// supplies the `router_flavor` of members that are too old to include it in their reports.
-    pub async fn judged_status(
-        self,
-        alone: bool,
-        flavors: impl Future<Output = BTreeMap<u64, String>>,
-    ) -> ClusterStatus {
+    /// Returns the cluster status with its health verdict. Asks all other nodes, unless `alone` is set.
+    pub async fn judged_status(self, alone: bool) -> ClusterStatus {
         // The other nodes refuse calls from a node that was excluded from the cluster.
         let alone = alone || self.0.exclusion().is_some();
         // These positions are read before the nodes are asked, because the nodes' reports are compared with them.
@@ -74,16 +69,11 @@ impl ClusterHealth<'_> {
             self.0.last_contacts.settled_index(),
             self.0.last_contacts.completed_revision(),
         );
-        let (mut nodes, reply, mut flavors) = if alone {
-            (self.ask_nodes(true).await, None, BTreeMap::new())
+        let (nodes, reply) = if alone {
+            (self.ask_nodes(true).await, None)
         } else {
-            tokio::join!(self.ask_nodes(false), self.ask_leader(), flavors)
+            tokio::join!(self.ask_nodes(false), self.ask_leader())
         };
-        for node in &mut nodes {
-            if let (Contact::Reported(report), Some(flavor)) = (&mut node.contact, flavors.remove(&node.id)) {
-                report.self_report.router_flavor = Some(flavor);
-            }
-        }
         let raft = self.0.store.status();
         let mut seen = self.observations(&raft, nodes, reply);
         (seen.settled_index, seen.completed_revision) = marks;

@@ -81,16 +81,10 @@ fn record_edges(cluster: &Cluster, replies: &[(u64, Option<Report>)]) {
     let listed: Vec<u64> = edges.iter().map(|node| node.id).collect();
     let mut found = BTreeMap::new();
     for (member, report) in replies {
-        let Some(report) = report else { continue };
-        match &report.self_report.edges {
-            Some(edges) => found.extend(edges.iter().map(|edge| (*edge, *member))),
-            // A member of an earlier release does not list its edges, so assume that any edge may be following it.
-            None => {
-                for edge in &listed {
-                    found.entry(*edge).or_insert(*member);
-                }
-            }
-        }
+        let edges = report
+            .iter()
+            .flat_map(|report| report.self_report.edges.iter().flatten());
+        found.extend(edges.map(|edge| (*edge, *member)));
     }
     cluster.missing_edges.record(&listed, &found, Instant::now());
 }

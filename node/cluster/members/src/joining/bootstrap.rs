@@ -19,7 +19,7 @@ use crate::{
     joining::{
         discovery::{self, Decision, Discovery, root_cause},
         empty_node::{EmptyNode, EmptyNodeError},
-        start_anew,
+        former_state,
         start_files::{self, ABANDONED_FILE, FileError, SEEDS_FILE},
     },
     records::member_records::FIRST_NODE_ID,
@@ -161,7 +161,7 @@ pub async fn load_or_create_identity(
 ) -> Result<Bootstrapped, BootstrapError> {
     if start_files::load(dir, ABANDONED_FILE)?.is_some() {
         tracing::warn!("discarding the state of the lost cluster");
-        start_anew::drop_state(dir, &[])?;
+        former_state::drop_state(dir, &[])?;
         dir.forget_identity()?;
         for name in [NEW_AUTHORITY_FILE, ANCESTOR_FILE, SEEDS_FILE, ABANDONED_FILE] {
             start_files::delete(dir, name)?;
@@ -182,9 +182,6 @@ pub async fn load_or_create_identity(
     match (known, &options.token) {
         (Some(identity), _) => {
             check_role(dir, &identity, options.role)?;
-            if identity.peer_identity().is_edge {
-                start_anew::perform(dir, &identity, runtime).await?;
-            }
             Ok(Bootstrapped {
                 identity: identity.named(&options.name),
                 new_authority: load_new_authority(dir)?,
@@ -284,7 +281,7 @@ async fn attach_to_restored(
     );
     // Replace the identity last. After a crash in between, the next start finds the old identity without a state, and
     // repeats these steps.
-    start_anew::drop_state(dir, &seeds)?;
+    former_state::drop_state(dir, &seeds)?;
     dir.replace_identity(&identity)?;
     Ok(Some(Bootstrapped {
         identity,
@@ -483,14 +480,7 @@ async fn request_admission(
             .map(|former| former.cluster_id().to_string())
             .unwrap_or_default(),
     };
-    let admission = join_through_any(addresses, token, &request, runtime).await?;
-    if former.is_some() && !admission.continues_former_cluster {
-        return Err(BootstrapError::Refused {
-            address: addresses.join(", "),
-            reason: "its version cannot tell whether it was restored from the cluster of this edge".into(),
-        });
-    }
-    Ok(admission)
+    join_through_any(addresses, token, &request, runtime).await
 }
 
 /// Returns the new identity, and the members to register with.

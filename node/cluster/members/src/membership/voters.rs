@@ -235,9 +235,6 @@ impl Voters<'_> {
                 let missing = named().find(is_missing).or(named().next());
                 Err(MemberChangeError::Unknown(missing.copied().unwrap_or_default()))
             }
-            Err(status) if status.code() == tonic::Code::Unimplemented => Err(MemberChangeError::Refused(
-                "the leader runs a version that cannot do this: upgrade all nodes first".into(),
-            )),
             Err(status) => Err(MemberChangeError::Unconfirmed(self.0.check_refusal(&status))),
         }
     }

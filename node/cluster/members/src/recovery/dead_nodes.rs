@@ -163,7 +163,7 @@ impl DeadNodes {
     }
 }
 
-/// Returns the nodes that any member has recently heard from. Members of older versions report none.
+/// Returns the nodes that any member has recently heard from.
 async fn heard_by_any_member(cluster: &Cluster) -> BTreeSet<u64> {
     let replies = cluster.channel().ask_all(CALLERS, ()).await.into_iter();
     let lists = replies.filter_map(|reply| serde_json::from_slice::<Vec<u64>>(&reply.payload?).ok());

@@ -32,8 +32,6 @@ pub(crate) struct Edges {
     watched: Mutex<Vec<(u64, String, Instant)>>,
     /// Whether this edge has stopped serving clients.
     pub(crate) is_stopping: watch::Sender<bool>,
-    /// Whether this edge's last source runs a release that does not take stopped edges off the node list.
-    pub(crate) source_ignores_stops: watch::Sender<bool>,
     /// Notified when a downstream edge connects or stops. An edge then reports to its source at once, and a member
     /// updates the node list.
     pub(crate) came_or_went: Notify,
@@ -46,13 +44,11 @@ pub(crate) struct Edges {
     path: Mutex<Vec<u64>>,
     /// The applied index of this edge's first source, at the time the edge started to follow it.
     first_index: OnceLock<u64>,
-    /// The arrival time of the last status message from a source with a quorum, and the applied index in that message.
-    confirmed_index: Mutex<Option<(Instant, u64)>>,
     /// The cluster has lost changes that this edge has.
     diverged: Mutex<bool>,
 }
 
-/// The node id of an edge and the random id of its process. The process id is zero for an edge of an earlier release.
+/// The node id of an edge and the random id of its process.
 type LeaseKey = (u64, u64);
 
 fn key_of(edge: &wire::EdgeReport) -> LeaseKey {
@@ -120,13 +116,11 @@ impl Default for Edges {
             stopped: Mutex::default(),
             watched: Mutex::default(),
             is_stopping: watch::Sender::new(false),
-            source_ignores_stops: watch::Sender::new(false),
             came_or_went: Notify::new(),
             reported: watch::Sender::new(0),
             awaited: watch::Sender::new(0),
             path: Mutex::default(),
             first_index: OnceLock::new(),
-            confirmed_index: Mutex::default(),
             diverged: Mutex::default(),
         }
     }
@@ -219,7 +213,7 @@ impl Edges {
     /// Whether this stopping edge should wait for the cluster to take it off the node list. An edge that has no source
     /// but recently heard of a quorum also waits, because it may be switching sources.
     pub(crate) fn expects_stop_confirmed(&self, has_quorum: bool) -> bool {
-        !*self.source_ignores_stops.borrow() && (has_quorum || !self.path().is_empty())
+        has_quorum || !self.path().is_empty()
     }
 
     /// Remembers the address of an edge that has stopped. Of too many, the one that stopped first is forgotten.
@@ -297,14 +291,6 @@ impl Edges {
         self.first_index.get().copied()
     }
 
-    pub(crate) fn confirm_index(&self, index: u64) {
-        *locked(&self.confirmed_index) = Some((Instant::now(), index));
-    }
-
-    pub(crate) fn confirmed_index(&self) -> Option<(Instant, u64)> {
-        *locked(&self.confirmed_index)
-    }
-
     /// Sets whether this edge's state has diverged from the cluster's, and returns the previous value.
     pub(crate) fn set_diverged(&self, is_diverged: bool) -> bool {
         std::mem::replace(&mut *locked(&self.diverged), is_diverged)
@@ -362,8 +348,6 @@ mod tests {
         assert!(edges.expects_stop_confirmed(true));
         edges.set_path(vec![1]);
         assert!(edges.expects_stop_confirmed(false));
-        edges.source_ignores_stops.send_replace(true);
-        assert!(!edges.expects_stop_confirmed(true));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 use troop_store::{ReadError, Store};
-use troop_topics::{Failure, Payload, Reach, Topic};
+use troop_topics::{Payload, Reach, Topic};
 
 /// With this topic, an edge asks its source for the latest index of the cluster.
 pub(crate) const LATEST_INDEX: Topic<(), LogIndex> = Topic::new("latest-index")
@@ -85,14 +85,7 @@ impl ReadIndex<'_> {
             reply = self.0.channel().ask(0, LATEST_INDEX, ()) => reply,
             _ = source.changed() => return None,
         };
-        let latest = match reply {
-            Ok(LogIndex(index)) => Some((at, index)),
-            // A source of an earlier release does not support the query, so fall back to its last status message.
-            Err(Failure::Refused) if matches!(source.has_changed(), Ok(false)) => {
-                self.0.edges.confirmed_index()
-            }
-            Err(_) => None,
-        };
+        let latest = reply.ok().map(|LogIndex(index)| (at, index));
         if latest.is_none() {
             sleep(ASK_PAUSE).await;
         }

@@ -3,7 +3,7 @@
 
 use super::{TestCluster, has, record, runtime, until};
 use crate::{credentials::token::Role, health::observe::ClusterHealth, state::own_report::Reporter};
-use std::{collections::BTreeMap, future::ready, io, net::SocketAddr, time::Duration};
+use std::{io, net::SocketAddr, time::Duration};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _, copy, duplex},
     net::{
@@ -60,7 +60,7 @@ async fn forward(mut from: OwnedReadHalf, mut to: OwnedWriteHalf) -> io::Result<
 }
 
 fn reasons_at(cluster: &TestCluster, id: u64) -> Vec<Reason> {
-    let asking = ClusterHealth(cluster.node(id)).judged_status(false, ready(BTreeMap::new()));
+    let asking = ClusterHealth(cluster.node(id)).judged_status(false);
     cluster.running[&id]
         .runtime
         .block_on(asking)

@@ -35,9 +35,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// The connection is closed when nothing arrives for this long after a ping.
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
-/// The ping timeout of the connection for snapshots. It is longer, because a member of release 0.3.0 cannot resume an
-/// interrupted snapshot.
-const SNAPSHOT_PING_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most cached connections. When the cache fills up with addresses of long-gone nodes, all connections are dropped
 /// and reopened on demand.
 const CHANNELS_MAX: usize = 256;
@@ -106,10 +103,6 @@ impl Connector for PeerConnector {
                     backoff: self.backoff(node_id),
                     old_nodes: Arc::clone(&self.old_nodes),
                 }),
-                ping_timeout: match class {
-                    TrafficClass::Snapshot => SNAPSHOT_PING_TIMEOUT,
-                    TrafficClass::Log | TrafficClass::Heartbeat | TrafficClass::Control => PING_TIMEOUT,
-                },
                 arrivals: self.arrivals(node_id, address),
             };
             lazy(&self.runtime, connector)
@@ -160,7 +153,6 @@ pub(crate) fn counted_channel(
         tls: Arc::new(move || Arc::clone(&config)),
         timeout: connect_timeout,
         member: None,
-        ping_timeout: PING_TIMEOUT,
         arrivals,
     };
     lazy(runtime, connector)
@@ -185,7 +177,6 @@ struct ChannelConnector {
     tls: ClientTls,
     timeout: Duration,
     member: Option<Member>,
-    ping_timeout: Duration,
     arrivals: Arc<Arrivals>,
 }
 
@@ -239,7 +230,6 @@ impl tower_service::Service<http::Uri> for ChannelConnector {
             tls,
             timeout,
             member,
-            ping_timeout,
             arrivals,
         } = self.clone();
         Box::pin(async move {
@@ -258,7 +248,7 @@ impl tower_service::Service<http::Uri> for ChannelConnector {
                     }
                     let pings = Pings {
                         interval: PING_INTERVAL,
-                        timeout: ping_timeout,
+                        timeout: PING_TIMEOUT,
                     };
                     let stream = Watched::new(stream, pings, Some(arrivals));
                     let may_stay = move || member.as_ref().map_or(Ok(()), Member::check_release);

@@ -45,7 +45,7 @@ fn removal(exclusion: Option<Exclusion>, term: u64) -> Status {
     refusal
 }
 
-/// Returns why this node was removed, if the refusal gives a reason. Refusals from earlier releases give none.
+/// Returns why this node was removed, if the refusal gives a reason.
 pub(crate) fn exclusion_in(refusal: &Status) -> Option<Exclusion> {
     let word = refusal
         .metadata()
@@ -56,15 +56,13 @@ pub(crate) fn exclusion_in(refusal: &Status) -> Option<Exclusion> {
         .find(|known| word == word_of(*known))
 }
 
-/// Whether a refusal comes from a member that `troop recover` has left behind, judged by its term. Refusals from
-/// earlier releases carry no term, and yield false.
+/// Whether a refusal comes from a member that `troop recover` has left behind, judged by its term.
 pub(crate) fn is_of_earlier_epoch(refusal: &Status, local_term: u64) -> bool {
     let term = refusal
         .metadata()
         .get(TERM)
         .and_then(|term| term.to_str().ok()?.parse().ok());
-    // A node of an earlier release reports term 0 in the first moments of its process.
-    term.is_some_and(|term| term > 0 && is_after_recovery(local_term, term))
+    term.is_some_and(|term| is_after_recovery(local_term, term))
 }
 
 /// Whether a refusal says that the caller was removed.
@@ -128,8 +126,8 @@ impl ClusterCheck for RequireMember {
         let removed = read(&*self.store, |view| {
             member_records::tombstone(view, identity.node_id)
         });
-        // Ignore the tombstone of a node that is still a voter. Release 0.2.0 writes the tombstone first, and the
-        // cluster may need that vote to complete the removal.
+        // Ignore the tombstone of a node that is still a voter. Data of release 0.2.0 may have one, and the cluster
+        // may need that vote to complete the removal.
         let votes = || {
             let members = self.store.members();
             members

@@ -1,52 +1,13 @@
-//! Recovery of an edge that has changes which the cluster has lost, when its source runs an earlier release that cannot
-//! send its current state. The edge deletes its log and state at its next start. If it cannot reach the cluster then,
-//! it keeps them and serves them.
+//! Deletes the log and state of a node that goes on in another cluster.
 
 use crate::{
-    credentials::{data_dir::DataDir, identity::NodeIdentity},
-    joining::{
-        announce::{self, Found},
-        start_files::{self, FileError, SEEDS_FILE, Seed},
-    },
+    credentials::data_dir::DataDir,
+    joining::start_files::{self, FileError, SEEDS_FILE, Seed},
 };
 use std::{fs, io, path::Path};
-use tokio::runtime::Handle;
 
-/// The marker file that requests the reset. It holds the nodes to follow afterwards, as JSON.
-const MARK_FILE: &str = "start-anew.json";
 /// The names of the store's files and directories. The last three are prefixes that are followed by a number.
 const STORE: [&str; 6] = ["raft", "STATE", "SYNCED", "state-", "checkpoint-", "incoming-"];
-
-/// Marks the data directory, so that the next start deletes the log and state.
-pub(crate) fn request(dir: &DataDir, sources: &[Seed]) -> Result<(), FileError> {
-    start_files::save_seeds(dir, MARK_FILE, sources)
-}
-
-pub(crate) fn cancel(dir: &DataDir) {
-    if let Err(error) = start_files::delete(dir, MARK_FILE) {
-        tracing::warn!(%error, "this edge will load the state of the cluster again at its next start");
-    }
-}
-
-/// Deletes the log and state if the data directory is marked for that and a node with a quorum responds.
-pub(crate) async fn perform(
-    dir: &DataDir,
-    identity: &NodeIdentity,
-    runtime: &Handle,
-) -> Result<(), FileError> {
-    let sources = start_files::load_seeds(dir, MARK_FILE)?;
-    if sources.is_empty() {
-        return Ok(());
-    }
-    let addresses: Vec<String> = sources.iter().map(|source| source.address.clone()).collect();
-    let found = announce::find_quorum(identity, runtime, "", &addresses).await;
-    if !matches!(found, Some(Found::Quorum(_))) {
-        tracing::warn!("the cluster cannot be reached; this edge serves changes that the cluster has lost");
-        return Ok(());
-    }
-    tracing::warn!("removing the state of this edge, because the cluster has lost a part of it");
-    drop_state(dir, &sources)
-}
 
 /// Deletes the log and state. Like a new node, this node then waits to receive them from `sources`.
 pub(crate) fn drop_state(dir: &DataDir, sources: &[Seed]) -> Result<(), FileError> {
@@ -56,8 +17,7 @@ pub(crate) fn drop_state(dir: &DataDir, sources: &[Seed]) -> Result<(), FileErro
     remove_store(dir.path()).map_err(|source| FileError {
         path: dir.path().to_owned(),
         source,
-    })?;
-    start_files::delete(dir, MARK_FILE)
+    })
 }
 
 fn remove_store(dir: &Path) -> io::Result<()> {
