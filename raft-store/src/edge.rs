@@ -350,7 +350,8 @@ impl RaftStore {
     ) -> Result<OutgoingSnapshot, Status> {
         let last = snapshot.meta.last_log_id;
         let last = last.ok_or_else(|| Status::unavailable("this node has no entries yet"))?;
-        let outgoing = OutgoingSnapshot::open(vote_of(last), snapshot, request.progress.clone()).await?;
+        let progress = request.progress.clone().unwrap_or_default();
+        let outgoing = OutgoingSnapshot::open(vote_of(last), snapshot, progress).await?;
         if request.only_continues && !outgoing.is_continued() {
             return Err(Status::unavailable(
                 "it does not have the snapshot of which this edge has a part",

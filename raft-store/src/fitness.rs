@@ -1,5 +1,5 @@
 //! Decides from measured latencies which members are fit to lead or to vote. Each direction of a link is evaluated
-//! separately. A member of an older version reports no measurements, so only the direction towards it is evaluated.
+//! separately.
 
 use crate::{
     member_info::MemberInfo,
@@ -22,11 +22,9 @@ pub(crate) fn successor(
     });
     let others: Vec<(&MemberInfo, &MemberObservation)> = others.collect();
     let calls = |from: &MemberObservation, to: u64| {
-        let Some(reaches) = &from.reaches else {
-            return true;
-        };
+        let time = from.reaches.as_ref().and_then(|reaches| reaches.get(&to));
         let is_near = |time: &Duration| *time <= observations.timing.round_trip_max;
-        from.id == to || reaches.get(&to).is_some_and(is_near)
+        from.id == to || time.is_some_and(is_near)
     };
     let has_majority = |seen: &MemberObservation| {
         let near = others
@@ -56,7 +54,7 @@ pub(crate) fn is_out_of_reach(leader: u64, voters: &[MemberInfo], observations: 
                 && seen
                     .reaches
                     .as_ref()
-                    .is_none_or(|reaches| reaches.contains_key(&leader))
+                    .is_some_and(|reaches| reaches.contains_key(&leader))
         });
     near.count() < voters.len() / 2
 }
@@ -167,7 +165,6 @@ mod tests {
         assert_eq!(of(|members| cut(&mut members[1], 2)), None);
         assert_eq!(of(|members| members[0].answers = false), None);
         assert_eq!(of(|members| hang(&mut members[0])), None);
-        assert_eq!(of(|members| members[1].reaches = None), Some(3));
         assert_eq!(successor(1, &voters(), 3, &seen(|_| {})), None);
     }
 
@@ -182,9 +179,6 @@ mod tests {
         assert!(of(|members| members
             .iter_mut()
             .for_each(|member| member.late_for = SILENT_AFTER)));
-        assert!(!of(|members| members
-            .iter_mut()
-            .for_each(|member| member.reaches = None)));
     }
 
     #[test]
@@ -220,16 +214,12 @@ mod tests {
             |members| cut(&mut members[0], 4),
             Some("node 2 cannot call node 4"),
         );
-        // One voter is down, and the learner has no link to it. The next case is a learner of an older version.
+        // One voter is down, and the learner has no link to it.
         check(
             |members| {
                 members[1].answers = false;
                 cut(&mut members[2], 3);
             },
-            None,
-        );
-        check(
-            |members| (members[2].reaches, members[2].disk) = (None, None),
             None,
         );
     }

@@ -306,7 +306,7 @@ impl Follower {
     /// entry the edge already has.
     pub async fn next_messages(
         &mut self,
-        received: Option<&wire::ReceivedPieces>,
+        received: &wire::ReceivedPieces,
     ) -> Result<Vec<wire::follow_reply::Part>, FeedError> {
         Ok(entries::for_edge(self.next().await?, received))
     }

@@ -36,11 +36,9 @@ pub struct MemberObservation {
     pub silent_for: Duration,
     /// The time since the member last replied within the round-trip limit for voters.
     pub late_for: Duration,
-    /// The disk latency that the member reports. `None` if it does not respond, or runs a version that does not report
-    /// it.
+    /// The disk latency that the member reports. `None` if it does not respond.
     pub disk: Option<DiskTimes>,
-    /// The members that this member can call, with their round trips. `None` if it does not respond, or runs a version
-    /// that does not report them.
+    /// The members that this member can call, with their round trips. `None` if it does not respond.
     pub reaches: Option<BTreeMap<u64, Duration>>,
 }
 
@@ -54,7 +52,7 @@ pub struct CommitProgress {
 }
 
 /// The measurements that a member sends in its reply to a ping.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Report {
     pub(crate) disk: DiskTimes,
     pub(crate) reaches: BTreeMap<u64, Duration>,
@@ -111,7 +109,7 @@ impl Measurements {
         id: u64,
         round_trip: Duration,
         round_trip_max: Duration,
-        report: Option<Report>,
+        report: Report,
     ) {
         if let Some(member) = self.lock().members.get_mut(&id) {
             member.round_trips.record(round_trip);
@@ -119,7 +117,7 @@ impl Measurements {
             if round_trip <= round_trip_max {
                 member.in_time_at = member.heard_at;
             }
-            member.report = report;
+            member.report = Some(report);
         }
     }
 
@@ -270,9 +268,9 @@ mod tests {
         measurements.set_members(&[2]);
         let (limit, minute) = (Duration::from_secs(1), Duration::from_secs(60));
         measurements.lock().members.get_mut(&2).unwrap().in_time_at -= minute;
-        measurements.record_reply(2, limit * 2, limit, None);
+        measurements.record_reply(2, limit * 2, limit, Report::default());
         assert!(measurements.members()[0].late_for >= minute);
-        measurements.record_reply(2, limit, limit, None);
+        measurements.record_reply(2, limit, limit, Report::default());
         assert!(measurements.members()[0].late_for < minute);
     }
 
@@ -282,7 +280,7 @@ mod tests {
         measurements.set_members(&[2]);
         assert!(!measurements.members()[0].answers);
         let round_trip = Duration::from_secs(5);
-        measurements.record_reply(2, round_trip, Duration::MAX, None);
+        measurements.record_reply(2, round_trip, Duration::MAX, Report::default());
         assert_eq!(measurements.members()[0].round_trip, Some(round_trip));
         measurements.lock().members.get_mut(&2).unwrap().heard_at -= SILENT_AFTER + round_trip * 2;
         assert_eq!(measurements.members()[0].round_trip, None);

@@ -53,9 +53,8 @@ pub const SNAPSHOT_PARTS_AHEAD: usize = SNAPSHOT_BLOCK_BYTES / PIECE_BYTES;
 /// The longest that one connection may take to send a snapshot. It allows for 2 GB at 256 kbit/s, which is a history of
 /// the default size plus as much configuration. A dead sender or receiver is detected much sooner.
 pub const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
-/// The longest wait for the next part of a snapshot. A sender of release 0.3.0 sends whole blocks, and needs this long
-/// at 256 kbit/s for a block that ends with the largest row (4 MiB). The connection of a dead sender is closed much
-/// sooner.
+/// The longest wait for the next part of a snapshot. It only ends a transfer whose sender is stuck, because the
+/// connection of a dead sender is closed much sooner.
 pub const SNAPSHOT_PART_TIMEOUT: Duration = Duration::from_secs(180);
 /// How long a received snapshot waits for entries that this node is still applying. It allows for several write
 /// batches. After a timeout, the sender tries again.

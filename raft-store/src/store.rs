@@ -32,7 +32,7 @@ use crate::{
     state_machine::{Progress, StateMachine},
     types::{Membership, Types, Vote},
 };
-use attempts::{Forwarded, LocalWrite};
+use attempts::{Attempt, LocalWrite};
 use batches::Batches;
 use futures_util::future::BoxFuture;
 use openraft::{
@@ -117,7 +117,7 @@ pub struct RaftStore {
     proposals: Semaphore,
     /// The batches of proposals for this node's own log. `forwards` holds those that go to another leader.
     appends: Batches<LocalWrite>,
-    forwards: Batches<Forwarded>,
+    forwards: Batches<Attempt>,
     stopped: watch::Receiver<Option<String>>,
     leader_changes: watch::Receiver<Option<u64>>,
     /// The reason why this node stopped Raft on its own initiative, if it did.

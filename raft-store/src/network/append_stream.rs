@@ -14,7 +14,7 @@ use troop_proto::peer::{self as wire, append_reply};
 type Replies = BoxStream<'static, Result<wire::AppendReply, Status>>;
 
 pub(super) struct AppendStream {
-    received: oneshot::Sender<Option<wire::ReceivedPieces>>,
+    received: oneshot::Sender<wire::ReceivedPieces>,
     /// For each request in flight, the number of replies to expect. HTTP/2 flow control bounds this queue.
     replies_due: mpsc::UnboundedReceiver<usize>,
 }
@@ -27,18 +27,16 @@ impl AppendStream {
     ) -> (impl Stream<Item = wire::AppendRequest> + Send, Self) {
         let ((received, member_progress), (due, replies_due)) =
             (oneshot::channel(), mpsc::unbounded_channel());
-        let member_progress = member_progress
-            .map(|member_progress| member_progress.unwrap_or(None))
-            .shared();
+        let member_progress = member_progress.map(Result::unwrap_or_default).shared();
         let messages = requests.then(move |request| {
             let (member_progress, due) = (member_progress.clone(), due.clone());
             async move {
                 let received = if entries::has_large_entry(&request) {
                     member_progress.await
                 } else {
-                    None
+                    wire::ReceivedPieces::default()
                 };
-                let messages = entries::for_member(request, received.as_ref());
+                let messages = entries::for_member(request, &received);
                 // Sending fails only after the reply stream has ended, when the count is no longer needed.
                 let _ = due.send(
                     messages
@@ -63,7 +61,9 @@ impl AppendStream {
         response: Response<impl Stream<Item = Result<wire::AppendReply, Status>> + Send + 'static>,
     ) -> Response<Replies> {
         // Sending fails only after the request stream has ended, when the header is no longer needed.
-        let _ = self.received.send(entries::read_header(response.metadata()));
+        let _ = self
+            .received
+            .send(entries::read_header(response.metadata()).unwrap_or_default());
         let (mut replies_due, mut left, mut withheld) = (self.replies_due, 0_usize, None);
         let pass_on = move |reply: Option<Result<wire::AppendReply, Status>>| {
             let Some(Ok(wire::AppendReply {

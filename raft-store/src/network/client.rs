@@ -188,22 +188,14 @@ impl Connection {
         limit: Duration,
     ) -> Result<Vote, RPCError<Types>> {
         let mut client = self.client();
-        let offering = client
-            .offer_snapshot(convert::vote_out(&vote))
-            .map(|reply| match reply {
-                Err(status) if status.code() == Code::Unimplemented => Ok(tonic::Response::new(None)),
-                reply => reply.map(|reply| reply.map(Some)),
-            });
-        let offer = within(REPLY_TIMEOUT, offering).await?;
-        if let Some(offer) = &offer {
-            let member_vote = convert::vote_in(offer.vote).map_err(failed)?;
-            // The member already has the snapshot if only the reply to the previous transfer was lost.
-            let has_snapshot = offer.applied.map(convert::log_id_in) == snapshot.meta.last_log_id;
-            if has_snapshot || member_vote.leader_id > vote.leader_id {
-                return Ok(member_vote);
-            }
+        let offer = within(REPLY_TIMEOUT, client.offer_snapshot(convert::vote_out(&vote))).await?;
+        let member_vote = convert::vote_in(offer.vote).map_err(failed)?;
+        // The member already has the snapshot if only the reply to the previous transfer was lost.
+        let has_snapshot = offer.applied.map(convert::log_id_in) == snapshot.meta.last_log_id;
+        if has_snapshot || member_vote.leader_id > vote.leader_id {
+            return Ok(member_vote);
         }
-        let opened = OutgoingSnapshot::open(vote, snapshot, offer.and_then(|offer| offer.progress)).await;
+        let opened = OutgoingSnapshot::open(vote, snapshot, offer.progress.unwrap_or_default()).await;
         let parts = opened
             .map_err(failed)?
             .into_parts(self.target, &self.network.holds);

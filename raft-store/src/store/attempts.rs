@@ -33,7 +33,3 @@ impl Attempt {
         Attempt::PerhapsSent("the leader did not reply in time".into())
     }
 }
-
-/// The result of a proposal that was forwarded in a batch. It is `None` if the leader ignored the proposal: up to
-/// version 0.2.0, a leader reads only the first transaction of a call.
-pub(super) type Forwarded = Option<Attempt>;

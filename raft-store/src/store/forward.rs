@@ -5,7 +5,7 @@
 
 use super::{
     RaftStore,
-    attempts::{Attempt, Forwarded, LocalWrite},
+    attempts::{Attempt, LocalWrite},
     batches::Batches,
     turns::Update,
 };
@@ -205,15 +205,8 @@ async fn try_propose(store: &RaftStore, txn: &Txn, packed: Bytes) -> Attempt {
         },
         Target::Node(id) => {
             if can_share_call(txn, &packed) {
-                let stopped = || Some(Attempt::PerhapsSent("raft has stopped".into()));
-                if let Some(attempt) = store
-                    .forwards
-                    .submit(packed.clone())
-                    .await
-                    .unwrap_or_else(stopped)
-                {
-                    return attempt;
-                }
+                let attempt = store.forwards.submit(packed).await;
+                return attempt.unwrap_or_else(|| Attempt::PerhapsSent("raft has stopped".into()));
             }
             let mut results = forward(client_of(store, id), vec![packed]).await;
             results.pop().unwrap_or_else(Attempt::unanswered)
@@ -223,20 +216,21 @@ async fn try_propose(store: &RaftStore, txn: &Txn, packed: Bytes) -> Attempt {
 }
 
 impl RaftStore {
-    pub(super) fn forward_in_batches(store: Weak<RaftStore>) -> Batches<Forwarded> {
+    pub(super) fn forward_in_batches(store: Weak<RaftStore>) -> Batches<Attempt> {
         Batches::start(move |proposals| {
             let client = store.upgrade().and_then(|store| match find_leader(&store) {
                 Target::Node(id) => client_of(&store, id),
                 Target::Local | Target::Unknown => None,
             });
-            let results = forward(client, proposals).map(stream::iter).flatten_stream();
-            results.map(Some).chain(stream::repeat(None)).boxed()
+            forward(client, proposals)
+                .map(stream::iter)
+                .flatten_stream()
+                .boxed()
         })
     }
 }
 
-/// Sends transactions to the leader in one call. Returns one result for each transaction that the leader has read,
-/// which may be fewer than were sent.
+/// Sends transactions to the leader in one call. Returns their results in the same order.
 async fn forward(client: Option<Client>, proposals: Vec<Bytes>) -> Vec<Attempt> {
     let count = proposals.len();
     let Some(mut client) = client else {

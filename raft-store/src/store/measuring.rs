@@ -21,7 +21,6 @@ use tokio::{
     task::JoinHandle,
     time::{sleep, timeout},
 };
-use tonic::Code;
 use troop_proto::peer as wire;
 use troop_runtime::blocking;
 
@@ -79,9 +78,7 @@ impl RaftStore {
         let mut client = self.network.client(node_id, &address, TrafficClass::Heartbeat);
         match timeout(limit, client.ping(wire::PingRequest::default())).await {
             Ok(Ok(reply)) => !report_in(reply.into_inner()).disk.hangs(),
-            // An older version does not implement pings, but has responded.
-            Ok(Err(status)) => status.code() == Code::Unimplemented,
-            Err(_) => false,
+            Ok(Err(_)) | Err(_) => false,
         }
     }
 
@@ -255,13 +252,10 @@ async fn keep_pinging(weak: Weak<RaftStore>, id: u64) {
         };
         drop(store);
         let begun = Instant::now();
-        let response = match timeout(REPLY_TIMEOUT, client.ping(request)).await {
-            Ok(Ok(reply)) => Some(Some(report_in(reply.into_inner()))),
-            // An older version does not implement pings. Its error still counts as a reply, without a report.
-            Ok(Err(status)) if status.code() == Code::Unimplemented => Some(None),
-            Ok(Err(_)) | Err(_) => None,
-        };
-        if let (Some(report), Some(store)) = (response, weak.upgrade()) {
+        if let Ok(Ok(reply)) = timeout(REPLY_TIMEOUT, client.ping(request)).await
+            && let Some(store) = weak.upgrade()
+        {
+            let report = report_in(reply.into_inner());
             let limit = store.timing().round_trip_max;
             store
                 .measurements

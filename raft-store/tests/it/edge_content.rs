@@ -57,7 +57,7 @@ async fn an_edge_with_a_lost_change_is_found_ahead_of_level_with_and_behind_its_
         assert!(matches!(supply(true), Err(FeedError::Diverged(_))), "{sequence}");
         assert!(matches!(supply(false), Err(FeedError::Behind(_))), "{sequence}");
     }
-    // An earlier release sends no hash.
+    // Without a hash, only the positions are compared.
     start.content = None;
     assert!(before.store(1).supply(FIRST_EDGE, &start, true).is_ok());
     // The members that a recovery has left out do not get its edges back.

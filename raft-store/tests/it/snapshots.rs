@@ -10,8 +10,8 @@ use std::fs;
 use tokio_stream::iter;
 use tonic::Code;
 use troop_proto::peer::{
-    LogId, Member, Membership, SnapshotBlock, SnapshotEnd, SnapshotHeader, SnapshotPart, StoredMembership,
-    Vote, VoterSet, snapshot_part::Part,
+    LogId, Member, Membership, Piece, SnapshotEnd, SnapshotHeader, SnapshotPart, StoredMembership, Vote,
+    VoterSet, snapshot_part::Part,
 };
 use troop_raft_store::{
     Options,
@@ -243,10 +243,13 @@ pub fn header(term: u64, last: LogId) -> Part {
     })
 }
 
-fn block(ordinal: u64) -> Part {
-    Part::Block(SnapshotBlock {
-        ordinal,
-        frame: Bytes::from_static(b"not a block"),
+fn invalid_block() -> Part {
+    let data = Bytes::from_static(b"not a block");
+    Part::Piece(Piece {
+        hash: Bytes::copy_from_slice(&xxhash_rust::xxh3::xxh3_128(&data).to_be_bytes()),
+        length: data.len() as u64,
+        offset: 0,
+        data,
     })
 }
 
@@ -262,8 +265,7 @@ async fn a_broken_snapshot_is_refused_and_leaves_nothing_behind() {
     for (parts, code) in [
         (vec![end.clone()], Code::InvalidArgument),
         (vec![newer], Code::FailedPrecondition),
-        (vec![header(50, LAST), block(0)], Code::Internal),
-        (vec![header(50, LAST), block(1)], Code::Internal),
+        (vec![header(50, LAST), invalid_block()], Code::Internal),
         (vec![header(50, LAST), header(50, LAST)], Code::InvalidArgument),
         (vec![header(50, LAST), end], Code::Internal),
         (vec![header(50, LAST)], Code::DataLoss),

@@ -25,10 +25,10 @@ pub(crate) fn has_large_entry(request: &wire::AppendRequest) -> bool {
 }
 
 /// Splits an append request into messages for a member. Each message is a valid request by itself and gets a reply,
-/// except for the non-final pieces of a large entry. `received` is `None` if the member does not support pieces.
+/// except for the non-final pieces of a large entry.
 pub(crate) fn for_member(
     mut request: wire::AppendRequest,
-    received: Option<&wire::ReceivedPieces>,
+    received: &wire::ReceivedPieces,
 ) -> Vec<wire::AppendRequest> {
     if request.encoded_len() <= PIECE_BYTES {
         return vec![request];
@@ -37,7 +37,7 @@ pub(crate) fn for_member(
     for (count, bytes) in groups(entries.as_slice().iter().map(|entry| entry.encoded_len())) {
         let group = Vec::from_iter(entries.by_ref().take(count));
         let last = group.last().and_then(|entry| entry.log_id);
-        if let Some(received) = received.filter(|_| bytes > PIECE_BYTES) {
+        if bytes > PIECE_BYTES {
             let list = wire::EntryList { entries: group }.encode_to_vec();
             messages.extend(
                 pieces::cut(list.into(), received).map(|piece| wire::AppendRequest {
@@ -61,9 +61,8 @@ pub(crate) fn gets_reply(message: &wire::AppendRequest) -> bool {
     message.piece.as_ref().is_none_or(is_last)
 }
 
-/// Splits an encoded `EntryList` into messages for an edge, without copying its bytes. `received` is `None` if the edge
-/// does not support pieces.
-pub(crate) fn for_edge(mut list: Bytes, received: Option<&wire::ReceivedPieces>) -> Vec<follow_reply::Part> {
+/// Splits an encoded `EntryList` into messages for an edge, without copying its bytes.
+pub(crate) fn for_edge(mut list: Bytes, received: &wire::ReceivedPieces) -> Vec<follow_reply::Part> {
     let (mut rest, mut parts) = (&list[..], Vec::new());
     // In protobuf, each entry of the list is encoded as a one-byte field tag, a length, and the content.
     let lengths = std::iter::from_fn(|| {
@@ -74,9 +73,10 @@ pub(crate) fn for_edge(mut list: Bytes, received: Option<&wire::ReceivedPieces>)
     });
     for (_, bytes) in groups(lengths) {
         let group = list.split_to(bytes);
-        match received.filter(|_| bytes > PIECE_BYTES) {
-            Some(received) => parts.extend(pieces::cut(group, received).map(follow_reply::Part::Piece)),
-            None => parts.push(follow_reply::Part::Entries(group)),
+        if bytes > PIECE_BYTES {
+            parts.extend(pieces::cut(group, received).map(follow_reply::Part::Piece));
+        } else {
+            parts.push(follow_reply::Part::Entries(group));
         }
     }
     parts
@@ -138,8 +138,8 @@ impl IncomingEntry {
     }
 }
 
-/// Reads from the response headers how much of a large entry the member has. Returns `None` if the member does not
-/// support pieces.
+/// Reads from the response headers how much of a large entry the member has. Returns `None` if the header is missing or
+/// invalid.
 pub(crate) fn read_header(headers: &MetadataMap) -> Option<wire::ReceivedPieces> {
     wire::ReceivedPieces::decode(headers.get_bin(RECEIVED_HEADER)?.to_bytes().ok()?).ok()
 }
@@ -156,7 +156,7 @@ mod tests {
         })
     }
 
-    fn generated(seed: u64) -> (Vec<wire::Entry>, Option<wire::ReceivedPieces>) {
+    fn generated(seed: u64) -> Vec<wire::Entry> {
         let random = &mut StdRng::seed_from_u64(seed);
         let entries = (1..=random.random_range(1..12)).map(|index| {
             let around = [8, PIECE_BYTES / 3, PIECE_BYTES, PIECE_BYTES * 3][random.random_range(0..4)];
@@ -166,26 +166,20 @@ mod tests {
                 payload: Some(wire::entry::Payload::Normal(payload.into())),
             }
         });
-        (
-            entries.collect(),
-            (!seed.is_multiple_of(3)).then(wire::ReceivedPieces::default),
-        )
+        entries.collect()
     }
 
     #[test]
     fn a_member_gets_each_entry_once_after_its_predecessor() {
-        for (entries, received) in (0..150).map(generated) {
+        for entries in (0..150).map(generated) {
             let request = wire::AppendRequest {
                 prev: log_id(0),
                 entries: entries.clone(),
                 ..wire::AppendRequest::default()
             };
             let (incoming, mut log) = (IncomingEntry::default(), Vec::new());
-            for message in for_member(request, received.as_ref()) {
-                match received {
-                    Some(_) => assert!(message.encoded_len() < PIECE_BYTES + 200),
-                    None => assert_eq!(message.piece, None),
-                }
+            for message in for_member(request, &incoming.received()) {
+                assert!(message.encoded_len() < PIECE_BYTES + 200);
                 let (expects_reply, request) = (gets_reply(&message), incoming.complete(message).unwrap());
                 assert_eq!(expects_reply, request.is_some());
                 if let Some(request) = request {
@@ -199,14 +193,14 @@ mod tests {
 
     #[test]
     fn an_edge_gets_each_entry_once() {
-        for (entries, received) in (0..150).map(generated) {
+        for entries in (0..150).map(generated) {
             let (list, incoming, mut log) =
                 (wire::EntryList { entries }, IncomingEntry::default(), Vec::new());
-            for part in for_edge(list.encode_to_vec().into(), received.as_ref()) {
-                assert!(received.is_none() || part.encoded_len() < PIECE_BYTES + 200);
+            for part in for_edge(list.encode_to_vec().into(), &incoming.received()) {
+                assert!(part.encoded_len() < PIECE_BYTES + 200);
                 let arrived = match part {
                     follow_reply::Part::Entries(arrived) => Some(arrived),
-                    follow_reply::Part::Piece(piece) if received.is_some() => incoming.add(piece).unwrap(),
+                    follow_reply::Part::Piece(piece) => incoming.add(piece).unwrap(),
                     other => panic!("{other:?}"),
                 };
                 log.extend(

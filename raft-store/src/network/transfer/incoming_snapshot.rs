@@ -232,15 +232,11 @@ impl Turn<'_> {
             .unfinished
             .take()
             .ok_or_else(|| convert::missing("a header first"))?;
-        let block = match part {
-            Part::Block(block) => Some((block.ordinal, block.frame)),
-            Part::Piece(piece) => partial
-                .next_block
-                .add(piece)?
-                .map(|frame| (partial.blocks.position().blocks, frame)),
-            Part::Header(_) | Part::End(_) => return Err(Status::invalid_argument("a second header")),
+        let Part::Piece(piece) = part else {
+            return Err(Status::invalid_argument("a second header"));
         };
-        if let Some((ordinal, frame)) = block {
+        if let Some(frame) = partial.next_block.add(piece)? {
+            let ordinal = partial.blocks.position().blocks;
             // Disk writes may block; the other tasks of this thread must not wait for them.
             blocking::in_place(|| partial.blocks.take(ordinal, &frame)).map_err(failed)?;
         }

@@ -23,19 +23,19 @@ use troop_runtime::blocking;
 pub(crate) struct OutgoingSnapshot {
     header: wire::SnapshotHeader,
     blocks: BlockReader,
-    /// How much of the first block the receiver already has, or `None` if the receiver does not support pieces.
-    received: Option<wire::ReceivedPieces>,
+    /// How much of the first block the receiver already has.
+    received: wire::ReceivedPieces,
     is_continued: bool,
     data_dir: PathBuf,
 }
 
 impl OutgoingSnapshot {
     /// Opens a snapshot for sending. `progress` describes the partial snapshot that the receiver has, which may be a
-    /// different one. Receivers of release 0.3.0 and earlier report no progress.
+    /// different one.
     pub(crate) async fn open(
         vote: Vote,
         Snapshot { meta, snapshot }: Snapshot,
-        progress: Option<wire::SnapshotProgress>,
+        progress: wire::SnapshotProgress,
     ) -> Result<Self, Status> {
         let mut header = convert::snapshot_header_out(&vote, &meta, FORMAT);
         let opening = blocking::spawn(move || {
@@ -44,18 +44,16 @@ impl OutgoingSnapshot {
             let mut blocks = BlockReader::open(&snapshot)?;
             header.content = pieces::hash_of(&blocks.description()?);
             header.estimated_bytes = blocks.estimated_bytes();
-            let same = progress
-                .as_ref()
-                .filter(|progress| progress.content == header.content);
-            if let Some(position) = same.and_then(|progress| progress.position.as_ref()) {
+            let is_continued = progress.content == header.content;
+            if is_continued && let Some(position) = &progress.position {
                 blocks.continue_at(position)?;
                 header.first_block = position.blocks;
             }
             Ok::<_, io::Error>(OutgoingSnapshot {
                 header,
                 blocks,
-                is_continued: same.is_some(),
-                received: progress.map(|progress| progress.next_block.unwrap_or_default()),
+                is_continued,
+                received: progress.next_block.unwrap_or_default(),
                 data_dir,
             })
         });
@@ -102,18 +100,13 @@ impl OutgoingSnapshot {
         while !parts.is_closed() {
             let block;
             (block, blocks) = blocking::spawn(move || (blocks.next_block(), blocks)).await?;
-            let Some((ordinal, frame)) = block? else {
+            let Some((_, frame)) = block? else {
                 blocking::in_place(|| failpoints::hit(Failpoint::Send, Timing::After, &self.data_dir))?;
                 let (blocks, rows) = blocks.totals();
                 send(Part::End(wire::SnapshotEnd { blocks, rows })).await;
                 break;
             };
-            let frame = frame.into();
-            let Some(received) = &self.received else {
-                send(Part::Block(wire::SnapshotBlock { ordinal, frame })).await;
-                continue;
-            };
-            for piece in pieces::cut(frame, received) {
+            for piece in pieces::cut(frame.into(), &self.received) {
                 send(Part::Piece(piece)).await;
             }
         }

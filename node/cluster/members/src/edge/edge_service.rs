@@ -168,7 +168,7 @@ impl edges_server::Edges for EdgeService {
             first_report: Some(first_report),
             queued: follower.is_none().then_some(PURGED).into_iter().collect(),
             follower,
-            received: start.received,
+            received: start.received.unwrap_or_default(),
             awaited,
             status_due: interval(STATUS_INTERVAL),
         };
@@ -324,7 +324,7 @@ struct Following {
     /// for the edge's reports.
     follower: Option<Follower>,
     /// The pieces of a large entry that the edge had already received when it connected.
-    received: Option<wire::ReceivedPieces>,
+    received: wire::ReceivedPieces,
     /// The messages of one batch of entries, which are sent before anything else.
     queued: VecDeque<follow_reply::Part>,
     awaited: watch::Receiver<u64>,
@@ -381,7 +381,7 @@ impl Following {
                 let revision = *self.awaited.borrow_and_update();
                 Ok(Some(follow_reply::Part::AwaitedRevision(revision)))
             }
-            messages = follower.next_messages(self.received.as_ref()) => match messages {
+            messages = follower.next_messages(&self.received) => match messages {
                 Ok(messages) => {
                     self.queued = messages.into();
                     Ok(self.queued.pop_front())
