@@ -1,5 +1,5 @@
 //! Delivers a call to a member. Members call each other directly. An edge hands the call to its source, which relays it
-//! until it reaches the member. If that fails, as with a source of an earlier release, the edge calls the member
+//! until it reaches the member. If that fails, the edge calls the member
 //! directly. Nothing is queued: the caller must repeat a call that fails.
 
 use crate::{
@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use troop_proto::peer::{RelayedCall, RelayedReply};
 
 /// The topic name under which a [`RelayedCall`] is sent.
-pub(crate) const RELAYED: &str = "relayed";
+const RELAYED: &str = "relayed";
 /// The hop limit of a relayed call. It exceeds the longest valid path, and breaks loops among edges that are changing
 /// their sources.
 const HOPS_MAX: u32 = 8;
@@ -47,8 +47,6 @@ pub struct ChannelState {
     handlers: OnceLock<Handlers>,
     /// The members that this edge calls directly, because relaying through its source has failed.
     direct: Fallbacks,
-    /// The nodes that do not support relayed calls ([`RELAYED`]).
-    not_relaying: Fallbacks,
     /// The topics on which no calls are wanted, according to the last status message from this edge's source.
     idle_topics: Mutex<Vec<String>>,
     pub(crate) contacts: Mutex<Contacts>,
@@ -156,7 +154,7 @@ impl Channel<'_> {
         };
         let payload = match reply {
             Ok(payload) => Some(payload),
-            // Report the refusal inside the reply. Returning it as an error would mean that this node cannot relay.
+            // Report the refusal inside the reply. An error would mean that the call has not reached its target.
             Err(Failure::Refused) => None,
             Err(Failure::Lost) => return Err(Failure::Lost),
         };
@@ -210,51 +208,35 @@ impl Channel<'_> {
     async fn route(self, call: &RelayedCall) -> Result<Bytes, Failure> {
         let direct = Hop::Node(call.to);
         let Some(source) = self.network.path().first().copied() else {
-            return self.pass(direct, call.to, call).await;
+            return self.pass(direct, call).await;
         };
         if holds(&self.state.direct, call.to) {
-            let reply = self.pass(direct, call.to, call).await;
+            let reply = self.pass(direct, call).await;
             if reply != Err(Failure::Lost) {
                 return reply;
             }
             locked(&self.state.direct).remove(&call.to);
         }
-        let reply = self.pass(Hop::Source, source, call).await;
-        // When relaying another node's call, go direct only if the source cannot relay. Otherwise the timeouts would
-        // add up along the path.
-        let may_go_direct = call.from == self.network.me() || holds(&self.state.not_relaying, source);
+        let reply = self.pass(Hop::Source, call).await;
+        // Another node's call never goes direct, because the timeouts would add up along the path.
+        let may_go_direct = call.from == self.network.me();
         if reply != Err(Failure::Lost) || source == call.to || !may_go_direct {
             return reply;
         }
-        let reply = self.pass(direct, call.to, call).await;
+        let reply = self.pass(direct, call).await;
         if reply != Err(Failure::Lost) {
             note(&self.state.direct, call.to);
         }
         reply
     }
 
-    /// Passes a call to the `next` node. A node of an earlier release cannot relay, so it gets only the calls that are
-    /// addressed to it, without the relay envelope.
-    async fn pass(self, hop: Hop, next: u64, call: &RelayedCall) -> Result<Bytes, Failure> {
+    /// Passes a call to the next node on its way.
+    async fn pass(self, hop: Hop, call: &RelayedCall) -> Result<Bytes, Failure> {
         let extra_time = Duration::from_millis(call.extra_time_ms).min(EXTRA_TIME_MAX);
-        if !holds(&self.state.not_relaying, next) {
-            let wrapped = Bytes::from(call.encode_to_vec());
-            match self.network.call(hop, RELAYED, wrapped, extra_time).await {
-                Ok(reply) => return self.read_reply(&call.subject, reply),
-                Err(Failure::Lost) => return Err(Failure::Lost),
-                // The source has just been lost, so this refusal does not mean that it cannot relay.
-                Err(Failure::Refused) if hop == Hop::Source && self.network.path().is_empty() => {
-                    return Err(Failure::Lost);
-                }
-                Err(Failure::Refused) => note(&self.state.not_relaying, next),
-            }
-        }
-        if next != call.to {
-            return Err(Failure::Lost);
-        }
-        self.network
-            .call(hop, &call.subject, call.payload.clone(), extra_time)
-            .await
+        let wrapped = Bytes::from(call.encode_to_vec());
+        // The target's refusal is inside the reply. Any other refusal, as of a source that was just lost, is a loss.
+        let reply = self.network.call(hop, RELAYED, wrapped, extra_time).await;
+        self.read_reply(&call.subject, reply.map_err(|_| Failure::Lost)?)
     }
 
     fn read_reply(self, topic: &str, reply: Bytes) -> Result<Bytes, Failure> {

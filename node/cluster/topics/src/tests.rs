@@ -1,7 +1,7 @@
 //! Tests with in-process clusters, a paused clock, and a seeded network that loses, delays and repeats calls.
 
 use crate::{
-    channel::{Channel, ChannelState, RELAYED, locked},
+    channel::{Channel, ChannelState, locked},
     exchange::{Exchange, keep_exchanging},
     handlers::Handlers,
     network::{Failure, Hop, Network},
@@ -27,8 +27,8 @@ const WHO: Topic<(), Json<u64>> = Topic::new("who");
 struct World {
     nodes: BTreeMap<u64, Arc<Node>>,
     sources: BTreeMap<u64, u64>,
-    /// The nodes that run a release without relaying.
-    old: Vec<u64>,
+    /// The edges that have lost their source.
+    detached: Vec<u64>,
     down: Vec<u64>,
     /// The edges that can reach the members' addresses directly.
     near: Vec<u64>,
@@ -128,9 +128,6 @@ impl Net {
 
     async fn deliver(self, from: u64, to: u64, topic: String, payload: Bytes) -> Result<Bytes, Failure> {
         sleep(Duration::from_millis(1 + self.draw(200))).await;
-        if topic == RELAYED && locked(&self.0).old.contains(&to) {
-            return Err(Failure::Refused);
-        }
         let node = self.node(to);
         node.channel().answer(from, &topic, payload).await
     }
@@ -172,8 +169,7 @@ impl Network for Node {
 
     fn path(&self) -> Vec<u64> {
         let world = locked(&self.net.0);
-        // An edge of an earlier release calls the members only directly, so it has no relay path.
-        let first = (!world.old.contains(&self.id)).then_some(self.id);
+        let first = (!world.detached.contains(&self.id)).then_some(self.id);
         let path = std::iter::successors(first, |node| world.sources.get(node).copied());
         path.skip(1).take(4).collect()
     }
@@ -314,17 +310,14 @@ async fn all_agree_after_loss_delay_duplication_restarts_and_changes_of_source()
 }
 
 #[tokio::test(start_paused = true)]
-async fn counts_pass_between_nodes_that_relay_and_nodes_that_do_not() {
-    let net = Net::with(&[(4, 1), (5, 2), (6, 1), (7, 5), (8, 2)]);
-    locked(&net.0).old = vec![2, 6];
-    locked(&net.0).near = vec![5, 6];
-    (4..=8).for_each(|edge| net.count(edge));
+async fn an_edge_that_reaches_only_its_source_reports_that() {
+    let net = Net::with(&[(4, 2)]);
+    locked(&net.0).down = vec![1, 3];
+    net.count(4);
     pass_seconds(15).await;
-    // Edge 8 can reach only its source, which does not relay, so it reports a problem.
-    (4..=7).for_each(|edge| assert_eq!(net.sums(edge), [4, 5, 4], "{edge}"));
-    assert_eq!(net.sums(8), [5]);
+    assert_eq!(net.sums(4), [1]);
     assert_eq!(
-        net.node(8).state.problems(),
+        net.node(4).state.problems(),
         ["this node exchanges totals with no majority of the members"]
     );
 }
@@ -332,7 +325,7 @@ async fn counts_pass_between_nodes_that_relay_and_nodes_that_do_not() {
 #[tokio::test(start_paused = true)]
 async fn an_edge_whose_counts_do_not_arrive_is_named_until_they_do() {
     let net = Net::with(&[(4, 1), (5, 2)]);
-    locked(&net.0).old = vec![4];
+    locked(&net.0).detached = vec![4];
     pass_seconds(5).await;
     for id in [1, 2, 3, 5] {
         assert_eq!(net.unheard(id), ["n4"], "{id}");
@@ -340,7 +333,7 @@ async fn an_edge_whose_counts_do_not_arrive_is_named_until_they_do() {
     assert!(net.node(1).state.problems().is_empty());
     pass_seconds(10).await;
     assert_eq!(net.node(1).state.problems(), ["no totals arrive from n4"]);
-    locked(&net.0).old.clear();
+    locked(&net.0).detached.clear();
     pass_seconds(5).await;
     assert!(net.unheard(5).is_empty() && net.node(1).state.problems().is_empty());
 }
@@ -415,7 +408,7 @@ async fn an_edge_skips_calls_only_while_it_knows_that_its_member_wants_none() {
         edge.channel().set_idle_topics(relay.channel().idle_topics());
     };
     let ask = || edge.channel().ask(0, WHO.reaching(Reach::OneMember), ());
-    // A source of an earlier release reports no idle topics.
+    // No status has arrived from the source yet.
     assert_eq!(ask().await.err(), None);
     follow(1);
     assert_eq!(ask().await.err(), Some(Failure::Refused));
