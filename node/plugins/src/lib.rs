@@ -28,7 +28,7 @@ use troop_schema::PluginSchema;
 pub use ai::{Spending, budget_file};
 pub use auth::{CodeFlow, IssuedTokens, TokenIssuer};
 pub use shared::limits::{
-    cluster_counters::{ClusterCounters, earlier_releases::EarlierReleases, recall},
+    cluster_counters::{ClusterCounters, recall},
     counter_sync,
 };
 

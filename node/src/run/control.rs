@@ -24,7 +24,7 @@ use troop_cluster::freshness::FreshnessWatch;
 use troop_gateway::sharing::{cluster_tail, cluster_traffic, recent_load, request_samples};
 use troop_kubernetes::supervision::Kubernetes;
 use troop_ledger::accounts;
-use troop_plugins::{EarlierReleases, counter_sync, recall};
+use troop_plugins::{counter_sync, recall};
 use troop_replica::{Process, Replica};
 use troop_store::Store;
 use troop_telemetry::trace::Spans;
@@ -133,11 +133,6 @@ impl Control<'_> {
             self.exchange(accounts::connect(
                 &mut handlers,
                 open.ledger.quotas().accounts.clone(),
-            ));
-            self.exchange(EarlierReleases::new(
-                plugins.counters.clone(),
-                open.ledger.clone(),
-                cluster.is_edge(),
             ));
         }
         let (traffic, me) = (gateway.status().traffic, cluster.node_id());

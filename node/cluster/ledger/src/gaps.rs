@@ -99,7 +99,7 @@ impl Ledger {
                 // A stopped edge is taken off the list, so one that is listed has run again.
                 _ if peer.has_stopped && (!peer.is_edge || peer.is_heard()) => return None,
                 _ if heard_s > Some(until_s.saturating_add(60)) => return None,
-                Standing::Refuses => "is starting, or runs a release that counts no usage",
+                Standing::Refuses => "is starting",
                 Standing::HasLedger if peer.has_more && !peer.has_failed => "is still sending its counts",
                 Standing::HasLedger | Standing::Unknown => "does not respond",
             };

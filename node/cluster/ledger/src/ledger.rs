@@ -4,9 +4,8 @@ use crate::{
     accounts::Table,
     book::Book,
     calendar::Day,
-    key::Kind,
     marker::Marker,
-    peers::{Peers, Standing},
+    peers::Peers,
     quotas::Quotas,
     runs::{State, Unfinished},
     storage::Storage,
@@ -69,8 +68,6 @@ pub struct Ledger {
     pub(crate) misdated: Mutex<Option<(Day, Instant)>>,
     /// Notified after this node has written counts of its own.
     pub(crate) written: Notify,
-    /// Whether this ledger has ever got a message from another.
-    pub(crate) has_company: AtomicBool,
     pub(crate) has_heard_all: AtomicBool,
     pub(crate) is_closed: AtomicBool,
     /// The size on disk at the last upkeep.
@@ -106,7 +103,6 @@ impl Ledger {
             .for_each(|table| table.trust(host.trusted_time_ms()));
         tables.iter().try_for_each(|table| table.attach(&book))?;
         let ledger = Arc::new(Ledger {
-            has_company: AtomicBool::new(book.first_number(Kind::Cursor.all())?.is_some()),
             intake: Arc::new(Intake::new(options.waiting_rows_max)),
             host,
             options,
@@ -150,11 +146,7 @@ impl Ledger {
         out.number(metric::LEDGER_BYTES, self.bytes.load(SeqCst));
     }
 
-    pub fn standing(&self, node: u64) -> Standing {
-        self.peers.get(node).standing
-    }
-
-    /// Whether every node of the cluster has a ledger, and has recently sent all its changes.
+    /// Whether every node of the cluster has recently sent all its changes.
     pub fn has_heard_all(&self) -> bool {
         self.has_heard_all.load(SeqCst)
     }

@@ -11,13 +11,13 @@ const HEARD_FOR: Duration = Duration::from_secs(8);
 /// A removed member is remembered for as long as it would have kept its recent traffic.
 const REMOVED_KEPT: Duration = Duration::from_secs(3_600);
 
-/// Whether another node has a ledger.
+/// Whether another node's ledger is open.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Standing {
+pub(crate) enum Standing {
     #[default]
     Unknown,
     HasLedger,
-    /// The node refuses the ledger's calls, because it runs release 0.4.0 or an earlier one, or is starting.
+    /// The node refuses the ledger's calls, because it is starting.
     Refuses,
 }
 

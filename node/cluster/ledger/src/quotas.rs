@@ -1,11 +1,11 @@
 //! Quotas are the counts of rate limits for an hour or longer. They are on disk, and in memory while they are in use.
 
 use crate::{
-    accounts::{Account, AccountKey, Accounts, Column, Family, KeyedShare, Table as _},
+    accounts::{Account, AccountKey, Accounts, Family, KeyedShare},
     calendar::Day,
     codec::{decode, encode},
     key::Kind,
-    row::{Share, Writer},
+    row::Share,
     storage::locked,
 };
 use arc_swap::ArcSwap;
@@ -35,12 +35,6 @@ pub struct QuotaCount {
     pub used: u64,
     pub resets_at: u64,
 }
-
-/// The writer of the share that holds what nodes without a ledger have counted.
-const EARLIER_RELEASES: Writer = Writer {
-    day: Day::NEVER,
-    process: 0,
-};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct QuotaKey {
@@ -172,7 +166,6 @@ pub struct Quotas {
     pub(crate) generation: AtomicU32,
     /// Whether quotas have filled their part of the disk.
     pub(crate) is_flooded: AtomicBool,
-    pub(crate) is_suspended: AtomicBool,
 }
 
 impl Quotas {
@@ -194,11 +187,6 @@ impl Quotas {
                 .store(Arc::new(groups.iter().copied().chain([group]).collect()));
         }
         self.accounts.mark_needed();
-    }
-
-    /// Whether a quota has been configured since this node started.
-    pub fn is_used(&self) -> bool {
-        self.accounts.is_needed()
     }
 
     /// Returns the configured limits by the ids of their plugin instances.
@@ -247,11 +235,6 @@ impl Quotas {
         self.accounts.load(account).await;
     }
 
-    /// Whether this node is an edge whose members have no ledger yet, so that it cannot share accounts.
-    pub fn is_suspended(&self) -> bool {
-        self.is_suspended.load(Relaxed)
-    }
-
     /// Returns an account, which may still have to be read from the disk, or `None` if there is no room for it.
     pub fn account(&self, key: QuotaKey, callers: Callers) -> Option<Arc<Account<QuotaKey>>> {
         let account = self.accounts.get(&key).or_else(|| {
@@ -264,26 +247,5 @@ impl Quotas {
         })?;
         self.accounts.want(&account);
         Some(account)
-    }
-
-    /// Raises what the nodes without a ledger have counted together.
-    pub fn raise_earlier_releases(&self, counts: impl Iterator<Item = (QuotaKey, u64)>) {
-        let share = |count: u64| Share {
-            writer: EARLIER_RELEASES,
-            version: count,
-            columns: [(Column::Used as u8, count)].into_iter().collect(),
-        };
-        let shares: Vec<_> = counts.map(|(key, count)| (Arc::new(key), share(count))).collect();
-        // No other ledger may have these shares, so they get accounts even without room. A table of counters is small.
-        shares.iter().for_each(|(key, _)| _ = self.accounts.open(key));
-        self.accounts.merge(shares);
-    }
-
-    /// Returns what the nodes with a ledger have counted in an account.
-    pub fn without_earlier_releases(&self, account: &Account<QuotaKey>) -> u64 {
-        account
-            .total()
-            .used
-            .saturating_sub(self.accounts.used_by(&account.key, EARLIER_RELEASES))
     }
 }

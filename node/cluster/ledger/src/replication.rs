@@ -93,7 +93,6 @@ impl Ledger {
 
     fn receive(&self, message: Message) -> io::Result<()> {
         let has_more = message.page.as_ref().is_some_and(|page| page.has_more);
-        self.has_company.store(true, SeqCst);
         self.peers.update(message.node, |peer| {
             (peer.standing, peer.process) = (Standing::HasLedger, message.process);
             peer.counts_usage = message.counts_usage;
@@ -185,7 +184,6 @@ impl Ledger {
                 biased;
                 Some(member) = calls.next() => {
                     open.remove(&member);
-                    self.check_company();
                     continue;
                 }
                 () = self.written.notified() => ticks.reset(),
@@ -206,17 +204,6 @@ impl Ledger {
                 }
             }
         }
-    }
-
-    /// An edge that was upgraded before any member can share its quotas only in the way of the earlier release.
-    fn check_company(&self) {
-        let is_alone = !self.has_company.load(SeqCst)
-            && self.is_edge()
-            && self
-                .other_members()
-                .iter()
-                .any(|member| self.standing(*member) == Standing::Refuses);
-        self.quotas.is_suspended.store(is_alone, SeqCst);
     }
 
     fn check_nodes(&self) {

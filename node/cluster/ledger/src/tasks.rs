@@ -120,7 +120,7 @@ impl Ledger {
     }
 
     /// Whether each member has sent all its changes once, or has failed to.
-    pub fn has_tried_all_members(&self) -> bool {
+    fn has_tried_all_members(&self) -> bool {
         let mut peers = self
             .other_members()
             .into_iter()

@@ -216,13 +216,6 @@ impl<K: AccountKey> Accounts<K> {
         }
     }
 
-    /// Returns what one writer has used of an account.
-    pub(crate) fn used_by(&self, key: &K, writer: Writer) -> u64 {
-        let shares = locked(&self.shares);
-        let share = shares.entries.get(key).and_then(|entry| entry.row.share(writer));
-        share.map_or(0, |share| share.columns.get(Column::Used as u8))
-    }
-
     pub fn has_changes_since(&self, position: u64) -> bool {
         self.shares().last_position > position
     }

@@ -7,7 +7,6 @@
 mod change_log;
 pub mod counter_sender;
 mod counter_update;
-pub mod earlier_releases;
 pub mod recall;
 mod remote_counters;
 
@@ -48,8 +47,6 @@ pub struct ClusterCounters {
     secret: u128,
     /// The accounts for long windows, with the secret under which they are stored. It replaces `secret`.
     ledger: OnceLock<(Arc<Quotas>, u128)>,
-    /// Whether the first requests have to wait for the counts of nodes without a ledger.
-    awaits_earlier_releases: AtomicBool,
     /// Whether the first requests have to wait for the counts of processes that have ended.
     awaits_recall: AtomicBool,
     slots: usize,
@@ -91,7 +88,6 @@ impl ClusterCounters {
             incarnation: rand::random(),
             secret,
             ledger: OnceLock::new(),
-            awaits_earlier_releases: AtomicBool::new(false),
             awaits_recall: AtomicBool::new(false),
             slots: slots(),
             has_cluster: true,
@@ -112,7 +108,6 @@ impl ClusterCounters {
             "invariant: the ledger starts before the proxy"
         );
         self.ledger.get_or_init(|| (quotas, secret));
-        self.awaits_earlier_releases.store(true, Relaxed);
     }
 
     /// Returns the counter table. The first call allocates it, which also starts the exchange of updates.
@@ -187,18 +182,15 @@ impl ClusterCounters {
         let update = CounterUpdate::read(bytes)?;
         let mut reply = self.apply_update(&update, now_s);
         let (counters, edge) = (self.counters(), (update.from, update.incarnation));
-        let (mut remote_counters, change_log) = (lock(&self.remote_counters), lock(&self.change_log));
+        let (remote_counters, change_log) = (lock(&self.remote_counters), lock(&self.change_log));
         let of_others = |counted: &Counted| {
             let local = u32::try_from(counters.local_count(counted.key())).unwrap_or(u32::MAX);
             let count = local.saturating_add(remote_counters.sum(counted.name, counted.ends_s));
             remote_counters.without(edge, Counted { count, ..*counted })
         };
         let mut totals: Vec<Counted> = update.counts.iter().map(of_others).collect();
-        let (position, totals_max) = match update.position {
-            Some(position) => (position, totals.len() + COUNTS_MAX),
-            // An edge node of an earlier release sends no position, and accepts at most `COUNTS_MAX` totals in a reply.
-            None => (*remote_counters.position_mut(edge), COUNTS_MAX),
-        };
+        let totals_max = totals.len() + COUNTS_MAX;
+        let position = update.position?;
         let mut progress = Progress {
             position,
             has_more: false,
@@ -214,10 +206,7 @@ impl ClusterCounters {
             totals.extend(changed.filter(|total| total.count > 0));
             progress.position = position;
         }
-        match update.position {
-            Some(_) => totals.push(progress.to_count()),
-            None => *remote_counters.position_mut(edge) = progress.position,
-        }
+        totals.push(progress.to_count());
         counter_update::write_counts(&totals, &mut reply);
         Some(reply)
     }

@@ -229,9 +229,6 @@ impl WindowCounters {
         count.counted = self.counters.add(count.current, amount);
         count.counted_before = match count.previous {
             None => 0,
-            // Adding 0 creates the previous window's counter, because members of earlier releases send an edge node
-            // only the counters that it already has.
-            Some(key) if self.is_of_cluster && count.counted == amount => self.counters.add(key, 0),
             Some(key) => self.counters.read(key),
         };
     }

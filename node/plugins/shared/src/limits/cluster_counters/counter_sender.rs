@@ -75,8 +75,7 @@ impl CounterSender {
         self.cluster_counters.cut_off.store(reachable < majority, Relaxed);
         let is_read = |pending: &&Pending| pending.incarnation.is_some() && !pending.progress.has_more;
         let read = 1 + self.pending_by_node.values().filter(is_read).count();
-        let awaits_more = self.cluster_counters.awaits_earlier_releases.load(Relaxed)
-            || self.cluster_counters.awaits_recall.load(Relaxed);
+        let awaits_more = self.cluster_counters.awaits_recall.load(Relaxed);
         if counters.first_sync.is_pending() && ((read >= majority && !awaits_more) || reachable < majority) {
             counters.first_sync.set_pending(false);
         }

@@ -1,6 +1,6 @@
 //! The encoding of counter messages between nodes: a version byte, followed by fixed-size little-endian numbers. A
 //! message with another version or a wrong length is rejected as a whole.
-//! A change log position is encoded as a final count whose window ends at time 0, so that earlier releases ignore it.
+//! A change log position is encoded as a final count whose window ends at time 0.
 
 use crate::limits::counters::Counted;
 
@@ -23,7 +23,7 @@ pub(super) struct CounterUpdate {
     /// stale.
     pub number: u64,
     pub counts: Vec<Counted>,
-    /// How far the sender has read the receiver's change log. Earlier releases do not send a position.
+    /// How far the sender has read the receiver's change log. The reply to a recall has no position.
     pub position: Option<u64>,
 }
 
@@ -43,11 +43,10 @@ impl Progress {
         }
     }
 
-    /// Removes the progress marker from the end of a reply and returns it. Members of earlier releases only echo the
-    /// edge node's position with a count of zero, which gives `None`.
+    /// Removes the progress marker from the end of a reply and returns it.
     pub fn take(counts: &mut Vec<Counted>) -> Option<Self> {
         let last = counts.pop_if(|last| last.ends_s == 0)?;
-        (last.count > 0).then_some(Progress {
+        Some(Progress {
             position: last.name,
             has_more: last.count > 1,
         })
@@ -64,8 +63,7 @@ impl CounterUpdate {
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(HEAD_BYTES + self.counts.len() * COUNT_BYTES);
         out.push(VERSION);
-        // The incarnation is mixed into the node id, so that earlier releases see each process as a separate node. If
-        // cloned nodes shared an id, those releases would take each update for a restart and add its counts again.
+        // The incarnation is mixed into the node id, because release 0.6.0 reads the id in that form.
         let from = self.from ^ self.position.map_or(0, |_| self.incarnation);
         for number in [from, self.incarnation, self.number] {
             out.extend_from_slice(&number.to_le_bytes());

@@ -1,10 +1,6 @@
 //! Tests with three members and 50 edge nodes on a simulated network that loses, delays and duplicates messages.
 
-use super::{
-    ClusterCounters,
-    counter_sender::CounterSender,
-    counter_update::{self, CounterUpdate},
-};
+use super::{ClusterCounters, counter_sender::CounterSender, counter_update};
 use crate::limits::{
     counters::{Counters, Key},
     eviction::Tag,
@@ -48,9 +44,6 @@ type Link = (usize, u64, usize);
 
 struct Fleet {
     nodes: Vec<(Arc<ClusterCounters>, CounterSender)>,
-    /// Selects the nodes that behave like the previous release, which neither sends nor understands change log
-    /// positions.
-    is_old: fn(usize) -> bool,
     loss: f64,
     random: StdRng,
     arrivals: BTreeMap<usize, Vec<(Link, Message)>>,
@@ -60,10 +53,9 @@ struct Fleet {
 }
 
 impl Fleet {
-    fn new(seed: u64, id: fn(usize) -> usize, is_old: fn(usize) -> bool) -> Self {
+    fn new(seed: u64, id: fn(usize) -> usize) -> Self {
         Fleet {
             nodes: (0..NODES).map(|at| start(id(at), 64)).collect(),
-            is_old,
             loss: 0.0,
             random: StdRng::seed_from_u64(seed),
             arrivals: BTreeMap::new(),
@@ -124,19 +116,11 @@ impl Fleet {
     }
 
     fn respond(&mut self, from: usize, to: usize, call: &[u8]) -> Vec<u8> {
-        let mut update = CounterUpdate::read(call).expect("an update");
-        update.position = update.position.filter(|_| !(self.is_old)(from));
-        let (member, call) = (&self.nodes[to].0, update.to_bytes());
+        let member = &self.nodes[to].0;
         if from < MEMBERS {
-            return member.receive(&call, NOW_S).expect("a reply");
+            return member.receive(call, NOW_S).expect("a reply");
         }
-        let mut reply = member.receive_from_edge(&call, NOW_S).expect("a reply");
-        if (self.is_old)(to) {
-            // An old member replies only with the counters that were in the update, and echoes the position as a count
-            // of zero.
-            reply.truncate(9 + 16 * update.counts.len());
-            reply.extend(update.position.iter().flat_map(|_| &call[call.len() - 16..]));
-        }
+        let reply = member.receive_from_edge(call, NOW_S).expect("a reply");
         self.edge_bytes += call.len() + reply.len();
         reply
     }
@@ -190,20 +174,13 @@ fn check(mut fleet: Fleet, loss: f64, admitted_max: u64) {
 #[test]
 fn fifty_edges_admit_at_most_one_request_more_than_the_limit() {
     for seed in 0..5 {
-        check(Fleet::new(seed, |at| at, |_| false), 0.05, 6);
+        check(Fleet::new(seed, |at| at), 0.05, 6);
     }
 }
 
 #[test]
-fn limits_hold_beside_members_and_edges_without_positions() {
-    check(Fleet::new(0, |at| at, |at| at < 2), 0.0, 6);
-    // Edge nodes of the previous release call only once per second.
-    check(Fleet::new(0, |at| at, |at| at >= MEMBERS), 0.0, 7);
-}
-
-#[test]
 fn clones_and_restarted_edges_count_each_request_once() {
-    let mut fleet = Fleet::new(0, |at| at.min(MEMBERS), |_| false);
+    let mut fleet = Fleet::new(0, |at| at.min(MEMBERS));
     fleet.loss = 0.2;
     for _ in 0..2 {
         assert!((MEMBERS..13).all(|edge| fleet.request(edge, 20)));
@@ -216,7 +193,7 @@ fn clones_and_restarted_edges_count_each_request_once() {
 
 #[test]
 fn an_idle_edge_makes_less_than_four_empty_calls_a_second() {
-    let mut fleet = Fleet::new(0, |at| at, |_| false);
+    let mut fleet = Fleet::new(0, |at| at);
     assert!(fleet.request(0, 5));
     fleet.run(200);
     assert_eq!(fleet.totals(), [1; NODES]);
@@ -255,7 +232,7 @@ fn a_new_edge_gets_a_large_table_in_parts_and_does_not_send_it_back() {
 /// The size of a node's counter table follows from its memory limit, which may differ between nodes.
 #[test]
 fn members_and_edges_with_tables_of_different_sizes_agree_on_every_count() {
-    let mut fleet = Fleet::new(0, |at| at, |_| false);
+    let mut fleet = Fleet::new(0, |at| at);
     fleet.nodes = (0..NODES).map(|at| start(at, 1_000 + 328 * (at % 7))).collect();
     let mut expected = BTreeMap::new();
     for _ in 0..1_000 {

@@ -34,8 +34,6 @@ struct NodeCounters {
     /// The sequence number of the last accepted update.
     number: u64,
     counts: HashMap<u64, Entry>,
-    /// The change log position that the last reply to this process reached.
-    position: u64,
     /// When the last update arrived, in seconds since 1970.
     updated_s: u64,
     /// When the counts of ended windows were last removed, in seconds since 1970.
@@ -236,12 +234,6 @@ impl RemoteCounters {
             count: total.count.saturating_sub(contributed),
             ..total
         }
-    }
-
-    /// Returns the change log position that is tracked here for an edge node of an earlier release, which does not send
-    /// its position.
-    pub fn position_mut(&mut self, process: Process) -> &mut u64 {
-        &mut self.nodes.entry(process).or_default().position
     }
 }
 

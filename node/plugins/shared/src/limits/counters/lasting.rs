@@ -67,9 +67,7 @@ impl Counters {
 
     #[inline]
     fn quotas_for(&self, key: Key) -> Option<&Quotas> {
-        self.quotas
-            .as_deref()
-            .filter(|quotas| key.lasts() && !quotas.is_suspended())
+        self.quotas.as_deref().filter(|_| key.lasts())
     }
 
     /// Whether a request may use a counter without calling [`Counters::prepare`].
