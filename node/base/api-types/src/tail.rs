@@ -59,8 +59,7 @@ impl TailFilter {
             && self.services.as_ref().is_none_or(|ids| ids.contains(&service))
     }
 
-    /// Returns whether the filter uses a consumer, a client address or a duration. Releases up to 0.3.0 ignore these
-    /// conditions.
+    /// Returns whether the filter uses a consumer, a client address or a duration.
     pub fn has_details(&self) -> bool {
         self.consumer.is_some() || self.client.is_some() || self.slower_than_ms.is_some()
     }
@@ -104,7 +103,8 @@ pub struct TailedNode {
     /// The number of matching requests since `since_ms`. If the client has received fewer, the rest were dropped along
     /// the way.
     pub matched: u64,
-    /// Whether the node applies the filter's [consumer, client or duration conditions](TailFilter::has_details).
+    /// Whether the node applies the filter's [consumer, client or duration conditions](TailFilter::has_details). Only
+    /// release 0.6.0 reads this, and leaves out a node that does not say so.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub filters_details: bool,
     /// The matching requests since the previous poll.

@@ -319,13 +319,6 @@ pub struct CountedNode {
     /// minutes.
     #[serde(skip)]
     pub requests: u64,
-    /// Whether the node runs release 0.3.0 or earlier, whose counts do not include callers, health checks or the
-    /// reasons for refusals.
-    #[serde(skip)]
-    pub lacks_causes: bool,
-    /// Whether the node runs release 0.5.0 or an earlier one, which counts neither attempts nor the content of responses.
-    #[serde(skip)]
-    pub lacks_contents: bool,
     /// Whether the node is a member that had other counts before `since`, and lost them in a restart.
     #[serde(skip)]
     pub is_restarted: bool,

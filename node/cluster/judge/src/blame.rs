@@ -67,15 +67,6 @@ impl Blame {
     pub fn is_indirect(self) -> bool {
         matches!(self, SideEffect | SideRefusal | Unexplained)
     }
-
-    /// Returns the indirect equivalent of this blame, which is used when only the statistical test may decide.
-    pub fn indirect(self) -> Blame {
-        match self {
-            Refusal => SideRefusal,
-            Fault | BackendError => SideEffect,
-            SideEffect | SideRefusal | Unexplained => self,
-        }
-    }
 }
 
 /// Each blame with the risks that lead to it, the most direct one first.

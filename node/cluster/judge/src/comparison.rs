@@ -71,13 +71,11 @@ pub(crate) fn comparisons<'g>(counts: &Counts, groups: &'g [Group]) -> Vec<Compa
 fn compare<'g>(counts: &Counts, group: &'g Group, measure: &'g Measure) -> Option<Comparison<'g>> {
     let row = measure.row();
     let blame = match (group.subject, Blame::of(measure, &group.risks)) {
-        (Subject::Target(_), _) if !counts.has_causes() => return None,
         // A new route may simply do other work than the other routes of its service. What it takes from them is compared
         // as moved requests.
         (Subject::NewRoute(_), _) if matches!(row.kind, Kind::Time | Kind::Content) => return None,
         (Subject::MovedRequests, _) if row.kind != Kind::Failure => Blame::Unexplained,
         (Subject::MovedRequests, _) if !measure.has_cause(Cause::NoRoute) => Blame::SideRefusal,
-        (_, blame) if !counts.has_causes() => blame.indirect(),
         (_, blame) => blame,
     };
     let [changed, past, latest, _] = group.sides.all();

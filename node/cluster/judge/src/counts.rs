@@ -74,10 +74,6 @@ impl Counts {
             .saturating_sub(since.saturating_add(self.age_s))
             .clamp(LATEST_S, PAST_S) as f64
     }
-
-    pub(crate) fn has_causes(&self) -> bool {
-        self.routes.changed.nodes.iter().all(|node| !node.lacks_causes)
-    }
 }
 
 impl<T> Sides<T> {

@@ -15,7 +15,6 @@ use crate::{
     groups::{Group, Subject, groups},
     lost_successes::missing_successes,
     probes::failing_probes,
-    risk::Risk,
     table::{Sum, failures, table},
     wording::{culprit, describe},
 };
@@ -29,9 +28,6 @@ use troop_api_types::{
 /// Two bounds on the rise in the failure rate that the data has not ruled out. Above the first bound, a stage is
 /// extended for a while. Above the second bound, a change never passes.
 const RISES_MAX: [f64; 2] = [0.1, 0.25];
-/// If some nodes do not report failure causes, a change passes only if the statistical test rules out a rise in the
-/// failure rate above this value.
-const RISE_WITHOUT_CAUSES_MAX: f64 = 0.05;
 
 pub struct Judgement {
     pub verdict: Verdict,
@@ -176,22 +172,16 @@ impl Judgement {
             .measures
             .iter()
             .any(|row| row.result == MeasureResult::Accepted);
-        let none_worse = match (counts.has_causes(), is_accepted) {
-            (false, _) => "error statuses are not clearly worse",
-            (true, false) => "no measure is clearly worse",
-            (true, true) => "only what was confirmed is clearly worse",
+        let none_worse = if is_accepted {
+            "only what was confirmed is clearly worse"
+        } else {
+            "no measure is clearly worse"
         };
         // The test allows for an incident that grows, but the sentence must not rule out the difference that it shows.
         let shown_rise = failed.share_without().map_or(0.0, |old| new.value() - old);
         let points = (rise.max(shown_rise) * 100.0).ceil().max(2.0);
-        let is_ruled_out = rise
-            <= if counts.has_causes() {
-                RISES_MAX[1]
-            } else {
-                RISE_WITHOUT_CAUSES_MAX
-            };
+        let is_ruled_out = rise <= RISES_MAX[1];
         let is_idle = !coverage.has_traffic && !has_failures && !is_ruled_out;
-        let is_blind = change.all_risks.contains(&Risk::Silent) && !counts.has_causes();
         let is_complete = counts.routes.changed.missing.is_empty();
         let (verdict, text) = match &coverage.lack {
             Some(lack) => (Untested, lack.as_str()),
@@ -203,10 +193,6 @@ impl Judgement {
             None if change.all_risks.is_empty() && !is_ruled_out => (
                 Passed,
                 &*format!("{none_worse}: {seen}; the content of responses was not compared"),
-            ),
-            None if is_blind => (
-                Untested,
-                "older nodes cannot see whether health checks or CORS fail",
             ),
             None if is_ruled_out => (
                 Passed,
@@ -231,7 +217,7 @@ impl Judgement {
             Passed if rise > RISES_MAX[0] && has_failures && !change.all_risks.is_empty() => {
                 coverage.extension_s.max(SAMPLE_EXTENSION_S)
             }
-            Untested if coverage.is_untestable || is_blind || is_idle => 0,
+            Untested if coverage.is_untestable || is_idle => 0,
             Untested => EXTENSION_MAX_S,
             _ => coverage.extension_s,
         };
@@ -259,16 +245,10 @@ fn gaps(counts: &Counts, coverage: &Coverage, verdict: Verdict) -> String {
         .iter()
         .any(|error| error.cause == "overloaded");
     let is_trimmed = counts.routes.all().iter().any(|report| report.is_trimmed);
-    let lacks_contents = counts.has_causes() && report.nodes.iter().any(|node| node.lacks_contents);
     let others = [
         (
             missing > 0,
             &*format!("{missing} of {nodes} nodes (their counts are missing)"),
-        ),
-        (!counts.has_causes(), "causes (some nodes run an earlier release)"),
-        (
-            lacks_contents,
-            "attempts and media types (some nodes run an earlier release)",
         ),
         (is_overloaded, "requests that overloaded nodes refused"),
         (is_trimmed, "rare routes whose counts nodes have dropped"),

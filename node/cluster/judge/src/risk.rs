@@ -4,8 +4,7 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 pub(crate) use troop_schema::Risk;
 use troop_schema::{
-    Category, Descriptors, Effect, Entity, EntityRisks, Field, Hazard, Kind, Meaning, Property, Record,
-    Registry,
+    Category, Descriptors, Effect, Entity, EntityRisks, Field, Hazard, Kind, Property, Record, Registry,
 };
 
 /// The versions of an entity before and after a change.
@@ -65,7 +64,6 @@ fn of_plugin(plugins: &Descriptors, versions: &Versions) -> Vec<Risk> {
         });
         risks.push(Plugin(name.to_owned()));
         risks.extend(plugin.has(Property::AffectsHandshakes).then_some(Certificates));
-        risks.extend(plugin.paths(Meaning::Origins).next().map(|_| Silent));
     }
     risks
 }

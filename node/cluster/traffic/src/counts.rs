@@ -22,7 +22,7 @@ pub(crate) struct Counts {
     pub requests: u64,
     pub latencies: Latencies,
     pub errors: Errors,
-    /// The failures that no status shows. Earlier releases do not know this field, so it cannot distort their 5xx.
+    /// The failures that no status shows.
     #[serde(skip_serializing_if = "Errors::is_empty")]
     pub late: Errors,
     #[serde(skip_serializing_if = "Signals::is_empty")]

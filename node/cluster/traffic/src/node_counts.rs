@@ -60,12 +60,11 @@ pub struct NodeCounts {
 struct Edge {
     since: u64,
     heard_at: u64,
-    /// The edge's recent requests by route. `None` if it runs a release that does not report them.
-    routes: Option<RouteGroups>,
-    /// The kinds of callers that the edge counts. Release 0.3.0 neither counts nor relays any.
+    /// The edge's recent requests by route.
+    routes: RouteGroups,
+    /// The kinds of callers that the edge counts.
     caller_groups: Vec<TrafficGroup>,
-    /// The edge's number of workers. `None` if it or a relay runs a release that counts no [`crate::Measures`].
-    workers: Option<u64>,
+    workers: u64,
 }
 
 /// A batch of traffic counts that an edge sends to the node that it follows.
@@ -76,7 +75,7 @@ pub struct Delivery {
     edges: Vec<(NodeId, u64)>,
     slices: Vec<Slice>,
     /// The traffic that each edge served just before a roll-out, as a baseline. It is separate from `slices`, because
-    /// an older release would count these requests a second time.
+    /// these requests have been counted already.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     own_pasts: Vec<Slice>,
     routes: BTreeMap<NodeId, RouteGroups>,
@@ -94,24 +93,18 @@ pub struct NodeAnswer {
     /// The edges whose counts are up to date on this node, each with the time at which it started counting.
     pub edges: Vec<(NodeId, u64)>,
     pub answer: Answer,
-    /// How many requests the node itself has recently served on the selected routes. `None` if it runs a release that
-    /// does not report this.
-    pub requests: Option<u64>,
+    /// How many requests the node itself has recently served on the selected routes.
+    pub requests: u64,
     /// How many requests each of the node's edges has recently served on the selected routes.
     pub edge_requests: Vec<(NodeId, u64)>,
     /// Whether the query is about a kind of caller that the node itself does not count.
     pub lacks_callers: bool,
     /// The edges that do not count the kind of caller that the query is about.
     pub edges_without_callers: Vec<NodeId>,
-    /// Whether the node runs a release later than 0.3.0, and so reports the causes of responses in full. Release 0.3.0
-    /// does not send this field, so it defaults to `false`.
+    /// Always true. Without this, release 0.6.0 assumes that the node reports no causes of responses.
     pub has_causes: bool,
-    /// The edges that run release 0.3.0 or an earlier one.
-    pub edges_without_causes: Vec<NodeId>,
-    /// Whether the node runs a release later than 0.5.0, and so counts attempts and the content of responses.
+    /// Always true. Without this, release 0.6.0 assumes that the node counts neither attempts nor contents.
     pub has_contents: bool,
-    /// The edges that run release 0.5.0 or an earlier one.
-    pub edges_without_contents: Vec<NodeId>,
 }
 
 impl Delivery {
@@ -192,9 +185,8 @@ impl NodeCounts {
             .for_each(|history| history.add_slices(delivery.all_slices(), now_s));
         self.add_callers(&delivery.callers, now_s);
         for &(id, since) in &delivery.edges {
-            let (heard_at, routes) = (now_s, delivery.routes.get(&id).cloned());
-            self.sources
-                .add(Some(id), routes.iter().flatten().map(|(group, _)| *group));
+            let (heard_at, routes) = (now_s, delivery.routes.get(&id).cloned().unwrap_or_default());
+            self.sources.add(Some(id), routes.iter().map(|(group, _)| *group));
             self.edges.insert(
                 id,
                 Edge {
@@ -202,7 +194,7 @@ impl NodeCounts {
                     heard_at,
                     routes,
                     caller_groups: delivery.caller_groups.get(&id).cloned().unwrap_or_default(),
-                    workers: delivery.workers.get(&id).copied(),
+                    workers: delivery.workers.get(&id).copied().unwrap_or(1),
                 },
             );
         }
@@ -231,10 +223,6 @@ impl NodeCounts {
         let group = question.query.group;
         let lacks = |counted: &[TrafficGroup]| group.is_of_callers() && !counted.contains(&group);
         let lacking = self.edges.iter().filter(|(_, edge)| lacks(&edge.caller_groups));
-        let older = self
-            .edges
-            .iter()
-            .filter(|(_, edge)| edge.caller_groups.is_empty());
         let mut answer = match group.is_of_callers() {
             true => Answer::of_callers(self.callers.answer(question)),
             false => Answer::of_entities(question, &self.history),
@@ -249,7 +237,7 @@ impl NodeCounts {
             groups.map(|(_, count)| u64::from(*count)).sum()
         };
         NodeAnswer {
-            requests: Some(requests(&self.own_routes.groups())),
+            requests: requests(&self.own_routes.groups()),
             edge_requests: self
                 .edge_routes()
                 .map(|(id, groups)| (id, requests(groups)))
@@ -258,12 +246,6 @@ impl NodeCounts {
             edges_without_callers: lacking.map(|(id, _)| *id).collect(),
             has_causes: true,
             has_contents: true,
-            edges_without_contents: Vec::from_iter(
-                self.edges
-                    .iter()
-                    .filter_map(|(id, edge)| edge.workers.is_none().then_some(*id)),
-            ),
-            edges_without_causes: older.map(|(id, _)| *id).collect(),
             since: self.since,
             is_restarted: self.is_restarted,
             edges: self.edges().collect(),
@@ -283,13 +265,9 @@ impl NodeCounts {
             .iter_mut()
             .for_each(|(route, row)| row.sources = self.sources.of(route));
         load.workers = self.workers;
-        for (id, workers) in self
-            .edges
-            .iter()
-            .filter_map(|(id, edge)| Some((*id, edge.workers?)))
-        {
-            load.edges.push(id);
-            load.workers = load.workers.max(workers);
+        for (id, edge) in &self.edges {
+            load.edges.push(*id);
+            load.workers = load.workers.max(edge.workers);
         }
         load
     }
@@ -320,10 +298,7 @@ impl NodeCounts {
             .edges
             .iter()
             .map(|(id, edge)| (*id, edge.caller_groups.clone()));
-        let workers = self
-            .edges
-            .iter()
-            .filter_map(|(id, edge)| Some((*id, edge.workers?)));
+        let workers = self.edges.iter().map(|(id, edge)| (*id, edge.workers));
         Some(Delivery {
             workers: workers.chain([(me, self.workers)]).collect(),
             edges,
@@ -356,9 +331,7 @@ impl NodeCounts {
     }
 
     fn edge_routes(&self) -> impl Iterator<Item = (NodeId, &RouteGroups)> {
-        self.edges
-            .iter()
-            .filter_map(|(id, edge)| Some((*id, edge.routes.as_ref()?)))
+        self.edges.iter().map(|(id, edge)| (*id, &edge.routes))
     }
 
     fn edges(&self) -> impl Iterator<Item = (NodeId, u64)> {

@@ -24,8 +24,6 @@ pub enum Risk {
     Timeout,
     /// Clients may be presented with different TLS certificates.
     Certificates,
-    /// Health checks or CORS may fail. No response status reveals such failures, so nodes of release 0.3.0 do not count them.
-    Silent,
 }
 
 /// What a change of one field can cause. A field that declares nothing carries the risks of its entity.

@@ -364,12 +364,10 @@ fn row((caller, counts): (Caller, &CallerCounts)) -> TrafficRow {
     };
     match caller {
         Caller::Client(address) => {
-            // An earlier release counts each address of a network by itself.
-            let is_whole = |network: &Network| matches!(network.bounds(), (first, last) if first == address && last != address);
-            (row.client, row.network) = (
-                Some(address),
-                Some(Network::of_client(address, CLIENT_PREFIX)).filter(is_whole),
-            );
+            let network = Network::of_client(address, CLIENT_PREFIX);
+            let (first, last) = network.bounds();
+            row.client = Some(address);
+            row.network = (first != last).then_some(network);
         }
         Caller::Consumer(id) => row.consumer = Some(TrafficEntity { id, name: None }),
     }

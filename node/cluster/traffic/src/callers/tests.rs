@@ -190,14 +190,11 @@ fn a_node_that_counts_no_addresses_says_so() {
     let mut member = NodeCounts::new(START_S);
     let mut edge = NodeCounts::new(START_S).without_clients();
     member.add_delivery(&edge.take_delivery(2, START_S).unwrap(), START_S);
-    let of_older_edge = serde_json::json!({"edges": [[3, START_S]]});
-    member.add_delivery(&serde_json::from_value(of_older_edge).unwrap(), START_S);
     let mut asked = question(None, START_S);
-    assert_eq!(member.answer(&asked).edges_without_callers, [2, 3]);
+    assert_eq!(member.answer(&asked).edges_without_callers, [2]);
     assert!(edge.answer(&asked).lacks_callers && !member.answer(&asked).lacks_callers);
     asked.query.group = TrafficGroup::Consumers;
-    assert_eq!(member.answer(&asked).edges_without_callers, [3]);
-    assert_eq!(member.answer(&asked).edges_without_causes, [3]);
+    assert!(member.answer(&asked).edges_without_callers.is_empty());
 }
 
 #[test]

@@ -280,7 +280,6 @@ fn exempt_from() -> Field {
         Risk::Load,
         Risk::Request,
         Risk::Response,
-        Risk::Silent,
     ];
     names.unlisted().risks(&risks).describe(
         "Names of the plugins from which the route is [exempt](../concepts/plugins.md#exempt-a-route). Such a plugin runs only \

@@ -131,7 +131,7 @@ pub(crate) fn table() -> Entity {
             ),
             (
                 "healthchecks",
-                healthchecks().risks(&[Risk::Backend, Risk::Silent]).describe("Health checks of the targets."),
+                healthchecks().risks(&[Risk::Backend]).describe("Health checks of the targets."),
             ),
             ("ejection_time", ejection_time()),
             ("max_ejection_percent", max_ejection_percent()),

@@ -262,7 +262,7 @@ fn analyze_change(
     if is_restored {
         return Ok(Err(RESTORED));
     }
-    // A leader running release 0.3.0 does not monitor a confirmed rollout, so the guard may have been unattended for days.
+    // The cluster may have been stopped for days, and today's traffic says nothing about that change.
     let latest_end_ms = guard.row.at_ms + guard.row.watch_ms.unwrap_or(0) + OVERTIME_MAX_MS;
     if guard.row.confirmation().is_some() && now_ms() > latest_end_ms {
         return Ok(Err("it was confirmed, and no leader watched it in time"));

@@ -53,11 +53,6 @@ fn follow(args: &TailArgs, output: &mut dyn Write, errors: &mut dyn Write) -> Re
     let mut left = args.count.map_or(usize::MAX, NonZeroUsize::get);
     loop {
         let report: TailReport = target.parse(&target.get(&path)?)?;
-        let has_details = args.consumer.is_some() || args.client.is_some() || args.slower_than.is_some();
-        if has_details && report.nodes.iter().any(|node| !node.filters_details) {
-            let message = "the node runs a release that cannot filter by consumer, client or duration";
-            return Err(CommandError::Usage(message.to_owned()));
-        }
         for note in gaps.notes(&report) {
             writeln!(errors, "{note}")?;
         }

@@ -35,10 +35,10 @@ pub async fn fetch(
         filter,
     };
     let replies = channel.ask_all(TAIL, Json::of(&watch)).await;
-    report(&watch.filter, &replies, nodes)
+    report(&replies, nodes)
 }
 
-fn report(filter: &TailFilter, replies: &[NodeReply<Lines>], nodes: Vec<MemberStatus>) -> TailReport {
+fn report(replies: &[NodeReply<Lines>], nodes: Vec<MemberStatus>) -> TailReport {
     let mut tailed = BTreeMap::<u64, TailedNode>::new();
     for node in replies
         .iter()
@@ -53,19 +53,12 @@ fn report(filter: &TailFilter, replies: &[NodeReply<Lines>], nodes: Vec<MemberSt
     }
     let mut report = TailReport::default();
     for MemberStatus { id, name, role, .. } in nodes {
-        let node = tailed.remove(&id);
-        let ignores_details = node
-            .as_ref()
-            .is_some_and(|node| filter.has_details() && !node.filters_details);
-        if let Some(node) = node.filter(|_| !ignores_details) {
+        if let Some(node) = tailed.remove(&id) {
             report.nodes.push(TailedNode { id, name, ..node });
             continue;
         }
         let reason = match replies.iter().find(|reply| reply.node == id) {
-            _ if ignores_details => {
-                "runs or follows a release that cannot filter by consumer, client or duration"
-            }
-            Some(reply) if reply.is_refused => "runs a release without `troop tail`, or is starting",
+            Some(reply) if reply.is_refused => "is starting",
             Some(reply) if reply.payload.is_some() => "has as many watches as it allows",
             None if role == MemberRole::Edge => "has not reported to a member that responds",
             _ => "does not respond",
@@ -155,35 +148,12 @@ mod tests {
             ..MemberStatus::default()
         });
         nodes[3].role = MemberRole::Edge;
-        let missing = report(&TailFilter::default(), &replies, nodes.into()).missing;
-        for (at, words) in ["a release", "not respond", "many watches", "not reported"]
+        let missing = report(&replies, nodes.into()).missing;
+        for (at, words) in ["is starting", "not respond", "many watches", "not reported"]
             .into_iter()
             .enumerate()
         {
             assert!(missing[at].reason.contains(words), "{missing:?}");
         }
-    }
-
-    #[test]
-    fn the_lines_of_a_node_that_ignores_a_part_of_the_filter_are_left_out() {
-        let replies = [1, 2].map(|id| NodeReply {
-            node: id,
-            payload: Some(Lines::of(&vec![TailedNode {
-                id,
-                filters_details: id == 1,
-                ..TailedNode::default()
-            }])),
-            is_refused: false,
-        });
-        let nodes = [1, 2].map(|id| MemberStatus {
-            id,
-            ..MemberStatus::default()
-        });
-        let filter = TailFilter {
-            slower_than_ms: Some(1),
-            ..TailFilter::default()
-        };
-        let report = report(&filter, &replies, nodes.into());
-        assert_eq!((report.nodes.len(), report.missing[0].id), (1, 2));
     }
 }

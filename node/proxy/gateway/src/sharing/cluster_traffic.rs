@@ -66,19 +66,15 @@ fn add_up(
         answers.remove(&id);
     }
     let (mut since, mut requests) = (BTreeMap::new(), BTreeMap::<u64, u64>::new());
-    let (mut without_callers, mut without_causes) = (Vec::new(), Vec::new());
-    let (mut without_contents, mut restarted) = (Vec::new(), Vec::new());
+    let mut without_callers = Vec::new();
+    let mut restarted = Vec::new();
     for (id, answer) in &answers {
         restarted.extend(answer.is_restarted.then_some(*id));
-        without_contents.extend((!answer.has_contents).then_some(*id));
-        without_contents.extend(&answer.edges_without_contents);
         without_callers.extend(answer.lacks_callers.then_some(*id));
         without_callers.extend(&answer.edges_without_callers);
-        without_causes.extend((!answer.has_causes).then_some(*id));
-        without_causes.extend(&answer.edges_without_causes);
         since.insert(*id, answer.since);
         since.extend(answer.edges.iter().copied());
-        requests.extend(answer.requests.map(|count| (*id, count)));
+        requests.insert(*id, answer.requests);
         requests.extend(answer.edge_requests.iter().copied());
     }
     let answers: Vec<_> = answers.into_values().map(|node| node.answer).collect();
@@ -91,20 +87,14 @@ fn add_up(
                 name,
                 since,
                 requests: requests.get(&id).copied().unwrap_or(0),
-                lacks_causes: without_causes.contains(&id),
-                lacks_contents: without_contents.contains(&id),
                 is_restarted: restarted.contains(&id),
             });
             continue;
         }
         let reason = match role {
-            _ if lacks_callers => {
-                "does not count such callers: count_client_addresses is off, or its release is older"
-            }
+            _ if lacks_callers => "does not count such callers: count_client_addresses is off",
             MemberRole::Edge => "has not sent its counts to a member that responds",
-            _ if replies.iter().any(|reply| reply.node == id && reply.is_refused) => {
-                "runs a release that does not count this traffic, or is starting"
-            }
+            _ if replies.iter().any(|reply| reply.node == id && reply.is_refused) => "is starting",
             _ => "does not respond",
         };
         let reason = reason.to_owned();
@@ -206,12 +196,6 @@ mod tests {
             nodes.into(),
         );
         let reasons: Vec<_> = report.missing.iter().map(|node| &node.reason).collect();
-        assert_eq!(
-            reasons,
-            [
-                "runs a release that does not count this traffic, or is starting",
-                "does not respond"
-            ]
-        );
+        assert_eq!(reasons, ["is starting", "does not respond"]);
     }
 }

@@ -20,10 +20,9 @@ const WEIGHT_MAX: u32 = 1_000_000;
 const RETRIES_MAX: u32 = 100;
 
 pub(super) fn fields() -> [(&'static str, Field); 4] {
-    let filters =
-        filters::field()
-            .unlisted()
-            .risks(&[Risk::Rules, Risk::Request, Risk::Response, Risk::Silent]);
+    let filters = filters::field()
+        .unlisted()
+        .risks(&[Risk::Rules, Risk::Request, Risk::Response]);
     [
         ("backends", backends()),
         (

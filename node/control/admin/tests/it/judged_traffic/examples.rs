@@ -235,7 +235,7 @@ fn quiet_traffic() -> Traffic {
     }
 }
 
-async fn roll_out_quietly(kind: &str, has_older_node: bool, (state, reason): (&str, &str)) -> (Run, Value) {
+async fn roll_out_quietly(kind: &str, (state, reason): (&str, &str)) -> (Run, Value) {
     let old = prepared(document(true, false), kind, 0);
     let mut new = changed(old.clone(), kind, (0, 6.0), &mut SmallRng::seed_from_u64(0));
     match kind {
@@ -245,7 +245,6 @@ async fn roll_out_quietly(kind: &str, has_older_node: bool, (state, reason): (&s
         _ => {}
     }
     let mut run = Run::start(3, &old, quiet_traffic()).await;
-    run.fleet.nodes().has_older_node = has_older_node;
     let rollout = run.change(&new, "rollout=10s").await;
     let guard = check(&mut run, rollout, state, reason).await;
     (run, guard)
@@ -259,7 +258,7 @@ async fn a_few_failures_of_a_changed_entity_abort_it() {
         ("probe path", "responds with 404"),
         ("dead target", "refuses connections"),
     ] {
-        let (run, guard) = roll_out_quietly(kind, false, ("undone", reason)).await;
+        let (run, guard) = roll_out_quietly(kind, ("undone", reason)).await;
         assert!(guard["rollout"]["committed_revision"].is_null(), "{guard}");
         assert!(run.truth.new_failures(i64::MAX) < 10, "{guard}");
     }
@@ -272,7 +271,7 @@ async fn a_refusal_is_named_and_no_node_serves_it_while_the_rollout_asks() {
         ("lost cors header", "CORS headers that their browsers refuse"),
         ("stealing route", "would lose"),
     ] {
-        let (mut run, guard) = roll_out_quietly(kind, false, ("pending", reason)).await;
+        let (mut run, guard) = roll_out_quietly(kind, ("pending", reason)).await;
         assert_eq!(guard["rollout"]["advice"], "undo");
         let failures = run.truth.new_failures(i64::MAX);
         run.pass(60).await;
@@ -283,7 +282,7 @@ async fn a_refusal_is_named_and_no_node_serves_it_while_the_rollout_asks() {
 #[tokio::test(start_paused = true)]
 async fn a_change_that_no_request_reaches_is_committed_and_says_so() {
     for kind in ["idle route", "deleted idle route"] {
-        let (run, _) = roll_out_quietly(kind, false, ("passed", "no traffic was affected")).await;
+        let (run, _) = roll_out_quietly(kind, ("passed", "no traffic was affected")).await;
         assert!(run.second < 30, "{kind} took {} s", run.second);
     }
 }
@@ -317,21 +316,6 @@ async fn a_confirmed_rollout_is_undone_for_its_faults_and_not_for_its_refusals()
         );
         check(&mut run, rollout, state, reason).await;
         assert!(!run.truth.is_harmless());
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn with_an_older_node_only_the_statistical_test_decides_and_the_rollout_asks_where_it_is_blind() {
-    for (kind, state, reason) in [
-        ("twin", "passed", "not judged: causes"),
-        ("script", "undone", "got 500"),
-        ("probe interval", "pending", "older nodes cannot see"),
-    ] {
-        let (run, guard) = roll_out_quietly(kind, true, (state, reason)).await;
-        assert!(
-            kind != "script" || run.truth.new_failures(i64::MAX) > 4,
-            "{guard}"
-        );
     }
 }
 

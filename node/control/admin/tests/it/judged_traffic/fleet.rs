@@ -32,8 +32,6 @@ pub struct Nodes {
     sample: BTreeMap<(&'static str, Uuid), u64>,
     /// The documents before and after the change that the next preview is about.
     pub previewed: Option<[Proxy; 2]>,
-    /// Whether the last node says that it runs release 0.3.0.
-    pub has_older_node: bool,
 }
 
 impl Fleet {
@@ -45,7 +43,6 @@ impl Fleet {
             due: BTreeMap::new(),
             sample: BTreeMap::new(),
             previewed: None,
-            has_older_node: false,
         }))
     }
 
@@ -207,12 +204,11 @@ impl single_node::Fleet for Fleet {
         let (mut counted, mut answers) = (Vec::new(), Vec::new());
         for (id, member) in (1..).zip(nodes.counts.iter().take(VOTERS)) {
             let answer = member.answer(&question);
-            let own = [(id, answer.requests.unwrap())].into_iter();
+            let own = [(id, answer.requests)].into_iter();
             counted.extend(own.chain(answer.edge_requests).map(|(id, requests)| CountedNode {
                 id,
                 since: answer.since,
                 requests,
-                lacks_causes: nodes.has_older_node && id == nodes.counts.len() as u64,
                 ..CountedNode::default()
             }));
             answers.push(answer.answer);
