@@ -110,8 +110,7 @@ impl StreamEntry {
                     id: record.id,
                     protocols,
                     sources: endpoints(record.sources.as_deref())?,
-                    // Ignore the `destinations` of an Ingress route. They exist only to keep older versions from
-                    // serving it on `stream_listen`.
+                    // Ignore the `destinations` of an Ingress route. Releases up to 0.6.0 store a dummy one.
                     destinations: endpoints(record.destinations.as_deref().filter(|_| !record.is_ingress()))?,
                     snis: record.snis.as_deref().unwrap_or_default(),
                     flavor,

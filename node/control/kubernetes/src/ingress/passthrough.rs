@@ -85,9 +85,6 @@ fn add_host(
         "name": name,
         "protocols": ["tls_passthrough"],
         "snis": [host],
-        // This dummy destination is only for earlier troop versions, which would otherwise wait for a ClientHello on
-        // all ports of `stream_listen`.
-        "destinations": [{ "port": 1 }],
         "service": { "id": id },
     });
     out.entity(
