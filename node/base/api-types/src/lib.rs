@@ -1,8 +1,8 @@
 //! The JSON bodies of the Admin API, other than entities. The server serializes its responses from these types, and the
 //! CLI and the console parse them. Entities remain untyped JSON, because their schemas describe them.
 //!
-//! The CLI also calls nodes of other versions, so unknown fields are ignored, and a field that a released version does
-//! not send has a default. Times are Unix timestamps in seconds.
+//! The CLI also calls nodes of other versions, so unknown fields are ignored, and a field that the previous release
+//! does not send has a default. Times are Unix timestamps in seconds.
 
 pub mod access;
 pub mod backups;
@@ -28,3 +28,6 @@ pub mod targets;
 pub mod traffic;
 pub mod usage;
 pub mod usage_csv;
+
+/// The `User-Agent` of the CLI.
+pub const COMMAND_USER_AGENT: &str = "troop-cli";

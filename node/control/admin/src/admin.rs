@@ -124,6 +124,7 @@ impl Admin {
         let (head, body) = request.into_parts();
         let allowed = web_pages::allowed_origin(&head, &self.options);
         let mut sender = Sender::of(allowed.as_ref().ok().cloned());
+        sender.set_user_agent(head.headers.get(http::header::USER_AGENT));
         let reply = match allowed {
             Ok(_) => self.reply(&head, &body, &mut sender).await,
             Err(refused) => Err(refused),

@@ -12,7 +12,8 @@ use crate::{
 };
 use http::{HeaderMap, HeaderName, HeaderValue, header, request};
 use std::time::Duration;
-use troop_store::Revision;
+use troop_api_types::COMMAND_USER_AGENT;
+use troop_store::{Revision, feature_level::KNOWN_LEVEL};
 
 /// Kong: the Kong version whose API troop implements. Clients enable features based on this version.
 pub const KONG_VERSION: &str = "3.9.1";
@@ -21,6 +22,8 @@ const SERVER: HeaderValue = HeaderValue::from_static("kong/3.9.1");
 const LATENCY: HeaderName = HeaderName::from_static("x-kong-admin-latency");
 const REVISION: HeaderName = HeaderName::from_static("x-troop-revision");
 const WAIT: HeaderName = HeaderName::from_static("x-troop-wait");
+/// Tells troop's own command the highest feature level of this node, which saves it a request for the node's release.
+const FEATURE_LEVEL: HeaderName = HeaderName::from_static("x-troop-feature-level");
 const SERVED_BY: HeaderName = HeaderName::from_static("x-troop-served-by");
 
 /// Revision information that a handler stores in the response's extensions, from which response headers are generated.
@@ -55,6 +58,7 @@ impl ResponseInfo {
 pub struct Sender {
     allowed_origin: Option<HeaderValue>,
     any_used: bool,
+    is_command: bool,
 }
 
 impl Sender {
@@ -64,7 +68,12 @@ impl Sender {
         Sender {
             allowed_origin,
             any_used: false,
+            is_command: false,
         }
+    }
+
+    pub fn set_user_agent(&mut self, user_agent: Option<&HeaderValue>) {
+        self.is_command = user_agent.is_some_and(|agent| agent == COMMAND_USER_AGENT);
     }
 
     pub fn set_any_used(&mut self, any_used: bool) {
@@ -81,6 +90,9 @@ pub fn add_headers(response: &mut Response, sender: Sender, took: Duration, opti
     if options.latency_header {
         let took = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
         headers.insert(LATENCY, number(took));
+    }
+    if sender.is_command {
+        headers.insert(FEATURE_LEVEL, KNOWN_LEVEL.into());
     }
     if let Some(origin) = sender.allowed_origin {
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
@@ -133,6 +145,17 @@ fn ids(ids: &[NodeId]) -> HeaderValue {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_command_is_told_the_feature_level() {
+        for (user_agent, is_told) in [(Some("troop-cli"), true), (Some("decK"), false), (None, false)] {
+            let mut sender = Sender::default();
+            sender.set_user_agent(user_agent.map(HeaderValue::from_static).as_ref());
+            let mut response = crate::response::ok(&serde_json::Value::Null);
+            add_headers(&mut response, sender, Duration::ZERO, &Options::default());
+            assert_eq!(response.headers().contains_key("x-troop-feature-level"), is_told);
+        }
+    }
     use crate::response;
     use http::StatusCode;
 

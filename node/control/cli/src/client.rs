@@ -12,6 +12,7 @@ use crate::connect::{AdminAddress, UnusableFile};
 use crate::download::{Body, download};
 use crate::error::CommandError;
 use crate::http::{NoResponse, Request, Response, ask};
+use crate::old_node::HEALTH_PATH;
 
 /// Kong: the proxy's message for a request that no route matches. The Admin API never sends it, so it shows that the
 /// user gave the proxy port.
@@ -31,7 +32,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The health check request. Every node responds to it, even without an Admin token.
 pub(crate) const HEALTH: Request<'static> = Request {
     method: "GET",
-    path: "/troop/health",
+    path: HEALTH_PATH,
     body: None,
     comment: None,
 };
@@ -103,16 +104,25 @@ impl Target {
         })
     }
 
-    /// Sends a request and returns the response, whatever its status.
+    /// Sends a request and returns the response, whatever its status. Fails if the node runs a release before 0.6.0.
     pub(crate) fn ask(&self, request: Request<'_>) -> Result<Response, CommandError> {
-        ask(self.admin(), &self.tls_args, request, self.timeout).map_err(|error| match error {
-            NoResponse::Connection(source) => self.no_response(source),
-            NoResponse::Lost(source) => CommandError::Unknown {
-                address: self.admin().clone(),
-                source: self.with_timeout_hint(source),
-            },
-            NoResponse::Invalid(reason) => self.unexpected(reason),
-        })
+        let response =
+            ask(self.admin(), &self.tls_args, request, self.timeout).map_err(|error| match error {
+                NoResponse::Connection(source) => self.no_response(source),
+                NoResponse::Lost(source) => CommandError::Unknown {
+                    address: self.admin().clone(),
+                    source: self.with_timeout_hint(source),
+                },
+                NoResponse::Invalid(reason) => self.unexpected(reason),
+            })?;
+        // The outcome of a change must reach the user. Health checks stay a single request, and work during any upgrade.
+        let may_have_changed = request.changes()
+            && !request.path.contains("dry_run=1")
+            && !(400..500).contains(&response.status);
+        if !may_have_changed && request.path != HEALTH_PATH {
+            self.check_release(response.names_level)?;
+        }
+        Ok(response)
     }
 
     /// Sends a GET request and returns the response body as a stream, for large responses.
@@ -123,8 +133,10 @@ impl Target {
     /// Works like [`Target::download`], and posts `query` if there is one.
     pub(crate) fn download_with(&self, path: &str, query: Option<&str>) -> Result<Body, CommandError> {
         match download(self.admin(), &self.tls_args, (path, query), self.timeout) {
-            Ok(Ok(body)) => Ok(body),
-            Ok(Err(response)) => Err(self.error_of(&response)),
+            Ok(Ok(body)) => self.check_release(body.names_level()).map(|()| body),
+            Ok(Err(response)) => self
+                .check_release(response.names_level)
+                .and(Err(self.error_of(&response))),
             Err(NoResponse::Connection(source) | NoResponse::Lost(source)) => Err(self.no_response(source)),
             Err(NoResponse::Invalid(reason)) => Err(self.unexpected(reason)),
         }

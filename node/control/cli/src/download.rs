@@ -49,6 +49,12 @@ pub(crate) fn download(
     }))
 }
 
+impl Body {
+    pub(crate) fn names_level(&self) -> bool {
+        self.exchange.names_level()
+    }
+}
+
 impl Read for Body {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.unread.is_empty() {

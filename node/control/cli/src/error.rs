@@ -36,6 +36,10 @@ pub enum CommandError {
         address: AdminAddress,
         source: std::io::Error,
     },
+    #[error(
+        "the node at {address} runs a release before 0.6.0, which this command does not work with: upgrade it through 0.6.0, and use its own command until then"
+    )]
+    OldNode { address: AdminAddress },
     #[error("the TLS handshake with {address} failed: {reason}")]
     NoTls { address: AdminAddress, reason: String },
     /// The command line, the environment or a setting is invalid, so the command did not start its work.
@@ -188,6 +192,7 @@ impl CommandError {
             | CommandError::Warnings(_)
             | CommandError::Document(_)
             | CommandError::Inapplicable(_)
+            | CommandError::OldNode { .. }
             | CommandError::ConcurrentChange
             | CommandError::Backups(_)
             | CommandError::OutOfTime

@@ -34,6 +34,8 @@ pub(crate) struct Response {
     /// If the write started a guarded change (one that may be rolled back automatically) or a staged roll-out, the
     /// revision that identifies it.
     pub(crate) guard: Option<u64>,
+    /// Whether the node has named its feature level, as all releases after 0.6.0 do.
+    pub(crate) names_level: bool,
 }
 
 #[derive(Debug, Error)]
@@ -152,9 +154,14 @@ impl Exchange {
             status,
             body,
             guard: guard.and_then(|revision| revision.to_str().ok()?.parse().ok()),
+            names_level: self.names_level(),
             warnings: warnings.collect(),
             etag: etag.and_then(|tag| tag.to_str().ok()?.trim_matches(['W', '/', '"']).parse().ok()),
         })
+    }
+
+    pub(crate) fn names_level(&self) -> bool {
+        self.response.headers().contains_key("x-troop-feature-level")
     }
 
     pub(crate) fn is_chunked(&self) -> Result<bool, NoResponse> {
@@ -184,7 +191,7 @@ fn encode(
         .header(header::HOST, address.host())
         .header(header::CONNECTION, "close")
         .header(header::ACCEPT, "application/json")
-        .header(header::USER_AGENT, "troop-cli");
+        .header(header::USER_AGENT, troop_api_types::COMMAND_USER_AGENT);
     if let Some(token) = token {
         head = head.header(header::AUTHORIZATION, format!("Bearer {}", token.expose()));
         // Kong Enterprise expects the token in this header.

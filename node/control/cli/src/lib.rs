@@ -25,6 +25,7 @@ mod kong;
 mod listeners;
 mod listing;
 mod node_name;
+mod old_node;
 mod progress;
 mod records;
 mod start;

@@ -41,6 +41,8 @@ pub(crate) struct Target {
 pub(crate) struct Addresses {
     all: Vec<AdminAddress>,
     chosen: OnceLock<usize>,
+    /// Whether the chosen node runs a release before 0.6.0, once that is known.
+    pub(crate) is_old: OnceLock<bool>,
 }
 
 impl Addresses {
@@ -61,6 +63,7 @@ impl Addresses {
         Addresses {
             all,
             chosen: OnceLock::new(),
+            is_old: OnceLock::new(),
         }
     }
 }
@@ -69,7 +72,7 @@ impl Target {
     /// Returns the address to which requests are sent. If there are several, it picks the first healthy node, or else
     /// the first that responds.
     pub(crate) fn admin(&self) -> &AdminAddress {
-        let Addresses { all, chosen } = &self.addresses;
+        let Addresses { all, chosen, .. } = &self.addresses;
         &all[*chosen.get_or_init(|| if all.len() > 1 { self.choose() } else { 0 })]
     }
 

@@ -8,6 +8,7 @@ mod grammar;
 mod guards;
 mod help;
 mod history;
+mod old_nodes;
 mod packaging;
 mod pending;
 mod reference;
@@ -57,6 +58,11 @@ fn run_command(args: &[&str]) -> CommandResult {
 /// Starts a fake node that replies to each request with the next status and body in `responses`. Returns its address,
 /// and a thread that yields the requests that it received.
 fn node(responses: Vec<(u16, &'static str)>) -> (String, JoinHandle<Vec<String>>) {
+    node_with("X-Troop-Feature-Level: 10\r\n", responses)
+}
+
+/// Works like [`node`], with this header line in each response.
+fn node_with(header: &'static str, responses: Vec<(u16, &'static str)>) -> (String, JoinHandle<Vec<String>>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let thread = std::thread::spawn(move || {
@@ -74,7 +80,7 @@ fn node(responses: Vec<(u16, &'static str)>) -> (String, JoinHandle<Vec<String>>
             };
             write!(
                 connection,
-                "HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n{body}",
+                "HTTP/1.1 {status} X\r\n{header}Content-Length: {}\r\n\r\n{body}",
                 body.len()
             )
             .unwrap();

@@ -68,7 +68,7 @@ pub(super) fn run(
 }
 
 /// Returns the query string for `--guard`, `--rollout` and `--confirm-within`, which is empty if none of them is set.
-/// Fails if the node is too old to support them, because it would silently ignore them.
+/// Checks the release of the node first, because an old one may ignore them and make the change at once.
 pub(super) fn query(args: GuardArgs, target: &Target) -> Result<String, CommandError> {
     let times = [
         ("guard", args.guard),
@@ -85,26 +85,7 @@ pub(super) fn query(args: GuardArgs, target: &Target) -> Result<String, CommandE
     if arguments.is_empty() {
         return Ok(String::new());
     }
-    let (feature, probe) = match args.rollout {
-        None => ("guarded changes", ""),
-        // Probe with an invalid value, which only a node that supports `rollout` rejects. The node's feature level
-        // cannot be used instead, because not every role may read it.
-        Some(_) => ("roll-outs", "&rollout=0s"),
-    };
-    let is_known = match target.get(&format!("{PATH}?state=pending{probe}")) {
-        Ok(_) => args.rollout.is_none(),
-        Err(CommandError::Refused { status: 404, .. }) => false,
-        Err(CommandError::Refused {
-            status: 400, message, ..
-        }) if message.contains("rollout") => true,
-        Err(error) => return Err(error),
-    };
-    if !is_known {
-        return Err(CommandError::Inapplicable(format!(
-            "the node at {} does not know {feature}: upgrade it",
-            target.admin()
-        )));
-    }
+    target.check_release(false)?;
     Ok(format!("?{}", arguments.join("&")))
 }
 
@@ -280,7 +261,6 @@ fn choices(guard: &GuardedChange) -> String {
             applied.unwrap_or(revision)
         );
     }
-    // A leader that runs release 0.3.0 does not send the `advice` field.
     let advice = guard.rollout.as_ref().and_then(|rollout| rollout.advice);
     let advice = advice.map_or_else(String::new, |advice| format!("; {}", advice.text()));
     format!("To undo it now, run `troop rollout undo {revision}`{advice}")

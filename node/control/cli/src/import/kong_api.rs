@@ -387,6 +387,7 @@ impl KongApi {
                 let (status, body) = api(request.method, request.path, request.body);
                 return Ok(Response {
                     guard: None,
+                    names_level: false,
                     status,
                     body,
                     warnings: Vec::new(),

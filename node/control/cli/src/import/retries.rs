@@ -35,6 +35,7 @@ mod tests {
     fn response(status: u16) -> Response {
         Response {
             guard: None,
+            names_level: false,
             status,
             body: Vec::new(),
             warnings: Vec::new(),

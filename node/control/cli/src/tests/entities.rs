@@ -21,7 +21,7 @@ fn warnings_of_a_write_go_to_standard_error_once() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let body = r#"{"revision":1,"results":[{"status":201,"body":{}}]}"#;
-    let head = "HTTP/1.1 200 X\r\nX-Troop-Warning: a\r\nX-Troop-Warning: b\r\nContent-Length";
+    let head = "HTTP/1.1 200 X\r\nX-Troop-Feature-Level: 10\r\nX-Troop-Warning: a\r\nX-Troop-Warning: b\r\nContent-Length";
     let node = std::thread::spawn(move || {
         [(); 3].map(|()| {
             let (mut connection, _) = listener.accept().unwrap();

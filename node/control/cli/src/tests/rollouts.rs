@@ -14,7 +14,8 @@ macro_rules! rollout {
     };
 }
 
-const KNOWN: (u16, &str) = (400, r#"{"message":"invalid option (rollout: expected a time)"}"#);
+/// The response by which the command finds that the release of the node is supported.
+const KNOWN: (u16, &str) = (400, r#"{"message":"expected a question"}"#);
 const NEW: (u16, &str) = (404, r#"{"message":"no such code"}"#);
 const UPLOADED: &str = r#"{"name":"p","version":"2","priority":1,"revision":8,"missing":[]}"#;
 const FIRST_STAGE: &str = rollout!(r#""state":"pending","is_comparing":true"#, "]");
@@ -94,9 +95,9 @@ fn an_upload_that_changes_nothing_is_not_followed() {
 
 #[test]
 fn no_change_is_sent_to_a_node_that_would_apply_it_everywhere() {
-    let (result, _) = upload(vec![(200, r#"{"data":[]}"#)]);
+    let (result, _) = upload(vec![(404, "{}"), (200, "{}")]);
     assert!(
-        result.errors.contains("does not know roll-outs"),
+        result.errors.contains("upgrade it through 0.6.0"),
         "{}",
         result.errors
     );
