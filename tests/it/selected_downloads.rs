@@ -10,9 +10,11 @@ use std::{
 };
 use troop_tests::{node::Node, program, seeds::seeds};
 
-/// Starts a relay that hides from the node that the command can take a selection.
+/// Starts a relay that turns the query for a selection into a request for all entities.
 fn without_selection(admin: SocketAddr) -> SocketAddr {
-    relay(admin, |line| line.replace("&head_only=1", ""))
+    relay(admin, |line| {
+        line.replace("POST /troop/records", "GET /troop/records")
+    })
 }
 
 /// Starts a relay to an Admin API, which passes the first line of each connection through `edit`.

@@ -244,6 +244,6 @@ fn host_of(target: TargetStatus) -> HostHealth {
         node_weight: u64::from(target.weight),
         weight: Weights { total, unavailable },
         addresses,
-        condition: Some(target.condition),
+        condition: target.condition,
     }
 }

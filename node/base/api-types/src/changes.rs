@@ -18,8 +18,8 @@ pub fn deletes_nearly_all(deleted: usize, entities: usize) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordsHead {
     pub revision: u64,
-    /// The node's `router_flavor`, which determines the schema of routes. Older versions do not send it.
-    pub router_flavor: Option<String>,
+    /// The node's `router_flavor`, which determines the schema of routes.
+    pub router_flavor: String,
     /// The source files of uploaded plugins, keyed by plugin name and file path. The client loads the plugins' schemas
     /// from them.
     #[serde(default)]
@@ -83,7 +83,7 @@ pub struct Selection {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenedChangeSet {
     pub id: String,
-    /// Whether `POST /troop/changes/{id}/impact` can preview the change set. Nodes of 0.5.0 ignore the request for that.
+    /// Whether `POST /troop/changes/{id}/impact` can preview the change set. The command of 0.6.0 relies on this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_preview: bool,
 }

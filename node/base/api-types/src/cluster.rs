@@ -33,15 +33,15 @@ pub struct ClusterStatus {
     pub last_log_index: u64,
     pub applied_index: u64,
     pub served_revision: u64,
-    /// The cluster's feature level (data format version). Features of higher levels are not used yet. The first release
-    /// does not send it.
+    /// The cluster's feature level (data format version). Features of higher levels are not used yet. It is `None` if
+    /// the store cannot be read.
     pub feature_level: Option<u32>,
     /// All Raft members and edge nodes, including this node.
     pub members: Vec<MemberStatus>,
     /// One sentence for each problem in `verdict`.
     pub warnings: Vec<String>,
-    /// The node's assessment of its own and the cluster's health. Earlier releases do not send it.
-    pub verdict: Option<Verdict>,
+    /// The node's assessment of its own and the cluster's health.
+    pub verdict: Verdict,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -272,7 +272,7 @@ macro_rules! reason_codes {
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
         pub enum ReasonCode {
             $(#[serde(rename = $word)] $variant,)+
-            /// Any other problem of a node. All problems of a node that runs an earlier release also get this code.
+            /// Any other problem of a node.
             #[default]
             #[serde(rename = "node_warning", other)]
             NodeWarning,

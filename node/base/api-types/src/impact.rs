@@ -49,11 +49,7 @@ impl Impact {
     /// Returns a sentence that names what the change would open, if the change needs consent for that.
     pub fn opening(&self) -> Option<String> {
         use FindingKind::{LosesProtection, OpensAccess, RevivesCredential, UnknownAccess};
-        // During an upgrade, a node of the previous release reports only `access`.
-        if !self
-            .needs_consent
-            .unwrap_or(self.access > Some(AccessChange::Wider))
-        {
+        if self.needs_consent != Some(true) {
             return None;
         }
         let is_relevant = |finding: &&Finding| {
@@ -232,13 +228,12 @@ pub struct WritePreview {
     /// The HTTP status that the real write would return.
     pub status: u16,
     pub body: Value,
-    /// The entities that the write would create or change. Older versions do not send this field.
-    #[serde(default)]
+    /// The entities that the write would create or change.
     pub changes: Vec<crate::history::RecordChange>,
     pub impact: Impact,
 }
 
-/// Extracts the field `impact` from the response to any dry run. Older versions do not send that field.
+/// Extracts the field `impact` from the response to any dry run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct WithImpact {
     #[serde(default)]

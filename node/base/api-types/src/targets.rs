@@ -22,8 +22,7 @@ pub struct ClusterHealth {
     pub health: Option<HealthState>,
     /// The health that each node reports, keyed by node id. The value is `None` if the node does not respond.
     pub nodes: BTreeMap<String, Option<HealthState>>,
-    /// The detailed state that each responding node reports, keyed by node id. Nodes of release 0.2.0 and earlier are
-    /// omitted.
+    /// The detailed state that each responding node reports, keyed by node id.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub conditions: BTreeMap<String, TargetCondition>,
 }
@@ -50,7 +49,7 @@ pub struct TargetCondition {
     /// Why the target is down or partly down, as a clause: "active health checks fail (status 500)".
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
-    /// This is `None` for nodes of release 0.5.0 and earlier.
+    /// This is `None` if the balancer of the node does not have the target yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub requests: Option<TargetRequests>,
 }

@@ -27,8 +27,7 @@ pub(crate) struct Stored {
 /// Up to this number of entities, reading each takes less time than listing a collection of some thousands.
 const SINGLE_READS_MAX: usize = 100;
 
-/// A question to `GET /troop/lookup`, which finds the entities that are related to one entity. A node of 0.5.0 lacks
-/// that endpoint and sends the whole collection instead, so the caller must check each entity that it gets.
+/// A question to `GET /troop/lookup`, which finds the entities that are related to one entity.
 #[derive(Clone, Copy)]
 pub(crate) enum Lookup<'a> {
     /// The routes that use the service with this name or id.
@@ -45,18 +44,17 @@ pub(crate) enum Lookup<'a> {
 }
 
 impl Lookup<'_> {
-    /// Returns the path of the question, and that of the collection in which its answers are.
-    pub(crate) fn paths(self) -> (String, &'static str) {
-        let (name, value, collection) = match self {
-            Lookup::RoutesOf(service) => ("routes_of", service, "/routes"),
-            Lookup::RoutesSharingHosts(route) => ("routes_sharing_hosts", route, "/routes"),
-            Lookup::RoutesWithoutHost => ("routes_without_host", "1", "/routes"),
-            Lookup::ServicesOf(upstream) => ("services_of", upstream, "/services"),
-            Lookup::PluginsNaming(upstream) => ("plugins_naming", upstream, "/plugins"),
-            Lookup::InstancesOf(plugin) => ("instances_of", plugin, "/plugins"),
-            Lookup::GlobalPlugins => ("global_plugins", "1", "/plugins"),
+    pub(crate) fn path(self) -> String {
+        let (name, value) = match self {
+            Lookup::RoutesOf(service) => ("routes_of", service),
+            Lookup::RoutesSharingHosts(route) => ("routes_sharing_hosts", route),
+            Lookup::RoutesWithoutHost => ("routes_without_host", "1"),
+            Lookup::ServicesOf(upstream) => ("services_of", upstream),
+            Lookup::PluginsNaming(upstream) => ("plugins_naming", upstream),
+            Lookup::InstancesOf(plugin) => ("instances_of", plugin),
+            Lookup::GlobalPlugins => ("global_plugins", "1"),
         };
-        (with_query("/troop/lookup", &[(name, Some(value))]), collection)
+        with_query("/troop/lookup", &[(name, Some(value))])
     }
 }
 
@@ -210,13 +208,7 @@ impl Target {
         lookup: Lookup<'_>,
         mut take: impl FnMut(Vec<Value>) -> ControlFlow<()>,
     ) -> Result<(), CommandError> {
-        let (question, collection) = lookup.paths();
-        match self.pages(&question, &mut |page| Ok(take(page))) {
-            Err(CommandError::Refused { status: 404, .. }) => {
-                self.pages(collection, &mut |page| Ok(take(page)))
-            }
-            done => done,
-        }
+        self.pages(&lookup.path(), &mut |page| Ok(take(page)))
     }
 
     /// Fetches all pages of a collection and returns its entities. For a collection that grows with the cluster, use

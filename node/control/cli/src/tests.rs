@@ -204,16 +204,6 @@ fn top_prints_one_table_where_there_is_no_terminal() {
 }
 
 #[test]
-fn top_shows_a_node_that_does_not_count_its_traffic() {
-    const UNKNOWN: &str = r#"{"message":"Not found"}"#;
-    let (address, node) = node(vec![(200, STATUS), (404, UNKNOWN), (200, STATUS), (404, UNKNOWN)]);
-    let result = run_command(&["top", "--once", "--interval", "100ms", "--admin", &address]);
-    node.join().unwrap();
-    assert_eq!(result.code, exit::OK, "{}", result.errors);
-    assert!(result.output.contains("blue"), "{}", result.output);
-}
-
-#[test]
 fn a_created_token_is_printed_as_the_command_to_run() {
     let response = r#"{"token":"T","join":"troop start --join a:1 --token T","id":"t1","role":"learner",
                      "expires_at":1763784000,"uses":2}"#;

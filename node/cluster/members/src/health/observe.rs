@@ -93,7 +93,7 @@ impl ClusterHealth<'_> {
             feature_level: self.0.feature_level().ok().map(|now| now.level),
             members: troop_health::members(&seen),
             warnings: troop_health::sentences(&verdict.reasons),
-            verdict: Some(verdict),
+            verdict,
         }
     }
 

@@ -61,12 +61,7 @@ async fn forward(mut from: OwnedReadHalf, mut to: OwnedWriteHalf) -> io::Result<
 
 fn reasons_at(cluster: &TestCluster, id: u64) -> Vec<Reason> {
     let asking = ClusterHealth(cluster.node(id)).judged_status(false);
-    cluster.running[&id]
-        .runtime
-        .block_on(asking)
-        .verdict
-        .unwrap()
-        .reasons
+    cluster.running[&id].runtime.block_on(asking).verdict.reasons
 }
 
 #[test]

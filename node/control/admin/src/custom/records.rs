@@ -60,9 +60,7 @@ EndpointDef::post("/troop/records", Needs::AnyRole, handler!(records))
 
 #[derive(Clone, Copy)]
 struct Wanted {
-    /// The commands of earlier releases would mistake the time of expiry for a field of the entity.
     expiry: bool,
-    /// The command of 0.3.0 rejects unknown entity types, so a single block would break every pipeline that uses it.
     blocks: bool,
     consumers: bool,
 }
@@ -125,7 +123,7 @@ fn head(api: &ApiContext, view: &dyn ReadView, wanted: Wanted) -> Result<Records
     }
     Ok(RecordsHead {
         revision: view.revision().get(),
-        router_flavor: Some(api.registry().flavor().as_str().to_owned()),
+        router_flavor: api.registry().flavor().as_str().to_owned(),
         plugins,
         omits_kubernetes: troop_writer::managed::has_controller(view)?,
         is_selection: false,

@@ -284,9 +284,7 @@ pub struct HostHealth {
     pub node_weight: u64,
     pub weight: Weights,
     pub addresses: Vec<AddressHealth>,
-    /// Details of the target's condition. Nodes of release 0.2.0 and earlier do not send this field.
-    #[serde(default)]
-    pub condition: Option<troop_api_types::targets::TargetCondition>,
+    pub condition: troop_api_types::targets::TargetCondition,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -136,7 +136,7 @@ impl ClusterControl for SingleNode {
                 .map_or_else(|| vec![member], |fleet| fleet.members()),
             quorum: true,
             warnings: Vec::new(),
-            verdict: None,
+            verdict: Default::default(),
         };
         Box::pin(async move { Ok(status) })
     }
@@ -301,7 +301,7 @@ impl NodeInfo for SingleNode {
             node_weight: 100,
             weight,
             addresses: vec![address],
-            condition: None,
+            condition: Default::default(),
         };
         Some(UpstreamHealth {
             checks_on: false,

@@ -110,19 +110,8 @@ pub(super) fn roles(
             let plugins = Some(plugins).filter(|plugins| !plugins.is_empty());
             let mut body = json!({
                 "write": write, "secrets": secrets, "all": all, "tags": tags, "services": services, "plugins": plugins,
+                "hosts": hosts, "paths": paths, "upstreams": upstreams, "groups": groups, "emails": emails,
             });
-            // Older nodes reject these fields, so each is sent only if it is not empty.
-            for (member, list) in [
-                ("hosts", hosts),
-                ("paths", paths),
-                ("upstreams", upstreams),
-                ("groups", groups),
-                ("emails", emails),
-            ] {
-                if !list.is_empty() {
-                    body[member] = list.into();
-                }
-            }
             if let ("admin" | "read-only", Value::Object(fields)) = (&*name, &mut body) {
                 // A built-in role has only members. Any right that was asked for stays, so that the node refuses it.
                 fields.retain(|_, value| {

@@ -12,8 +12,6 @@ use crate::args::{ChangeArgs, ImpactArgs, Output, Target};
 use crate::confirm;
 use crate::error::CommandError;
 
-const TOO_OLD: &str = "the node is of a version without a sample of requests";
-
 /// The maximum size of a list of changes that is sent in one request. It is below the node's default limit on bodies.
 const REQUEST_MAX_BYTES: usize = 8 << 20;
 
@@ -32,7 +30,6 @@ pub(super) fn of_lines(target: &Target, lines: impl Iterator<Item = Value>) -> O
     }
     match target.post("/troop/impact", &json!({ "changes": changes })) {
         Ok(response) => Some(in_response(target, &response)),
-        Err(CommandError::Refused { status: 404, .. }) => Some(Impact::unknown(TOO_OLD)),
         Err(CommandError::Refused { status: 413, .. }) => None,
         Err(error) => Some(Impact::unknown(&error.to_string())),
     }
@@ -40,7 +37,9 @@ pub(super) fn of_lines(target: &Target, lines: impl Iterator<Item = Value>) -> O
 
 pub(super) fn in_response(target: &Target, response: &Value) -> Impact {
     match target.parse::<WithImpact>(response) {
-        Ok(WithImpact { impact }) => impact.unwrap_or_else(|| Impact::unknown(TOO_OLD)),
+        Ok(WithImpact { impact }) => {
+            impact.unwrap_or_else(|| Impact::unknown("the node has sent no preview"))
+        }
         Err(error) => Impact::unknown(&error.to_string()),
     }
 }

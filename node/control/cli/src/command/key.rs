@@ -145,17 +145,14 @@ fn collection(target: &Target, consumer: &str) -> Result<String, CommandError> {
     Ok(format!("/consumers/{}/key-auth", id_of(&consumer)))
 }
 
-/// Adds the rotation to the batch. A node of 0.4.0 or older lacks the endpoint and gets the single writes, in which case the
-/// replaced keys are returned.
 fn add_rotation(
     batch: &mut Batch,
     args: &NewKeyArgs,
     keys: &str,
     overlap_s: u64,
-) -> Result<Vec<Value>, CommandError> {
+) -> Result<(), CommandError> {
     let target = &args.target;
-    let old = target.all(keys)?;
-    if old.is_empty() {
+    if target.all(keys)?.is_empty() {
         let pending = pending::Pending::fetch(target, false).lines().replace('\n', " ");
         let reason = format!(
             "{} has no key (`troop key create` makes one){}",
@@ -164,37 +161,17 @@ fn add_rotation(
         );
         return Err(CommandError::Inapplicable(reason));
     }
-    let (path, mut replaced) = (keys.replace("/key-auth", "/key-rotations"), Vec::new());
-    let probe = target.successful(Request {
-        method: "GET",
-        path: &path,
-        body: None,
-        comment: None,
-    });
-    if !matches!(probe, Err(CommandError::Refused { status: 404, .. })) {
-        batch.create(ENTITY, &path, json!({"overlap": overlap_s, "ttl": args.ttl}));
-        return Ok(replaced);
-    }
-    batch.create(ENTITY, keys, json!({"ttl": args.ttl}));
-    for key in old {
-        let sooner = key["ttl"].as_u64().filter(|left| *left <= overlap_s);
-        if overlap_s == 0 {
-            batch.delete(ENTITY, target.read_again(keys, &key)?);
-        } else if sooner.is_none() {
-            batch.update(ENTITY, target.read_again(keys, &key)?, json!({"ttl": overlap_s}));
-        }
-        replaced.push(json!({"id": key["id"], "ttl": sooner.unwrap_or(overlap_s)}));
-    }
-    Ok(replaced)
+    let path = keys.replace("/key-auth", "/key-rotations");
+    batch.create(ENTITY, &path, json!({"overlap": overlap_s, "ttl": args.ttl}));
+    Ok(())
 }
 
 fn create(args: &NewKeyArgs, overlap_s: Option<u64>, changer: &mut Changer<'_>) -> Result<(), CommandError> {
     let target = &args.target;
     let keys = collection(target, &args.consumer)?;
     let mut batch = Batch::default();
-    let mut replaced = Vec::new();
     match overlap_s {
-        Some(overlap_s) => replaced = add_rotation(&mut batch, args, &keys, overlap_s)?,
+        Some(overlap_s) => add_rotation(&mut batch, args, &keys, overlap_s)?,
         None => _ = batch.create(ENTITY, &keys, json!({"ttl": args.ttl})),
     }
     changer.reserve_output_for_secret();
@@ -203,7 +180,7 @@ fn create(args: &NewKeyArgs, overlap_s: Option<u64>, changer: &mut Changer<'_>) 
     };
     let made = &committed.response;
     let key = made.body(0);
-    replaced.extend(key["replaced"].as_array().into_iter().flatten().cloned());
+    let replaced = key["replaced"].as_array().cloned().unwrap_or_default();
     let document = json!({
         "id": key["id"],
         "key": key["key"],

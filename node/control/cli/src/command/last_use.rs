@@ -16,8 +16,8 @@ pub(super) const LAST_USED: Column = ("LAST USED (UTC)", "last_used");
 /// So many ids fit into a URL.
 const IDS_MAX: usize = 100;
 
-/// Sets `last_used_at` in each credential, and the column [`LAST_USED`] in its row. A node that counts no usage, or runs an
-/// earlier release, leaves the credentials as they are.
+/// Sets `last_used_at` in each credential, and the column [`LAST_USED`] in its row. A node that counts no usage
+/// leaves the credentials as they are.
 pub(super) fn add(
     target: &Target,
     credentials: &mut [Value],
@@ -37,9 +37,7 @@ pub(super) fn add_quietly(
     for (credentials, rows) in credentials.chunks_mut(IDS_MAX).zip(rows.chunks_mut(IDS_MAX)) {
         let ids = Vec::from_iter(credentials.iter().map(id_of)).join(",");
         let report: LastUseReport = match target.get(&format!("/troop/usage/credentials?ids={ids}")) {
-            Err(CommandError::Refused {
-                status: 404 | 503, ..
-            }) => LastUseReport::default(),
+            Err(CommandError::Refused { status: 503, .. }) => LastUseReport::default(),
             document => target.parse(&document?)?,
         };
         for (credential, row) in credentials.iter_mut().zip(rows) {

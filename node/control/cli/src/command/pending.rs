@@ -18,11 +18,8 @@ pub(super) struct Pending(Result<Vec<GuardedChange>, CommandError>);
 impl Pending {
     pub(super) fn fetch(target: &Target, is_local: bool) -> Self {
         let consistency = if is_local { "&consistency=local" } else { "" };
-        Pending(match target.get(&format!("{PATH}?state=pending{consistency}")) {
-            // Releases without guarded changes lack the endpoint.
-            Err(CommandError::Refused { status: 404, .. }) => Ok(Vec::new()),
-            listed => listed.and_then(|document| Ok(target.parse::<GuardList>(&document)?.data)),
-        })
+        let listed = target.get(&format!("{PATH}?state=pending{consistency}"));
+        Pending(listed.and_then(|document| Ok(target.parse::<GuardList>(&document)?.data)))
     }
 
     /// Returns true if the list was fetched successfully and no change is pending.

@@ -40,13 +40,10 @@ pub(super) fn scoped(path: &str, local: bool) -> String {
 }
 
 fn text(status: &ClusterStatus) -> String {
-    let verdict = status.verdict.iter();
-    let verdict: String = verdict
-        .map(|verdict| format!("verdict   {}\n", escaped(&verdict.summary)))
-        .collect();
+    let verdict = escaped(&status.verdict.summary);
     let members: Vec<Value> = status.members.iter().map(|member| json!(member)).collect();
     format!(
-        "{verdict}node      {} (id {}), {}\nterm      {}, {}\nrevision  serves {}, applied {}, log ends at {}\nfeatures  level {}\n\n{}{}",
+        "verdict   {verdict}\nnode      {} (id {}), {}\nterm      {}, {}\nrevision  serves {}, applied {}, log ends at {}\nfeatures  level {}\n\n{}{}",
         escaped(&status.name),
         status.id,
         status.role.as_str(),

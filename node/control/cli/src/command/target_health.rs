@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use troop_api_types::cluster::ClusterStatus;
-use troop_api_types::targets::{HealthState, TargetCondition, TargetState, TargetWithHealth};
+use troop_api_types::targets::{TargetCondition, TargetState, TargetWithHealth};
 use troop_health::targets::{describe, node_list};
 use troop_stdx::escaped;
 use troop_web::query::encoded;
@@ -89,31 +89,13 @@ fn summary(target: &TargetWithHealth, status: &ClusterStatus) -> (TargetState, O
 
 /// Returns the target's health as each node has reported it, keyed by node id.
 fn conditions(target: &TargetWithHealth, status: &ClusterStatus) -> BTreeMap<String, TargetCondition> {
-    let reasons = status.verdict.iter().flat_map(|verdict| &verdict.reasons);
+    let reasons = status.verdict.reasons.iter();
     let down = reasons.filter_map(|reason| reason.target.as_ref());
     let down = down.filter(|down| down.id.to_string() == target.id);
     let mut by_id: BTreeMap<_, _> = down.flat_map(|down| down.conditions.clone()).collect();
     // The cluster's health verdict is up to a second old, so a member's direct response overrides it.
-    let replies = target.cluster.nodes.iter();
-    by_id.extend(replies.filter_map(|(id, health)| Some((id.clone(), from_kong_health((*health)?)))));
     by_id.extend(target.cluster.conditions.clone());
     by_id
-}
-
-/// Converts Kong's health states, which are all that a node of release 0.2.0 reports. `HEALTHY` becomes unknown,
-/// because such a node also reports it for a target that it has never reached.
-fn from_kong_health(health: HealthState) -> TargetCondition {
-    let (state, cause) = match health {
-        HealthState::Unhealthy => (TargetState::Down, Some("it is marked unhealthy")),
-        HealthState::DnsError => (TargetState::Down, Some("its name cannot be resolved")),
-        HealthState::HealthchecksOff => (TargetState::Unchecked, None),
-        HealthState::Healthy | HealthState::Mixed => (TargetState::Unknown, None),
-    };
-    TargetCondition {
-        state,
-        cause: cause.map(str::to_owned),
-        requests: None,
-    }
 }
 
 /// Combines the states that the nodes report for a target into one state. A node without health checks may never have
@@ -134,10 +116,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_that_disagree_are_silent_or_run_an_earlier_release_are_named() {
+    fn nodes_that_disagree_or_are_silent_are_named() {
         let target = json!({
             "id": "a", "target": "a.test:80", "weight": 1, "health": "HEALTHY",
-            "cluster": {"nodes": {"1": "HEALTHY", "2": "UNHEALTHY", "3": null}, "conditions": {"1": {"state": "healthy"}}},
+            "cluster": {"nodes": {"1": "HEALTHY", "2": "UNHEALTHY", "3": null}, "conditions": {
+                "1": {"state": "healthy"}, "2": {"state": "down", "cause": "it is marked unhealthy"},
+            }},
         });
         let found = summary(
             &serde_json::from_value(target).unwrap(),

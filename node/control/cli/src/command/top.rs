@@ -73,21 +73,16 @@ fn sample(selection: Option<&Selection>, target: &Target) -> Result<Sample, Comm
                 at: Instant::now(),
                 status: ClusterStatus::default(),
                 traffic: Value::Null,
-                entities: entities.transpose()?.flatten(),
+                entities: entities.transpose()?,
             });
         }
         document => target.parse(&document?)?,
     };
-    let traffic = match target.get("/troop/traffic") {
-        // An older node does not have traffic counters.
-        Err(CommandError::Refused { status: 404, .. }) => Value::Null,
-        traffic => traffic?,
-    };
+    let traffic = target.get("/troop/traffic")?;
     let at = Instant::now();
-    let entities = match selection.filter(|_| !traffic.is_null()) {
-        Some(selection) => Entities::ask(selection, target)?,
-        None => None,
-    };
+    let entities = selection
+        .map(|selection| Entities::ask(selection, target))
+        .transpose()?;
     Ok(Sample {
         at,
         status,

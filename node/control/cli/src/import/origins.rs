@@ -116,14 +116,8 @@ impl<'a> Origins<'a> {
     pub(super) fn save(&mut self) -> Result<(), CommandError> {
         for chunk in std::mem::take(&mut self.unsaved).chunks(ORIGINS_PER_REQUEST_MAX) {
             let response = self.new.post(PATH, &json!({ "data": chunk }))?;
-            match response.status {
-                200..300 => {}
-                404 => {
-                    return Err(CommandError::Inapplicable(
-                        "the node keeps no record of imports: upgrade it".to_owned(),
-                    ));
-                }
-                _ => return Err(self.new.refused(&response)),
+            if !(200..300).contains(&response.status) {
+                return Err(self.new.refused(&response));
             }
         }
         Ok(())

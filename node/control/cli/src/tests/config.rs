@@ -24,9 +24,9 @@ impl Drop for TempFile {
 }
 
 const ONE_SERVICE: &str = "_format_version: '3.0'\nservices:\n- name: s\n  host: h\n";
-const EMPTY: &str = "{\"revision\":7}\n";
-/// The response of an older, released node to a request for the impact preview.
-const NO_IMPACT: (u16, &str) = (404, "{}");
+const EMPTY: &str = "{\"revision\":7,\"router_flavor\":\"traditional_compatible\"}\n";
+/// A response without a preview.
+const NO_IMPACT: (u16, &str) = (200, "{}");
 
 /// Runs a command against a node with these responses. Returns its result and the requests.
 fn run(command: &[&str], responses: Vec<(u16, &'static str)>) -> (CommandResult, Vec<String>) {
@@ -169,12 +169,11 @@ fn a_file_with_a_select_tag_may_refer_to_records_that_only_the_cluster_has() {
         "partial.yaml",
         "_format_version: '3.0'\nroutes:\n- name: r\n  paths: [/]\n  service: s\n",
     );
-    let cluster =
-        "{\"revision\":7}\n[\"services\",{\"id\":\"00000001-1111-4111-8111-111111111111\",\"name\":\"s\"}]\n";
+    let cluster = "{\"revision\":7,\"router_flavor\":\"traditional_compatible\"}\n[\"services\",{\"id\":\"00000001-1111-4111-8111-111111111111\",\"name\":\"s\"}]\n";
     let tagged = [file.path(), "--select-tag", "mine"];
     let (result, _) = run(
         &[&["diff"], &tagged[..]].concat(),
-        vec![(200, cluster), NO_IMPACT],
+        vec![(200, EMPTY), (200, cluster), NO_IMPACT],
     );
     assert_eq!(result.code, 2, "{}", result.errors);
     let end = "1 to create, 0 to update, 0 to delete\n";
@@ -205,7 +204,7 @@ fn a_difference_is_exit_code_2_and_none_is_0() {
     assert!(
         result
             .output
-            .ends_with("without a sample of requests\n\n1 to create, 0 to update, 0 to delete\n"),
+            .ends_with("the node has sent no preview\n\n1 to create, 0 to update, 0 to delete\n"),
         "{}",
         result.output
     );
@@ -235,24 +234,6 @@ fn a_dry_run_changes_nothing() {
     assert!(requests[4].starts_with("POST /troop/impact {"), "{requests:?}");
     assert_eq!(result.code, 0, "{}", result.errors);
     assert!(result.output.contains("1 to create"), "{}", result.output);
-}
-
-#[test]
-fn a_dry_run_warns_if_the_node_is_too_old_to_check_the_changes() {
-    let file = TempFile::new("dry-old.yaml", ONE_SERVICE);
-    let old = (
-        400,
-        "{\"message\":\"invalid option (dry_run: POST /troop/changes does not have it)\"}",
-    );
-    let (result, _) = run(
-        &["apply", file.path(), "--dry-run"],
-        vec![(200, EMPTY), old, NO_IMPACT],
-    );
-    assert!(
-        result.code == 0 && result.errors.contains("too old"),
-        "{}",
-        result.errors
-    );
 }
 
 const OPENED: (u16, &str) = (201, "{\"id\":\"a1\"}");
@@ -306,8 +287,7 @@ fn a_file_is_compared_again_when_others_changed_the_configuration() {
 #[test]
 fn a_preview_that_fails_is_no_consent() {
     let file = TempFile::new("unchecked.yaml", ONE_SERVICE);
-    let cluster =
-        "{\"revision\":7}\n[\"services\",{\"id\":\"00000001-1111-4111-8111-111111111111\",\"name\":\"s\"}]\n";
+    let cluster = "{\"revision\":7,\"router_flavor\":\"traditional_compatible\"}\n[\"services\",{\"id\":\"00000001-1111-4111-8111-111111111111\",\"name\":\"s\"}]\n";
     let busy = (503, "{\"message\":\"this node is busy\"}");
     let responses = vec![(200, cluster), busy, OPENED, ADDED, (200, "{\"revision\":7}")];
     let (result, requests) = run(&["apply", file.path()], responses);
@@ -345,7 +325,7 @@ fn a_refused_change_set_is_deleted() {
 #[test]
 fn an_export_applies_without_a_difference() {
     const ONE: &str = concat!(
-        "{\"revision\":7}\n",
+        "{\"revision\":7,\"router_flavor\":\"traditional_compatible\"}\n",
         "[\"consumers\",{\"id\":\"00000001-1111-4111-8111-111111111111\",\"username\":\"c\",\"custom_id\":null,",
         "\"tags\":null,\"created_at\":1,\"updated_at\":1}]\n"
     );
@@ -360,13 +340,13 @@ fn an_export_applies_without_a_difference() {
 #[test]
 fn an_export_of_a_part_applies_without_deleting_the_rest() {
     const TWO: &str = concat!(
-        "{\"revision\":7}\n",
+        "{\"revision\":7,\"router_flavor\":\"traditional_compatible\"}\n",
         "[\"consumers\",{\"id\":\"00000001-1111-4111-8111-111111111111\",\"username\":\"mine\",\"custom_id\":null,",
         "\"tags\":[\"a\"],\"created_at\":1,\"updated_at\":1}]\n",
         "[\"consumers\",{\"id\":\"00000002-1111-4111-8111-111111111111\",\"username\":\"other\",\"custom_id\":null,",
         "\"tags\":null,\"created_at\":1,\"updated_at\":1}]\n"
     );
-    let (result, _) = run(&["export", "--select-tag", "a"], vec![(200, TWO)]);
+    let (result, _) = run(&["export", "--select-tag", "a"], vec![(200, EMPTY), (200, TWO)]);
     assert!(
         result.output.contains("mine") && !result.output.contains("other"),
         "{}{}",
@@ -374,13 +354,13 @@ fn an_export_of_a_part_applies_without_deleting_the_rest() {
         result.errors
     );
     let file = TempFile::new("export-tagged.yaml", &result.output);
-    let (result, _) = run(&["diff", file.path()], vec![(200, TWO)]);
+    let (result, _) = run(&["diff", file.path()], vec![(200, EMPTY), (200, TWO)]);
     assert_eq!(result.code, 0, "{}{}", result.output, result.errors);
 }
 
 /// A service, a consumer with a key, and two plugins for the consumer, one of them only for the service.
 const ONE_CONSUMER: &str = concat!(
-    "{\"revision\":7}\n",
+    "{\"revision\":7,\"router_flavor\":\"traditional_compatible\"}\n",
     "[\"services\",{\"id\":\"00000001-1111-4111-8111-111111111111\",\"name\":\"old\",\"host\":\"h\"}]\n",
     "[\"consumers\",{\"id\":\"00000002-1111-4111-8111-111111111111\",\"username\":\"shop\"}]\n",
     "[\"keyauth_credentials\",{\"id\":\"00000003-1111-4111-8111-111111111111\",\"key\":\"sesame\",",
@@ -418,7 +398,8 @@ fn consumers_are_neither_compared_nor_written_if_they_are_skipped() {
 
 #[test]
 fn skipped_consumers_are_downloaded_only_if_the_file_needs_them() {
-    const WITHOUT: &str = "{\"revision\":7,\"omits_consumers\":true}\n";
+    const WITHOUT: &str =
+        "{\"revision\":7,\"router_flavor\":\"traditional_compatible\",\"omits_consumers\":true}\n";
     let file = TempFile::new("without.yaml", ONE_SERVICE);
     let (result, requests) = run(
         &["diff", file.path(), "--skip-consumers"],
@@ -434,9 +415,12 @@ fn skipped_consumers_are_downloaded_only_if_the_file_needs_them() {
         &format!("{ONE_SERVICE}keyauth_credentials:\n- consumer: shop\n  key: k\n"),
     );
     let command = ["diff", file.path(), "--skip-consumers", "--select-tag", "a"];
-    let (result, requests) = run(&command, vec![(200, WITHOUT), (200, ONE_CONSUMER), NO_IMPACT]);
+    let (result, requests) = run(
+        &command,
+        vec![(200, WITHOUT), (200, WITHOUT), (200, ONE_CONSUMER), NO_IMPACT],
+    );
     assert!(
-        result.code == 2 && !requests[1].contains("skip_consumers"),
+        result.code == 2 && !requests[2].contains("skip_consumers"),
         "{}",
         result.errors
     );
@@ -451,7 +435,7 @@ fn a_format_is_not_taken_for_the_name_of_a_file() {
 
 #[test]
 fn an_export_without_secrets_says_so() {
-    const MASKED: &str = "{\"revision\":7}\n[\"keyauth_credentials\",{\"id\":\"00000001-1111-4111-8111-111111111111\",\"key\":\"******\"}]\n";
+    const MASKED: &str = "{\"revision\":7,\"router_flavor\":\"traditional_compatible\"}\n[\"keyauth_credentials\",{\"id\":\"00000001-1111-4111-8111-111111111111\",\"key\":\"******\"}]\n";
     for (records, is_masked) in [(MASKED, true), (EMPTY, false)] {
         let (result, _) = run(&["export"], vec![(200, records)]);
         assert_eq!(result.code, 0, "{}", result.errors);
@@ -525,7 +509,7 @@ fn the_help_of_export_says_what_deck_cannot_read() {
     );
 }
 
-const WITH_KEY: &str = r#"{"revision":7}
+const WITH_KEY: &str = r#"{"revision":7,"router_flavor":"traditional_compatible"}
 ["consumers",{"id":"00000001-1111-4111-8111-111111111111","username":"c","custom_id":null,"tags":null,"created_at":1,"updated_at":1}]
 ["keyauth_credentials",{"id":"00000002-1111-4111-8111-111111111111","consumer":{"id":"00000001-1111-4111-8111-111111111111"},"key":"se\\same\"","tags":null,"created_at":1}]
 "#;

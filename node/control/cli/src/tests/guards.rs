@@ -20,7 +20,7 @@ const COMPARING: &str = guard!("pending", r#""is_comparing":true,"remaining_seco
 const UNDONE: &str = guard!("undone", r#""is_comparing":false,"ended_revision":9"#);
 
 fn roll_back(flags: &[&str], guards: &[&'static str]) -> (CommandResult, Vec<String>) {
-    let responses = [&[PREVIEW, r#"{"data":[]}"#, MADE], guards].concat();
+    let responses = [&[PREVIEW, MADE], guards].concat();
     let (address, node) = node(responses.into_iter().map(|body| (200, body)).collect());
     let command = ["config", "rollback", "--to", "4", "--yes", "--admin", &address];
     (run_command(&[&command[..], flags].concat()), node.join().unwrap())
@@ -52,7 +52,7 @@ fn the_exit_code_tells_what_became_of_a_guarded_change() {
     ] {
         let (result, requests) = roll_back(&["--guard", "2m"], &[COMPARING, end]);
         assert!(
-            requests[2].starts_with("POST /troop/history/rollback?guard=120s {"),
+            requests[1].starts_with("POST /troop/history/rollback?guard=120s {"),
             "{requests:?}"
         );
         let printed = format!("{}{}", result.output, result.errors);
@@ -95,16 +95,6 @@ fn the_command_waits_neither_for_a_confirmation_nor_when_it_is_detached() {
         run_command(&["config", "rollback", "--to", "4", "--detach"]).code,
         exit::USAGE
     );
-}
-
-#[test]
-fn no_change_is_sent_to_a_node_that_would_ignore_the_guard() {
-    let (address, node) = node(vec![(200, PREVIEW), (404, r#"{"message":"Not found"}"#)]);
-    let result = run_command(&[
-        "config", "rollback", "--to", "4", "--yes", "--guard", "2m", "--admin", &address,
-    ]);
-    assert_eq!((result.code, node.join().unwrap().len()), (exit::FAILED, 2));
-    assert!(result.errors.contains("nothing was changed"), "{}", result.errors);
 }
 
 #[test]

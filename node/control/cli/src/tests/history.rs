@@ -48,7 +48,7 @@ fn a_rollback_makes_exactly_the_changes_that_it_has_shown() {
         requests[1].contains("\"if_revision\":7") && requests[1].contains("\"comment\":\"why\""),
         "{requests:?}"
     );
-    let text = "+ routes r (x)\n\nthe impact is unknown: the node is of a version without a sample of requests\n\n1 to create, 0 to update, 0 to delete\nnot rolled back: oauth2_tokens\ndone at revision 8\n";
+    let text = "+ routes r (x)\n\nthe impact is unknown: the node has sent no preview\n\n1 to create, 0 to update, 0 to delete\nnot rolled back: oauth2_tokens\ndone at revision 8\n";
     assert_eq!(
         (result.code, result.output.as_str()),
         (0, text),

@@ -52,12 +52,10 @@ fn json_names_the_failure_of_the_listing() {
 }
 
 #[test]
-fn an_empty_list_and_a_release_without_guarded_changes_cause_no_warning() {
+fn an_empty_list_causes_no_warning() {
     for (line, first) in COMMANDS {
-        for listing in [NONE_PENDING, (404, "{}")] {
-            let result = run(line, first, Some(listing));
-            let printed = result.output + &result.errors;
-            assert!(!printed.contains("pending"), "{line}: {printed}");
-        }
+        let result = run(line, first, Some(NONE_PENDING));
+        let printed = result.output + &result.errors;
+        assert!(!printed.contains("pending"), "{line}: {printed}");
     }
 }

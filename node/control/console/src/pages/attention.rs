@@ -19,7 +19,7 @@ const TARGETS_MAX: usize = 100;
 pub(super) async fn section(api: &AdminApi, status: &ClusterStatus) -> Result<Html, Refused> {
     let targets = unhealthy_targets(api, status).await?;
     let mistakes = lint::notices(api).await;
-    let reasons = status.verdict.iter().flat_map(|verdict| &verdict.reasons);
+    let reasons = status.verdict.reasons.iter();
     let is_about_targets = reasons
         .clone()
         .any(|reason| reason.code == ReasonCode::TargetDown);
@@ -42,7 +42,7 @@ pub(super) async fn section(api: &AdminApi, status: &ClusterStatus) -> Result<Ht
 
 /// Describes the unhealthy targets that the verdict does not name, such as those that were marked by hand.
 async fn unhealthy_targets(api: &AdminApi, status: &ClusterStatus) -> Result<Vec<Html>, Refused> {
-    let reasons = status.verdict.iter().flat_map(|verdict| &verdict.reasons);
+    let reasons = status.verdict.reasons.iter();
     let named = Vec::from_iter(reasons.filter_map(|reason| Some(reason.target.as_ref()?.id.to_string())));
     let upstreams = api.find(&format!("/upstreams?size={UPSTREAMS_MAX}")).await?;
     let upstreams = upstreams.unwrap_or_default();

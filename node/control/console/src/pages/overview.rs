@@ -40,7 +40,7 @@ pub(crate) async fn page(request: &PageRequest) -> PageResult {
         .await?;
     let changes = history.as_ref().map_or(&[][..], |page| &page.data);
     let kinds = Kinds::read(api).await?;
-    let about = html! { span #verdict data-live { @match status.as_ref().and_then(|status| status.verdict.as_ref()) {
+    let about = html! { span #verdict data-live { @match status.as_ref().map(|status| &status.verdict) {
         Some(verdict) => { "Verdict: " (verdict.summary) "." },
         None if api.sees_all() => {},
         None => "The traffic of the entities that your role includes.",

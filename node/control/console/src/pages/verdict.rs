@@ -8,16 +8,13 @@ pub(super) const STATUS: &str = "/troop/status";
 
 /// Renders the summary of the health verdict, which says how many node failures the cluster tolerates.
 pub(super) fn summary(status: &ClusterStatus) -> Html {
-    html! { @if let Some(verdict) = &status.verdict { p.hint { "Verdict: " (verdict.summary) "." } } }
+    html! { p.hint { "Verdict: " (status.verdict.summary) "." } }
 }
 
 /// Renders a notice for each problem of the cluster, with a link if it concerns a service. Renders nothing for a
 /// healthy cluster.
 pub(super) fn reasons(status: &ClusterStatus) -> Html {
-    let reasons = status
-        .verdict
-        .as_ref()
-        .map_or(&[][..], |verdict| &verdict.reasons);
+    let reasons = &status.verdict.reasons;
     // A target that is down shares the banner of the service that fails because of it.
     let service_of = |reason: &Reason| reason.target.as_ref()?.failing_service;
     let is_shared = |sentence: &&String| {

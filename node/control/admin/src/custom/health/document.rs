@@ -5,7 +5,7 @@
 use crate::node::traits::{AddressHealth, HostHealth, NodeHealthView, UpstreamHealth, Weights};
 use serde_json::{Map, Value, json};
 use std::collections::HashMap;
-use troop_api_types::targets::{ClusterHealth, HealthState, TargetCondition};
+use troop_api_types::targets::{ClusterHealth, HealthState};
 use troop_catalog::Found;
 use troop_schema::Record;
 
@@ -63,10 +63,8 @@ impl<'a> TargetHealth<'a> {
             let conditions = views.iter().filter_map(|(node, hosts)| {
                 // A node whose balancer does not have the target yet reports the default, empty condition.
                 let host = hosts.as_ref()?.find(&target);
-                let condition = host.map_or(Some(TargetCondition::default()), |(_, host)| {
-                    host.condition.clone()
-                });
-                Some((node.to_string(), condition?))
+                let condition = host.map(|(_, host)| host.condition.clone());
+                Some((node.to_string(), condition.unwrap_or_default()))
             });
             let merged = json!(ClusterHealth {
                 conditions: conditions.collect(),

@@ -197,17 +197,9 @@ fn check(
         true => guard::query(args.guard, target)?,
         false => String::new(),
     };
-    match dry_run(
-        target,
-        difference.envelope(args.comment.as_deref(), &query),
-        &difference.changes,
-    )? {
-        Some(response) => print_warnings(&target.parse(&response)?, errors),
-        None => Ok(writeln!(
-            errors,
-            "troop: warning: the node is too old to say whether it would accept these changes"
-        )?),
-    }
+    let envelope = difference.envelope(args.comment.as_deref(), &query);
+    let response = dry_run(target, envelope, &difference.changes)?;
+    print_warnings(&target.parse(&response)?, errors)
 }
 
 fn print_warnings(committed: &CommittedChangeSet, errors: &mut dyn Write) -> Result<(), CommandError> {
@@ -228,7 +220,7 @@ pub(crate) fn warn_of_refusal(
         return Ok(());
     }
     match dry_run(target, difference.envelope(None, ""), &difference.changes) {
-        Ok(Some(response)) => print_warnings(&target.parse(&response)?, errors)?,
+        Ok(response) => print_warnings(&target.parse(&response)?, errors)?,
         Err(CommandError::Refused {
             status: 400 | 403 | 409 | 413,
             message,

@@ -138,9 +138,6 @@ fn first_download(
     };
     if texts.may_select() {
         let probed = Inventory::probe(target, tables, extent.clone())?;
-        if !probed.is_selection {
-            return Ok((probed, RecordsQuery::default()));
-        }
         if let Some(query) = query_of(&texts.load_alone(&probed.registry)?, &probed.registry) {
             return Ok((probed.selecting(target, tables, query.clone())?, query));
         }

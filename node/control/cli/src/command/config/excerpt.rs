@@ -41,9 +41,6 @@ pub(super) fn download(
     extent: Extent,
 ) -> Result<Inventory, CommandError> {
     let probed = Inventory::probe(target, tables, extent.clone())?;
-    if !probed.is_selection {
-        return Ok(probed);
-    }
     let (entity, name) = subject(args);
     // A query that names targets, even none, gets the targets of its upstreams.
     let mut names = Names::from([
@@ -53,11 +50,7 @@ pub(super) fn download(
     let mut inventory: Option<Inventory> = None;
     for _ in 0..DOWNLOADS_MAX {
         let mut wanted = match entity {
-            "services" => match routes_of(name, target, extent.local) {
-                // A node of 0.5.0 cannot find the routes of a service.
-                Err(CommandError::Refused { status: 404, .. }) => break,
-                routes => routes?,
-            },
+            "services" => routes_of(name, target, extent.local)?,
             _ => Vec::new(),
         };
         if let Some(inventory) = &inventory {
@@ -86,7 +79,7 @@ fn routes_of(
 ) -> Result<Vec<(&'static str, String)>, CommandError> {
     let consistency = if local { "&consistency=local" } else { "" };
     let mut routes = Vec::new();
-    target.each_page(&(Lookup::RoutesOf(service).paths().0 + consistency), |page| {
+    target.each_page(&(Lookup::RoutesOf(service).path() + consistency), |page| {
         routes.extend(page.iter().map(|route| ("routes", id_of(route).to_owned())));
         Ok(())
     })?;

@@ -216,12 +216,7 @@ fn download(
             select_tags: selection.select_tags.to_vec(),
             ..RecordsQuery::default()
         };
-        let probed = Inventory::probe(target, tables, extent)?;
-        if probed.is_selection {
-            probed.selecting(target, tables, query)
-        } else {
-            Ok(probed)
-        }
+        Inventory::probe(target, tables, extent)?.selecting(target, tables, query)
     };
     let mut inventory = match take(selection.local) {
         Err(CommandError::Refused { status: 503, .. }) if !selection.local => {

@@ -58,12 +58,12 @@ impl Inventory {
         )
     }
 
-    /// Downloads the entities in `extent`. Nodes of 0.4.0 send all entities anyway.
+    /// Downloads the entities in `extent`.
     pub(crate) fn of(target: &Target, tables: Tables<'_>, extent: Extent) -> Result<Self, CommandError> {
         Self::download(target, tables, extent, "")
     }
 
-    /// Asks for the schemas alone. A node that cannot select sends the entities in `extent` too.
+    /// Asks for the schemas alone.
     pub(crate) fn probe(target: &Target, tables: Tables<'_>, extent: Extent) -> Result<Self, CommandError> {
         Self::download(target, tables, extent, "&head_only=1")
     }
@@ -175,7 +175,7 @@ fn read(body: impl Read, tables: Tables<'_>, line_max_bytes: u64) -> Result<Inve
     let head: RecordsHead = serde_json::from_slice(&next_line()?.unwrap_or_default())
         .map_err(|error| format!("the first line is invalid ({error})"))?;
     let registry = tables(
-        flavor(head.router_flavor.as_deref())?,
+        flavor(&head.router_flavor)?,
         KnownPlugins::OfCluster(&head.plugins),
     )?;
     let (mut records, mut progress) = (Records::new(), Progress::start());
@@ -218,10 +218,7 @@ fn entity_in(line: &[u8]) -> Option<(&str, PackedRecord)> {
     Some((name, PackedRecord::of_json(record.trim())?))
 }
 
-fn flavor(word: Option<&str>) -> Result<Flavor, String> {
-    let Some(word) = word else {
-        return Ok(Flavor::default());
-    };
+fn flavor(word: &str) -> Result<Flavor, String> {
     let known = Flavor::ALL.into_iter().find(|flavor| flavor.as_str() == word);
     known.ok_or_else(|| unknown("router flavor", word))
 }
@@ -250,7 +247,9 @@ mod tests {
     #[test]
     fn an_inventory_is_a_revision_and_one_record_per_line() {
         let id = "00000001-1111-4111-8111-111111111111";
-        let text = format!("{{\"revision\":7}}\n[\"services\",{{\"id\":\"{id}\"}}]\n");
+        let text = format!(
+            "{{\"revision\":7,\"router_flavor\":\"traditional_compatible\"}}\n[\"services\",{{\"id\":\"{id}\"}}]\n"
+        );
         assert_eq!(read_with(&text), Ok((7, Flavor::TraditionalCompatible, 1)));
         let text = "{\"revision\":7,\"router_flavor\":\"expressions\"}\n";
         assert_eq!(read_with(text), Ok((7, Flavor::Expressions, 0)));
@@ -260,13 +259,17 @@ mod tests {
     fn the_number_of_entities_has_no_limit() {
         let lines =
             (1..=50).map(|id| format!("[\"services\",{{\"id\":\"{}\"}}]\n", uuid::Uuid::from_u128(id)));
-        let text = "{\"revision\":7}\n".to_owned() + &String::from_iter(lines);
+        let text = "{\"revision\":7,\"router_flavor\":\"traditional_compatible\"}\n".to_owned()
+            + &String::from_iter(lines);
         assert_eq!(read_with(&text), Ok((7, Flavor::TraditionalCompatible, 50)));
     }
 
     #[test]
     fn an_endless_line_is_refused() {
-        let error = read_from(b"{\"revision\":7}\n".chain(io::repeat(b' '))).unwrap_err();
+        let error = read_from(
+            b"{\"revision\":7,\"router_flavor\":\"traditional_compatible\"}\n".chain(io::repeat(b' ')),
+        )
+        .unwrap_err();
         assert!(error.contains("too long"), "{error}");
     }
 
@@ -275,8 +278,8 @@ mod tests {
         for text in [
             "",
             "{}",
-            "{\"revision\":7}\n5",
-            "{\"revision\":7}\n[\"gadgets\",{}]",
+            "{\"revision\":7,\"router_flavor\":\"traditional_compatible\"}\n5",
+            "{\"revision\":7,\"router_flavor\":\"traditional_compatible\"}\n[\"gadgets\",{}]",
             "{\"revision\":7,\"router_flavor\":\"umami\"}\n",
         ] {
             assert!(read_with(text).is_err(), "{text}");

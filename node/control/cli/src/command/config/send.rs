@@ -73,8 +73,7 @@ pub(super) struct SentChanges<'t> {
 }
 
 impl<'t> SentChanges<'t> {
-    /// Sends the changes and returns their impact. Returns `None` if there are so few that sending them twice costs little, or if
-    /// the node cannot preview an open change set.
+    /// Sends the changes and returns their impact. Returns `None` if there are so few that sending them twice costs little.
     pub(super) fn with_impact(
         target: &'t Target,
         envelope: Envelope<'_>,
@@ -83,12 +82,9 @@ impl<'t> SentChanges<'t> {
         if changes.changes().len() <= BATCH_MAX_CHANGES {
             return Ok(None);
         }
-        let OpenedChangeSet { id, has_preview } = open(target, envelope, envelope.query, true)?;
+        let id = open(target, envelope, envelope.query, true)?.id;
         let path = format!("/troop/changes/{id}");
         let sent = SentChanges { target, id: Some(id) };
-        if !has_preview {
-            return Ok(None);
-        }
         copy(target, &path, changes.changes().iter().map(Line::of))?;
         let _progress = Ticker::start("checking the changes");
         let impact = match patient(target).post(&format!("{path}/impact"), &json!({})) {
@@ -121,13 +117,12 @@ fn patient(target: &Target) -> Target {
     }
 }
 
-/// Sends the changes as a dry run, and fails with the error that [`send`] would get. Returns the node's response, or
-/// `None` if the node is too old for this dry run.
+/// Sends the changes as a dry run, and fails with the error that [`send`] would get. Returns the node's response.
 pub(super) fn dry_run(
     target: &Target,
     envelope: Envelope<'_>,
     changes: &ChangeSet,
-) -> Result<Option<Value>, CommandError> {
+) -> Result<Value, CommandError> {
     dry_run_lines(target, envelope, changes.changes().iter().map(Line::of))
 }
 
@@ -148,8 +143,7 @@ pub(crate) fn impact_of(
             is_rechecked: false,
         };
         match dry_run_lines(target, envelope, lines) {
-            Ok(Some(response)) => impact::in_response(target, &response),
-            Ok(None) => Impact::unknown("the change is too large for one request"),
+            Ok(response) => impact::in_response(target, &response),
             Err(error) => Impact::unknown(&error.to_string()),
         }
     })
@@ -159,19 +153,10 @@ fn dry_run_lines(
     target: &Target,
     envelope: Envelope<'_>,
     lines: impl ExactSizeIterator<Item = impl Serialize>,
-) -> Result<Option<Value>, CommandError> {
+) -> Result<Value, CommandError> {
     let separator = if envelope.query.is_empty() { '?' } else { '&' };
-    let id = match open(
-        target,
-        envelope,
-        &format!("{}{separator}dry_run=1", envelope.query),
-        false,
-    ) {
-        Err(CommandError::Refused {
-            status: 400, message, ..
-        }) if message.contains("dry_run") || message.contains("impact") => return Ok(None),
-        opened => opened?.id,
-    };
+    let query = format!("{}{separator}dry_run=1", envelope.query);
+    let id = open(target, envelope, &query, false)?.id;
     fill(target, &format!("/troop/changes/{id}?dry_run=1"), lines)?;
     let _progress = Ticker::start("checking the changes");
     let patient_target = patient(target);
@@ -180,9 +165,7 @@ fn dry_run_lines(
     } else {
         target
     };
-    target
-        .post(&format!("/troop/changes/{id}/commit?dry_run=1"), &json!({}))
-        .map(Some)
+    target.post(&format!("/troop/changes/{id}/commit?dry_run=1"), &json!({}))
 }
 
 fn open(
@@ -276,14 +259,12 @@ fn commit(target: &Target, id: &str, path: &str) -> Result<CommittedChangeSet, C
     }
 }
 
-/// Waits until the node serves a revision that another command has stored. A node that does not say what it serves, to this
-/// role or at all, is not waited for.
+/// Waits until the node serves a revision that another command has stored. A node that does not say what it serves to this
+/// role is not waited for.
 pub(super) fn wait_until_served(target: &Target, revision: u64) -> Result<(), CommandError> {
     let (started, mut progress) = (Instant::now(), Progress::start());
     let served = || match target.get(LOCAL_STATUS) {
-        Err(CommandError::Refused {
-            status: 403 | 404, ..
-        }) => Ok(None),
+        Err(CommandError::Refused { status: 403, .. }) => Ok(None),
         status => status.map(|status| status["served_revision"].as_u64()),
     };
     while served()?.is_some_and(|served| served < revision) {

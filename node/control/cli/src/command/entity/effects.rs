@@ -26,8 +26,6 @@ fn plugins(noun: &str, record: &mut Value, target: &Target) -> Result<Vec<String
         return Ok(Vec::new());
     };
     let plugins: EffectivePlugins = target.parse(&document)?;
-    // A node of release 0.5.0 does not compare a service's routes with the service.
-    let omits_routes = noun == "service" && document.get("more_routes").is_none();
     record["effective_plugins"] = document;
     let running = plugins
         .data
@@ -46,9 +44,6 @@ fn plugins(noun: &str, record: &mut Value, target: &Target) -> Result<Vec<String
     }));
     let mut lines =
         Vec::from_iter((!running.is_empty()).then(|| format!("its requests meet: {}", running.join(", "))));
-    lines.extend(
-        omits_routes.then(|| "this node is too old to say which routes have plugins of their own".to_owned()),
-    );
     for differing in &plugins.routes {
         for (verb, names) in [
             ("has its own", &differing.own),

@@ -84,16 +84,18 @@ fn children(
         if !child.has_endpoints() || child.is_made_at_run_time() {
             continue;
         }
-        match target.all(&format!(
+        let path = format!(
             "/{}/{}/{}",
             parent.admin_path(),
             id_of(record),
             child.nested_path()
-        )) {
-            // A node of an earlier release lacks some kinds of credentials.
-            Err(CommandError::Refused { status: 404, .. }) => {}
-            records => found.extend(records?.into_iter().map(|record| (child.name(), record))),
-        }
+        );
+        found.extend(
+            target
+                .all(&path)?
+                .into_iter()
+                .map(|record| (child.name(), record)),
+        );
     }
     Ok(found)
 }

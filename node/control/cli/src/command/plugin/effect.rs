@@ -31,7 +31,7 @@ impl Expected {
     }
 }
 
-/// Prints nothing if the node is too old to tell, or while a roll-out is pending.
+/// Prints nothing if the role may not see it, or while a roll-out is pending.
 pub(super) fn print(
     plugin: &str,
     scope: &Scope,

@@ -56,11 +56,9 @@ impl Counts<'_> {
                 errors,
                 "troop: note: the counts of the snapshot were merged into those of the cluster"
             )?,
-            // The node runs release 0.5.0 or an earlier one, or the role may change only the configuration.
+            // The role may change only the configuration.
             Err(CommandError::Refused {
-                status: 403..=405,
-                message,
-                ..
+                status: 403, message, ..
             }) if !with_usage => {
                 let message = troop_stdx::escaped(&message);
                 writeln!(

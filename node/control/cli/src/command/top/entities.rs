@@ -85,9 +85,8 @@ pub(super) struct Entities {
 }
 
 impl Entities {
-    /// Fetches the traffic report for the selection. Returns `None` if the node is too old to count traffic per
-    /// service.
-    pub(super) fn ask(selection: &Selection, target: &Target) -> Result<Option<Self>, CommandError> {
+    /// Fetches the traffic report for the selection.
+    pub(super) fn ask(selection: &Selection, target: &Target) -> Result<Self, CommandError> {
         let Selection {
             by,
             ref route,
@@ -107,19 +106,13 @@ impl Entities {
             let report =
                 target.parse(&target.get(&format!("{path}&step={}", timeline::step_s(window.as_secs())))?)?;
             let timeline = timeline::text(&report, timeline::changes(window.as_secs(), target).as_deref());
-            return Ok(Some(Entities { by, report, timeline }));
+            return Ok(Entities { by, report, timeline });
         }
-        let report = match target.get(&path) {
-            Err(CommandError::Refused { status: 404, .. }) if filters.is_empty() && !is_of_callers(by) => {
-                return Ok(None);
-            }
-            document => target.parse(&document?)?,
-        };
-        Ok(Some(Entities {
+        Ok(Entities {
             by,
-            report,
+            report: target.parse(&target.get(&path)?)?,
             timeline: String::new(),
-        }))
+        })
     }
 
     /// Renders the traffic table in at most `room` lines.

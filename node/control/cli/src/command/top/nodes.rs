@@ -30,9 +30,9 @@ pub(super) struct Sample {
     pub(super) at: Instant,
     /// The cluster status. Its member list is empty if the caller's role may not see the nodes.
     pub(super) status: ClusterStatus,
-    /// The response to `/troop/traffic`, or JSON `null` if the node does not support that endpoint.
+    /// The response to `/troop/traffic`, or JSON `null` if the caller's role may not see the nodes.
     pub(super) traffic: Value,
-    /// The traffic per service, route, target or caller. It is `None` if the node is too old to count it.
+    /// The traffic per service, route, target or caller. It is `None` if it was not requested.
     pub(super) entities: Option<Entities>,
 }
 
@@ -59,11 +59,6 @@ impl Summary {
             let is_healthy = failing.is_none() && !has_problem(&now.status, member);
             nodes.push((is_healthy, row(member, now.status.leader, &traffic)));
             attention.extend(failing);
-            // A node of an earlier release sends no health verdict, so the warning about an unresponsive member is
-            // added here.
-            if now.status.verdict.is_none() && !member.responds() {
-                attention.push(format!("{} does not respond", member.name));
-            }
         }
         // Unhealthy nodes come first. The sort is stable, so the member order is otherwise preserved.
         nodes.sort_by_key(|(is_healthy, _)| *is_healthy);
@@ -80,7 +75,7 @@ impl Summary {
             "leader": self.status.leader,
             "term": self.status.term,
             "quorum": self.status.quorum,
-            "tolerates": self.status.verdict.as_ref().and_then(|verdict| verdict.tolerates),
+            "tolerates": self.status.verdict.tolerates,
             "nodes": self.nodes,
             "attention": self.attention,
         });
@@ -109,14 +104,13 @@ impl Summary {
             let rates = self.nodes.iter().filter_map(|node| node[member].as_f64());
             rounded(rates.sum())
         };
-        let verdict = self.status.verdict.as_ref();
         let mut text = format!(
             "{}, term {}, {} requests/s, {} errors/s\n{}\n",
             troop_stdx::counted(self.nodes.len() as u64, "node"),
             self.status.term,
             sum("requests_per_second"),
             sum("errors_per_second"),
-            troop_stdx::escaped(verdict.map_or("", |verdict| &verdict.summary))
+            troop_stdx::escaped(&self.status.verdict.summary)
         );
         // Five lines are reserved: two summary lines, the column headings, an empty line and a line for messages.
         let room = height.map_or(usize::MAX, |height| height.saturating_sub(5));
@@ -236,7 +230,7 @@ fn row(member: &MemberStatus, leader: Option<u64>, traffic: &Traffic) -> Value {
 
 /// Returns whether the member does not respond, or the cluster's health verdict reports a problem with it.
 fn has_problem(status: &ClusterStatus, member: &MemberStatus) -> bool {
-    let mut reasons = status.verdict.iter().flat_map(|verdict| &verdict.reasons);
+    let mut reasons = status.verdict.reasons.iter();
     !member.responds() || reasons.any(|reason| reason.node == Some(member.id))
 }
 

@@ -35,11 +35,11 @@ fn sample(at: Instant, members: Vec<MemberStatus>, traffic: Vec<Value>) -> Sampl
         status: ClusterStatus {
             leader: Some(1),
             warnings: reasons.iter().map(Reason::sentence).collect(),
-            verdict: Some(Verdict {
+            verdict: Verdict {
                 summary: "the cluster tolerates 1 failure".into(),
                 reasons,
                 ..Verdict::default()
-            }),
+            },
             members,
             ..ClusterStatus::default()
         },
