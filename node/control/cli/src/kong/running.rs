@@ -53,8 +53,8 @@ pub(crate) fn announce_reload(prefix: &Path, result: &Result<String, String>) ->
     fs::rename(new, path)
 }
 
-/// Returns the sequence number and the result of the node's last reload, or `None` if the node runs a release that
-/// cannot reload settings.
+/// Returns the sequence number and the result of the node's last reload, or `None` if the node has not written its
+/// files yet.
 pub(super) fn last_reload(prefix: &Path) -> Option<(u64, Result<String, String>)> {
     serde_json::from_slice(&fs::read(reload_file(prefix)).ok()?).ok()
 }

@@ -55,13 +55,11 @@ pub(super) fn quit(prefix: &Path, arguments: &Arguments, output: &mut dyn Write)
 
 pub(super) fn reload(prefix: &Path, output: &mut dyn Write, errors: &mut dyn Write) -> Result<(), KongError> {
     let node = running(prefix)?;
-    let before = last_reload(prefix);
+    let before = last_reload(prefix).map_or(0, |(number, _)| number);
     send(&node, Signal::HUP)?;
-    if let Some((number, _)) = before {
-        let warning = wait_reloaded(prefix, number)?;
-        if !warning.is_empty() {
-            writeln!(errors, "warning: {warning}")?;
-        }
+    let warning = wait_reloaded(prefix, before)?;
+    if !warning.is_empty() {
+        writeln!(errors, "warning: {warning}")?;
     }
     Ok(writeln!(output, "Kong reloaded")?)
 }
