@@ -32,8 +32,7 @@ pub const BASELINE_WINDOW_S: u64 = 120;
 const BASELINE_BIT: u64 = 1 << 63;
 
 /// Returns the value of [`TrafficQuery::with_rollout`] that selects a roll-out's baseline: the traffic that its stage
-/// nodes served before they got the change. These counts are copies, so no other query selects them. Older releases do
-/// not keep them.
+/// nodes served before they got the change. These counts are copies, so no other query selects them.
 pub fn baseline_id_of(rollout: u64) -> u64 {
     rollout | BASELINE_BIT
 }

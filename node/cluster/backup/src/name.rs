@@ -2,8 +2,7 @@
 //! the time in UTC. Sorting a cluster's backups by name sorts them by time.
 //!
 //! After `troop recover`, `CLUSTER.LINE` replaces `CLUSTER`, where `LINE` is a random id of the recovery. The lost
-//! members may keep running with the same cluster id. If they run an earlier release, they list such a backup but do
-//! not treat it as theirs.
+//! members may keep running with the same cluster id.
 
 use crate::format::Head;
 use std::fmt;

@@ -1,5 +1,5 @@
-//! Which usage a report selects, and what gets a row of its own. An edge sends the query to a member, so a query that
-//! release 0.5.0 could answer keeps the form of that release, and any other has a form that it refuses.
+//! Which usage a report selects, and what gets a row of its own. An edge sends the query to a member, so its forms stay
+//! those that release 0.6.0 sends and reads.
 
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, fmt, ops::Range};
@@ -60,8 +60,8 @@ impl By {
             };
             splits[parts].fill(true);
         }
-        let mut of_earlier_release = [By::Consumer, By::Service, By::Both].into_iter();
-        let known = of_earlier_release.find(|by| by.splits() == splits);
+        let mut named = [By::Consumer, By::Service, By::Both].into_iter();
+        let known = named.find(|by| by.splits() == splits);
         Some(known.unwrap_or(By::Each(splits)))
     }
 

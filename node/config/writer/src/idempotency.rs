@@ -22,8 +22,8 @@ const REQUESTS: Uuid = Uuid::from_u128(0xb18c_0e7a_63f5_4d92_8f41_d95e_1c20_7a3b
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdempotencyKey {
-    /// The id of the row that the first sender to use this key gets. Nodes of earlier releases know only this row, and
-    /// a retry may reach such a node.
+    /// The id of the row that the first sender to use this key gets. Release 0.6.0 looks there first, and a retry
+    /// may reach such a node.
     shared: Uuid,
     /// The id of the sender-specific row, which is used if another sender already occupies the shared row.
     per_sender: Uuid,

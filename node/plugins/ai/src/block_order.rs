@@ -7,8 +7,7 @@ use crate::json::{Json, object};
 
 const MEMBER: &str = "block_order";
 
-/// The message field that holds `block_order` if the message has no thinking blocks. Nodes of earlier releases ignore
-/// this field.
+/// The message field that holds `block_order` if the message has no thinking blocks.
 const NOTES: &str = "provider_specific_fields";
 
 #[derive(Clone, Debug, PartialEq)]

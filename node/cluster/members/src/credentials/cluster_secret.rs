@@ -45,7 +45,6 @@ pub struct Introduction {
 
 impl Introduction {
     /// Returns the marker that a node sends in place of a CA fingerprint when it has permanently left a lost cluster.
-    /// Earlier releases treat the node as a member of a cluster that they cannot join, and wait.
     pub(crate) fn abandoned() -> Fingerprint {
         Fingerprint::of_certificate(b"abandoned")
     }

@@ -13,8 +13,7 @@ use troop_proto::peer as wire;
 use troop_stdx::clock::now_ms;
 use troop_store::read;
 
-/// The reason in the removal notice. The receiver compares this text, so it must not change. An earlier release exits
-/// whatever the reason is.
+/// The reason in the removal notice. The receiver compares this text, so it must not change.
 pub(crate) const RECOVERED: &str = "troop recover has continued the cluster without this node";
 const ROUND_PAUSE: Duration = Duration::from_secs(2);
 /// How long after a recovery the removed members are notified. Later, their addresses probably belong to other

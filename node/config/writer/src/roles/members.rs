@@ -1,7 +1,6 @@
 //! The users of an identity provider who get a role, by their groups and their verified addresses.
 //!
-//! They are stored beside the role and not in it, so that the built-in roles can have members too. A version that does not know
-//! these rows gives their users no role.
+//! They are stored beside the role and not in it, so that the built-in roles can have members too.
 
 use crate::roles::role::{ROWS_PER_READ, names};
 use serde::{Deserialize, Serialize};

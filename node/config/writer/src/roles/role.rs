@@ -51,7 +51,7 @@ pub struct EntityRights {
     /// The plugins that the role may configure. `None` means all plugins that are not privileged.
     pub plugins: Option<Vec<String>>,
     /// The hosts that the role owns. Likewise, `paths` lists owned path prefixes (with or without a host), and
-    /// `upstreams` lists owned upstream names. Empty lists are not stored, so that older versions can read the role.
+    /// `upstreams` lists owned upstream names. Empty lists are not stored.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
