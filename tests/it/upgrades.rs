@@ -259,6 +259,51 @@ fn check_that_the_level_stays(cluster: &Cluster, n: usize) {
 
 #[test]
 #[ignore = "needs the latest release"]
+fn a_key_stays_replaced_for_both_releases_through_an_upgrade_and_the_way_back() {
+    let origin = Origin::start("origin");
+    with_cluster_of(release::latest_binary(), 3, |cluster| {
+        cluster.node(1).admin().publish("echo", origin.address(), "/echo");
+        let mut replaced = Vec::new();
+        let mut rotate = |cluster: &Cluster, n: usize| {
+            let (admin, name) = (cluster.node(n).admin(), format!("c{}", replaced.len()));
+            admin.create("/consumers", &json!({"username": name}));
+            admin.create(&format!("/consumers/{name}/key-auth"), &json!({"key": name}));
+            let rotation = format!("/consumers/{name}/key-rotations?wait=all");
+            admin.post(&rotation, &json!({"overlap": 3_600})).expecting(201);
+            replaced.push(format!("/key-auths/{name}"));
+            replaced.clone()
+        };
+        let check = |node: &Node, keys: &[String], expected: Value| {
+            for key in keys {
+                let key = node.admin().get(key).expecting(200).json();
+                assert_eq!(json!([key["is_replaced"], key["tags"]]), expected);
+            }
+        };
+        let (as_field, as_tag) = (json!([true, null]), json!([null, ["troop-replaced"]]));
+
+        rotate(cluster, 1);
+        restart_with(cluster, 1, None);
+        let keys = rotate(cluster, 1);
+        check(cluster.node(1), &keys, as_field.clone());
+        check(cluster.node(2), &keys, as_tag.clone());
+
+        restart_with(cluster, 2, None);
+        restart_with(cluster, 3, None);
+        let keys = rotate(cluster, 2);
+        wait_for_level(cluster.node(3), 10);
+        check(cluster.node(3), &keys, as_field);
+
+        cluster.node(1).run_command(&["downgrade"]).expecting(0);
+        let keys = rotate(cluster, 3);
+        for n in order(cluster) {
+            restart_with(cluster, n, Some(release::latest_binary()));
+            check(cluster.node(n), &keys, as_tag.clone());
+        }
+    });
+}
+
+#[test]
+#[ignore = "needs the latest release"]
 fn an_edge_that_is_upgraded_first_raises_the_level_and_a_newer_field_waits_for_the_last_node() {
     with_cluster_of(release::latest_binary(), 1, |cluster| {
         let edge = cluster.join("edge");

@@ -52,7 +52,7 @@ impl Change {
 
     /// Returns the new entity, or `None` if it is deleted.
     pub fn record(&self) -> Option<Record> {
-        Some(serde_json::from_slice(self.after.as_ref()?).unwrap_or_default())
+        Some(troop_catalog::decode(&self.entity, self.after.as_ref()?).unwrap_or_default())
     }
 
     pub fn key(&self) -> Key {

@@ -15,13 +15,21 @@ use std::collections::{BTreeSet, HashMap};
 use troop_catalog::{PLUGIN_CODE, parent_id};
 use troop_model::Subject;
 use troop_schema::{
-    Admission, CALLER_BLOCKS, Entity, MEMBERSHIPS, Record,
+    Admission, CALLER_BLOCKS, Entity, IS_REPLACED, MEMBERSHIPS, Record, is_replaced,
     ttl::{EXPIRES_AT, TTL},
 };
 use uuid::Uuid;
 
-/// The members of an entity that no client depends on. The expiry is compared separately.
-const INCIDENTAL: [&str; 6] = ["id", "tags", "created_at", "updated_at", TTL, EXPIRES_AT];
+/// The members of an entity that no client depends on. The expiry and the replacement of a key are compared separately.
+const INCIDENTAL: [&str; 7] = [
+    "id",
+    "tags",
+    "created_at",
+    "updated_at",
+    TTL,
+    EXPIRES_AT,
+    IS_REPLACED,
+];
 
 pub(crate) struct Grants<'a, 'r> {
     sides: &'a Sides<'a>,
@@ -155,6 +163,18 @@ impl<'a, 'r> Grants<'a, 'r> {
     fn credential(&mut self, versions: &Versions<'_>) {
         let Some(after) = &versions.after else { return };
         let noun = self.noun(versions.entity.name());
+        // A key that can rotate again gets a successor, which outlives it.
+        if versions.before.as_ref().is_some_and(is_replaced)
+            && !is_replaced(after)
+            && let Some(id) = parent_id(after, "consumer")
+        {
+            let consumer = self.sides.name("consumers", id);
+            let revived = What::RevivedCredential {
+                consumer,
+                noun: noun.clone(),
+            };
+            self.report.add_entity(revived, "consumer", id, String::new);
+        }
         let lasts_longer = |before: &Record| expiry(before).is_some() && expiry(before) != expiry(after);
         let change = match &versions.before {
             None => CredentialChange::New,

@@ -2,7 +2,7 @@
 //! that expires has a `ttl` in seconds, and other records have no `ttl` field.
 
 use crate::{catalog::Catalog, catalog::decode, error::CatalogError, expiry, layout};
-use troop_schema::{Entity, Record};
+use troop_schema::{Entity, Record, former_tags::migrated};
 use troop_store::{ReadView, Revision, scan_all};
 use uuid::Uuid;
 
@@ -52,8 +52,12 @@ impl Catalog {
         entity: &Entity,
         mut take: impl FnMut(&[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
-        scan_all(view, &layout::records(entity.name()), ROWS_PER_READ)
-            .try_for_each(|row| take(&row.map_err(CatalogError::from)?.1.value))
+        scan_all(view, &layout::records(entity.name()), ROWS_PER_READ).try_for_each(|row| {
+            take(&migrated(
+                entity.name(),
+                &row.map_err(CatalogError::from)?.1.value,
+            ))
+        })
     }
 
     /// Returns the ids of up to `limit` records whose unique `field` begins with `prefix`, in the order of that field.
@@ -90,7 +94,7 @@ impl Catalog {
         );
         for row in scan_all(view, &prefix, ROWS_PER_READ) {
             let (key, row) = row.map_err(CatalogError::from)?;
-            let mut record = decode(&row.value)?;
+            let mut record = decode(entity.name(), &row.value)?;
             if let Some(id) = layout::tail_id(&key).filter(|_| !expiry::is_expired(&record, now_ms)) {
                 show(entity, &mut record, now_ms);
                 take(id, record)?;

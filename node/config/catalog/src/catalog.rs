@@ -269,13 +269,15 @@ pub(crate) fn load_any(
     };
     Ok(Some(Stored {
         id,
-        record: decode(&row.value)?,
+        record: decode(entity.name(), &row.value)?,
         revision: row.modified,
         bytes: row.value.len(),
     }))
 }
 
-/// Decodes a record from its stored bytes, which is also the form in which history events carry it.
-pub fn decode(bytes: &[u8]) -> Result<Record, CatalogError> {
-    Ok(serde_json::from_slice(bytes)?)
+/// Decodes a record of the type `entity` from its stored bytes, which is also the form in which history events carry it.
+pub fn decode(entity: &str, bytes: &[u8]) -> Result<Record, CatalogError> {
+    Ok(serde_json::from_slice(&troop_schema::former_tags::migrated(
+        entity, bytes,
+    ))?)
 }

@@ -8,7 +8,7 @@ use crate::{
     prepared_write::PreparedWrite,
 };
 use serde_json::{Value, json};
-use troop_schema::{REPLACED_TAG, Record, WriteContext, is_replaced, ttl::TTL};
+use troop_schema::{IS_REPLACED, Record, WriteContext, is_replaced, ttl::TTL};
 use troop_store::ReadView;
 use uuid::Uuid;
 
@@ -46,7 +46,7 @@ impl Catalog {
         }
     }
 
-    /// Creates the key `new`, and ends the keys `old` after `overlap_s`. It never extends the life of a key, and tags
+    /// Creates the key `new`, and ends the keys `old` after `overlap_s`. It never extends the life of a key, and marks
     /// those that stay for now. The record of the write is the new key, with the additional member `replaced`.
     pub fn rotate_keys(
         &self,
@@ -65,13 +65,7 @@ impl Catalog {
                     .into_iter()
                     .for_each(|deletion| write.add(deletion));
             } else if sooner_s.is_none() || !is_replaced(key) {
-                let mut tags = key
-                    .get("tags")
-                    .and_then(Value::as_array)
-                    .cloned()
-                    .unwrap_or_default();
-                tags.extend((!is_replaced(key)).then(|| REPLACED_TAG.into()));
-                let mut changes = Record::from_iter([("tags".to_owned(), tags.into())]);
+                let mut changes = Record::from_iter([(IS_REPLACED.to_owned(), true.into())]);
                 changes.extend(sooner_s.is_none().then(|| (TTL.to_owned(), overlap_s.into())));
                 write.add(self.update(view, API_KEYS, &selector, changes, context)?);
             } else if let Some(found) = self.find(view, API_KEYS, &selector, context.now_ms())? {

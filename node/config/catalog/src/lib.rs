@@ -13,6 +13,7 @@ mod delete;
 mod error;
 mod expiry;
 pub mod former_consumers;
+pub mod former_tags;
 pub mod indexed_ids;
 mod key_rotation;
 mod key_text;

@@ -6,7 +6,7 @@ use crate::{
     replacement::Unnamed,
     validated::Validated,
 };
-use troop_schema::{Entity, Record};
+use troop_schema::{Entity, Record, former_tags::FormerTag};
 use troop_store::{Ensure, Guard, Key, Op, RequestId, Revision, Txn};
 use uuid::Uuid;
 
@@ -81,7 +81,13 @@ impl PreparedWrite {
             value: encode(new),
         });
         self.ops.extend(level_marks::of_write(entity, id, old, Some(new)));
-        self.ops.extend(removed.into_iter().map(|key| Op::Delete { key }));
+        let former_row = old.and_then(|old| former_tag_row(entity.name(), id, old));
+        self.ops.extend(
+            removed
+                .into_iter()
+                .chain(former_row)
+                .map(|key| Op::Delete { key }),
+        );
         self.ops
             .extend(written.into_iter().map(|(key, index_row)| Op::Put {
                 key,
@@ -95,7 +101,8 @@ impl PreparedWrite {
     pub(crate) fn remove(&mut self, entity: &Entity, id: Uuid, old: &Record) {
         let record = layout::record(entity.name(), id);
         let index_rows = layout::index_rows(entity, old).into_iter().map(|(key, _)| key);
-        let keys = std::iter::once(record).chain(index_rows);
+        let former_row = former_tag_row(entity.name(), id, old);
+        let keys = std::iter::once(record).chain(index_rows).chain(former_row);
         self.ops.extend(keys.map(|key| Op::Delete { key }));
         self.ops
             .extend(level_marks::of_write(entity, id, Some(old), None));
@@ -115,9 +122,15 @@ impl PreparedWrite {
     }
 }
 
-fn encode<B: From<Vec<u8>>>(record: &Record) -> B {
+pub(crate) fn encode<B: From<Vec<u8>>>(record: &Record) -> B {
     // Most entities fit, which spares the steps in which the buffer would grow.
     let mut json = Vec::with_capacity(512);
     serde_json::to_writer(&mut json, record).expect("invariant: a JSON object can be written as JSON");
     json.into()
+}
+
+/// Returns the key of the [former tag](troop_schema::former_tags)'s index row, which exists if the decoded `record` is stored in the form of level 9.
+fn former_tag_row(entity: &str, id: Uuid, record: &Record) -> Option<Key> {
+    let former = FormerTag::of_entity(entity).filter(|former| former.is_set_in(record))?;
+    Some(layout::tag_key(entity, former.tag, id.as_bytes()))
 }

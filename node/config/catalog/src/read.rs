@@ -38,7 +38,7 @@ impl Catalog {
 
     /// Decodes a record's stored bytes, such as those in a history event, into the form that API readers get.
     pub fn shown(&self, entity: &str, bytes: &[u8], now_ms: u64) -> Result<Record, CatalogError> {
-        Ok(self.show(self.entity(entity)?, decode(bytes)?, now_ms))
+        Ok(self.show(self.entity(entity)?, decode(entity, bytes)?, now_ms))
     }
 
     /// Returns the selected record if it belongs to `parent`. The selector may use a name that is unique only within

@@ -31,6 +31,7 @@ impl Catalog {
         ttl: &mut RequestedTtl,
         now_ms: u64,
     ) -> Unnamed {
+        entity.keep_state(body, stored);
         let end_ms = expiry::at_ms(stored);
         let Some(known) = &self.tool else {
             let mut dropped =

@@ -33,8 +33,11 @@ impl Catalog {
                 continue;
             }
             let entity = self.entity(entity)?;
-            if let Err(violations) = self.check_stored(entity, decode(value)?) {
-                let stored = view.get(key)?.map(|row| decode(&row.value)).transpose()?;
+            if let Err(violations) = self.check_stored(entity, decode(entity.name(), value)?) {
+                let stored = view
+                    .get(key)?
+                    .map(|row| decode(entity.name(), &row.value))
+                    .transpose()?;
                 if stored
                     .and_then(|stored| self.check_stored(entity, stored).err())
                     .as_ref()

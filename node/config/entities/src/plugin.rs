@@ -24,6 +24,7 @@ split_record! {
         pub enabled: bool,
         pub protocols: Option<Vec<String>>,
         pub ordering: Option<Arc<OrderingRecord>>,
+        pub external_only: Option<bool>,
         pub tags: Option<Vec<String>>,
         /// Whether only some fields could be read. Such an instance must fail the requests in its scope.
         #[serde(skip)]

@@ -14,7 +14,7 @@ use crate::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use std::sync::Arc;
-use troop_schema::{fill_nulls, fill_nulls_and_gaps};
+use troop_schema::{fill_nulls, fill_nulls_and_gaps, former_tags::migrated};
 use uuid::Uuid;
 
 /// A parsed entity. Clones share it.
@@ -43,6 +43,7 @@ impl Typed {
     /// # Errors
     /// Fails if fields are missing or have types that this release does not know.
     pub fn read(entity: &str, id: Uuid, json: &[u8]) -> Result<Typed, Unreadable> {
+        let json = &*migrated(entity, json);
         // Nearly all entities can be read in one pass, without a tree. The text is checked for UTF-8 once, as a whole.
         let text = std::str::from_utf8(json).unwrap_or_default();
         let typed = match entity {

@@ -56,6 +56,7 @@ split_record! {
         pub preserve_port: Option<bool>,
         pub preserve_path: Option<bool>,
         pub allow_ambiguous_paths: Option<bool>,
+        pub ingress_nginx: Option<bool>,
         pub request_buffering: Option<bool>,
         pub full_request_buffering: Option<bool>,
         pub response_buffering: Option<bool>,
@@ -166,8 +167,7 @@ impl RouteRecord {
     }
 
     pub fn is_ingress_nginx(&self) -> bool {
-        let mut tags = self.tags.iter().flatten();
-        tags.any(|tag| tag == troop_schema::managed::INGRESS_NGINX_TAG)
+        self.ingress_nginx == Some(true)
     }
 
     pub fn is_declared_public(&self) -> bool {
@@ -205,6 +205,7 @@ impl RouteRecord {
             preserve_port: _,
             preserve_path: _,
             allow_ambiguous_paths: _,
+            ingress_nginx: _,
             request_buffering: _,
             full_request_buffering: _,
             response_buffering: _,

@@ -14,6 +14,7 @@ pub struct TargetRecord {
     #[serde(default)]
     pub failover: bool,
     pub zone: Option<Box<str>>,
+    pub external_only: Option<bool>,
     pub tags: Option<Vec<String>>,
     /// Unix time in seconds, with millisecond precision.
     #[serde(default)]

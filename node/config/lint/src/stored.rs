@@ -127,7 +127,7 @@ impl Written {
                 written.entities.push(subject);
             }
             if may_lose_names {
-                let (before, after) = (value(before)?, value(after)?);
+                let (before, after) = (value(entity, before)?, value(entity, after)?);
                 let lost =
                     names_of(&before).filter(|name| names_of(&after).all(|remaining| remaining != *name));
                 written.gone.extend(lost.map(|name| (entity, name.to_owned())));
@@ -265,6 +265,9 @@ fn has_consumer(view: &dyn ReadView, catalog: &Catalog, name: &str, now_ms: u64)
     !matches!(found, Ok(None))
 }
 
-fn value(bytes: Option<&[u8]>) -> Result<Value, CatalogError> {
-    Ok(bytes.map(decode).transpose()?.map_or(Value::Null, Value::Object))
+fn value(entity: &str, bytes: Option<&[u8]>) -> Result<Value, CatalogError> {
+    Ok(bytes
+        .map(|json| decode(entity, json))
+        .transpose()?
+        .map_or(Value::Null, Value::Object))
 }

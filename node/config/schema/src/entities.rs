@@ -34,7 +34,7 @@ pub use consumer_group_consumers::MEMBERSHIPS;
 pub use plugins::unknown_plugin_in;
 pub use vaults::EXTERNAL_VAULTS;
 
-pub use keyauth_credentials::{REPLACED_TAG, is_replaced};
+pub use keyauth_credentials::{IS_REPLACED, is_replaced};
 
 use crate::{entity::Entity, plugin::PluginSchema};
 use std::collections::BTreeMap;

@@ -622,6 +622,7 @@ impl Entity {
     }
 
     pub(crate) fn prepared(&self, record: &mut Record) -> Result<(), FieldErrors> {
+        crate::former_tags::migrate(self.name(), record);
         self.prepare.map_or(Ok(()), |prepare| prepare(record))
     }
 

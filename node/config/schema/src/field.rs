@@ -96,6 +96,7 @@ pub struct Field {
     pub(crate) accepts_single: bool,
     pub(crate) is_unlisted: bool,
     pub(crate) is_troop_specific: bool,
+    pub(crate) is_state: bool,
     /// Values that are accepted in addition to those of [`Rule::OneOf`], but that `/schemas` does not show.
     pub(crate) unlisted_values: Vec<Value>,
     /// The name of a sibling field that is not required while this field has a value.
@@ -133,6 +134,7 @@ impl Field {
             accepts_single: false,
             is_unlisted: false,
             is_troop_specific: false,
+            is_state: false,
             unlisted_values: Vec::new(),
             instead_of: None,
             soft_reference: None,
@@ -285,6 +287,13 @@ impl Field {
     pub fn troop_specific(mut self) -> Self {
         self.is_troop_specific = true;
         self
+    }
+
+    /// Marks an unlisted field of an entity that troop sets itself. A `PUT` from any client keeps its stored value, unless the
+    /// body names the field.
+    pub(crate) fn state(mut self) -> Self {
+        self.is_state = true;
+        self.unlisted()
     }
 
     /// Adds allowed values that Kong's open-source edition lacks, and that `/schemas` therefore leaves out. Call this

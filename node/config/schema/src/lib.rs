@@ -30,6 +30,7 @@ mod entity;
 pub mod feature_level;
 mod field;
 mod field_errors;
+pub mod former_tags;
 mod function;
 mod generated_values;
 mod hazard;
@@ -85,7 +86,7 @@ pub use conversion::{Conversion, Convert};
 pub use customer::customer_of;
 pub use descriptor::{Category, Descriptor, Descriptors, Effect, Meaning, Privilege, Property};
 pub use entities::{
-    CALLER_BLOCKS, EXTERNAL_VAULTS, MEMBERSHIPS, REPLACED_TAG, is_replaced, unknown_plugin_in,
+    CALLER_BLOCKS, EXTERNAL_VAULTS, IS_REPLACED, MEMBERSHIPS, is_replaced, unknown_plugin_in,
 };
 pub use entity::{Child, Entity, Foreign, NamedChildren, Prepare};
 pub use field::{Auto, Field, Kind, OnDelete, Shape, Shorthand};

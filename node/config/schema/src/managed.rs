@@ -13,16 +13,6 @@ const ID_SUFFIX: [u8; 2] = *b"s!";
 /// it.
 const ID_VERSION: usize = 8;
 
-/// The tag on the routes of an Ingress that was written for ingress-nginx. A field would make every such route require
-/// a new feature level, so the controller could not write any of them during an upgrade. Older nodes ignore the tag and
-/// serve the route as before.
-pub const INGRESS_NGINX_TAG: &str = "k8s-dialect:ingress-nginx";
-
-/// The tag that forbids a target or a plugin instance to connect to the node itself. It is set on `ExternalName`
-/// targets and plugins from untrusted namespaces. It is a tag rather than a field, so that older nodes keep serving the
-/// entity during an upgrade.
-pub const EXTERNAL_ONLY_TAG: &str = "k8s-external-only";
-
 const TAG: &str = "managed-by-kubernetes";
 const OWNER_TAGS: [&str; 3] = ["k8s-kind:", "k8s-namespace:", "k8s-name:"];
 

@@ -45,6 +45,15 @@ impl Entity {
         copier.copied_paths
     }
 
+    /// Copies the fields that troop sets itself from `stored` into `body`, unless `body` has them.
+    pub fn keep_state(&self, body: &mut Record, stored: &Record) {
+        for (name, _) in self.shape().fields().filter(|(_, field)| field.is_state) {
+            if let Some(value) = stored.get(name) {
+                body.entry(name).or_insert_with(|| value.clone());
+            }
+        }
+    }
+
     /// Returns whether the entity has troop-specific fields outside a plugin's `config`.
     pub fn has_troop_specific_fields(&self) -> bool {
         self.shape()

@@ -107,6 +107,13 @@ pub fn tags() -> Field {
         .describe("Tags for filtering lists of entities.")
 }
 
+pub(crate) fn external_only() -> Field {
+    Field::boolean().default(false).unlisted().since(10).describe(
+        "Whether connections to the node's own machine and to link-local addresses are refused. The \
+         Kubernetes controller sets it for untrusted namespaces. Null means false.",
+    )
+}
+
 /// Returns a field for a host name or IP address without a port.
 pub fn host() -> Field {
     Field::string().custom(host::host)

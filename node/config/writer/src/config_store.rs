@@ -110,7 +110,11 @@ impl ConfigStore {
         check_size(&txn).map(drop)
     }
 
-    fn levels(&self) -> Levels<'_> {
+    pub(crate) fn plugins(&self) -> &Descriptors {
+        &self.plugins
+    }
+
+    pub(crate) fn levels(&self) -> Levels<'_> {
         Levels {
             store: &*self.store,
             nodes: &*self.nodes,

@@ -7,8 +7,8 @@ use crate::request_ids::RequestIds;
 use futures_util::future::BoxFuture;
 use std::time::Duration;
 use tokio::time::timeout;
-use troop_catalog::{decode, level_marks};
-use troop_schema::{Descriptors, feature_level::needed_by};
+use troop_catalog::{decode, former_tags, level_marks};
+use troop_schema::{Descriptors, feature_level::needed_by, former_tags::LEVEL as LEVEL_OF_FIELDS};
 use troop_stdx::clock::now_ms;
 use troop_store::{
     Key, Op, ProposeError, ReadView, Revision, Txn, ViewError, WritableStore,
@@ -65,6 +65,21 @@ impl Levels<'_> {
             self.require_level(txn, &need, within).await?;
         }
         Ok(txn.ops.iter().any(may_remove_mark))
+    }
+
+    /// Returns `ops` with [tags in place of their fields](former_tags), if they have such fields and the cluster cannot store
+    /// them now. Customers and the Kubernetes controller cause these writes, so a rolling upgrade must not refuse them.
+    pub async fn at_level_9(&self, ops: &[Op]) -> Option<Vec<Op>> {
+        let now = read(self.store, read_level).ok()?;
+        if now.level >= LEVEL_OF_FIELDS {
+            return None;
+        }
+        let rewritten = former_tags::rewrite_all(ops, self.plugins)?;
+        let need = Need {
+            level: LEVEL_OF_FIELDS,
+            what: String::new(),
+        };
+        self.check_nodes(now, &need).await.is_err().then_some(rewritten)
     }
 
     /// Lowers the feature level after `revision` is applied, if nothing needs it any more. A failure is only logged,
@@ -192,7 +207,9 @@ fn needed_for(txn: &Txn, plugins: &Descriptors) -> Option<Need> {
     };
     let record = Key::record(entity, id.as_bytes());
     let what = txn.ops.iter().find_map(|op| match op {
-        Op::Put { key, value } if *key == record => needed_by(entity, &decode(value).ok()?, plugins, false),
+        Op::Put { key, value } if *key == record => {
+            needed_by(entity, &decode(entity, value).ok()?, plugins, false)
+        }
         _ => None,
     });
     Some(Need {

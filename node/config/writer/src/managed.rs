@@ -57,7 +57,7 @@ pub(crate) fn refuse_changes(
             continue;
         };
         let after = match op {
-            Op::Put { value, .. } => Some(decode(value)?),
+            Op::Put { value, .. } => Some(decode(entity.name(), value)?),
             _ => None,
         };
         let before = stored(view, key)?;
@@ -107,5 +107,6 @@ fn refuse_references(entity: &Entity, before: Option<&Record>, after: &Record) -
 }
 
 fn stored(view: &dyn ReadView, key: &Key) -> Result<Option<Record>, ChangeError> {
-    Ok(view.get(key)?.map(|row| decode(&row.value)).transpose()?)
+    let entity = key.as_record().map_or("", |(entity, _)| entity);
+    Ok(view.get(key)?.map(|row| decode(entity, &row.value)).transpose()?)
 }

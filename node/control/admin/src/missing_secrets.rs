@@ -55,7 +55,7 @@ fn references_in(api: &ApiContext, writes: &PendingWrites) -> (Vec<(String, Stri
     let (mut references, mut vaults) = (Vec::new(), BTreeSet::new());
     for (entity, _, json) in writes.records() {
         let json = json.filter(|json| entity == "vaults" || mentions_vault(json));
-        let Some(mut record) = json.and_then(|json| decode(json).ok()) else {
+        let Some(mut record) = json.and_then(|json| decode(entity, json).ok()) else {
             continue;
         };
         let text = |field: &str| {

@@ -49,9 +49,9 @@ impl RevokedSecrets {
                     ..
                 } = &event.body
                     && let Some(entity) = registry.entity(schema).filter(|entity| Revoked::concerns(entity))
-                    && let Ok(before) = decode(before)
+                    && let Ok(before) = decode(schema, before)
                 {
-                    let after = after.as_ref().and_then(|json| decode(json).ok());
+                    let after = after.as_ref().and_then(|json| decode(schema, json).ok());
                     known.revoked.note(registry, entity, &before, after.as_ref());
                 }
             })?;

@@ -3,7 +3,7 @@
 
 use crate::{ingress_kinds::PathType, kong::backend::Backend};
 use serde_json::Value;
-use troop_schema::{Record, managed::INGRESS_NGINX_TAG};
+use troop_schema::Record;
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Rule {
@@ -80,13 +80,11 @@ impl Rule {
         Some((*path_type, path.as_str()))
     }
 
-    /// Adds the ingress-nginx tag to `route` if this rule needs ingress-nginx's behavior. This also applies to routes
+    /// Sets `ingress_nginx` on `route` if this rule needs ingress-nginx's behavior. This also applies to routes
     /// that respond with 503.
-    pub fn tagged(&self, mut route: Value) -> Value {
+    pub fn with_dialect(&self, mut route: Value) -> Value {
         if self.is_for_nginx {
-            let given = route["tags"].as_array().into_iter().flatten();
-            let others = given.filter(|tag| *tag != INGRESS_NGINX_TAG).cloned();
-            route["tags"] = others.chain([Value::from(INGRESS_NGINX_TAG)]).collect();
+            route["ingress_nginx"] = true.into();
         }
         route
     }

@@ -141,7 +141,7 @@ impl Follower {
         if before.is_none() {
             self.lost.note_creation(entity, id, revision);
         } else if let (Some(before), None) = (before, after)
-            && let Ok(record) = decode(before)
+            && let Ok(record) = decode(entity.name(), before)
         {
             self.lost.note_deletion(entity, id, record, revision);
         }
@@ -155,7 +155,7 @@ struct View<'v>(&'v dyn ReadView);
 impl Stored for View<'_> {
     fn record(&self, entity: &str, id: Uuid) -> Option<Record> {
         let row = self.0.get(&Key::record(entity, id.as_bytes())).ok()??;
-        decode(&row.value).ok()
+        decode(entity, &row.value).ok()
     }
 
     fn written_at_ms(&self, revision: u64) -> Option<u64> {

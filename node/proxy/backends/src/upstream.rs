@@ -34,7 +34,6 @@ use troop_client::{Connector, Egress, is_local};
 use troop_dns::{NameError, NameOrigin, Resolution, ResolvedAddress};
 use troop_endpoints::{EndpointName, EndpointSets, EndpointTable};
 use troop_entities::{TargetRecord, UpstreamRecord};
-use troop_schema::managed::EXTERNAL_ONLY_TAG;
 use troop_stdx::clock::monotonic_ms;
 use uuid::Uuid;
 
@@ -110,7 +109,7 @@ impl TargetEntry {
             weight: record.weight,
             is_failover: record.failover,
             zone: record.zone.clone(),
-            is_external_only: record.tags.iter().flatten().any(|tag| tag == EXTERNAL_ONLY_TAG),
+            is_external_only: record.external_only == Some(true),
             refusal_logged: Once::new(),
             created_at: record.created_at,
         })

@@ -18,9 +18,7 @@ use troop_entities::{PluginRecord, Pool};
 use troop_expression::Flavor;
 use troop_model::{Protocols, Traffic};
 use troop_plugin_api::{BackgroundTasks, Handler, Plugin, Scope, Setup};
-use troop_schema::{
-    MessageMask, PluginSchema, Record, is_searched_in_logs, managed::EXTERNAL_ONLY_TAG, mentions_vault,
-};
+use troop_schema::{MessageMask, PluginSchema, Record, is_searched_in_logs, mentions_vault};
 use troop_vault::Secrets;
 
 /// The plugins of this node, and the other inputs of compilation, such as the TLS provider and the router flavor.
@@ -257,7 +255,7 @@ impl PluginRegistry {
         if record.is_unreadable {
             return Err("its record cannot be read".to_owned());
         }
-        let egress = match record.tags.iter().flatten().any(|tag| tag == EXTERNAL_ONLY_TAG) {
+        let egress = match record.external_only == Some(true) {
             false => Egress::Any,
             true if schema.is_described() => Egress::ExternalOnly,
             // The restriction cannot be enforced, because Lua plugins and plugin servers open their own sockets.

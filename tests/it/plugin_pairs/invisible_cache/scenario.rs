@@ -256,9 +256,9 @@ fn route(random: &mut StdRng, name: &str) -> Value {
     ];
     let filters = random.random_bool(0.6).then(|| pick(random, &filters));
     // On such a route, filters can have variables, and the gateway adds the headers of ingress-nginx.
-    let tags = random.random_bool(0.3).then_some(["k8s-dialect:ingress-nginx"]);
+    let ingress_nginx = random.random_bool(0.3);
     json!({
-        "name": name, "paths": [format!("/{name}/")], "filters": filters, "tags": tags,
+        "name": name, "paths": [format!("/{name}/")], "filters": filters, "ingress_nginx": ingress_nginx,
         "preserve_host": random.random_bool(0.6), "strip_path": random.random_bool(0.5),
     })
 }

@@ -133,7 +133,7 @@ fn an_event_carries_the_time_of_expiry() {
         panic!("the last change is the credential");
     };
     assert_eq!(
-        decode(bytes).unwrap()["expires_at_ms"],
+        decode("keyauth_credentials", bytes).unwrap()["expires_at_ms"],
         catalog.now_ms.get() + 10_000
     );
 }

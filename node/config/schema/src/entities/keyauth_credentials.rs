@@ -7,13 +7,11 @@ use crate::{
     typedef,
 };
 
-/// The tag of a key that a rotation has replaced. A field would keep rotations from working while any node is of a version
-/// that lacks it.
-pub const REPLACED_TAG: &str = "troop-replaced";
+pub const IS_REPLACED: &str = "is_replaced";
 
 pub fn is_replaced(key: &Record) -> bool {
-    let tags = key.get("tags").and_then(|tags| tags.as_array());
-    tags.is_some_and(|tags| tags.iter().any(|tag| tag == REPLACED_TAG))
+    key.get(IS_REPLACED)
+        .is_some_and(|is_replaced| *is_replaced == true)
 }
 
 pub(crate) fn table() -> Entity {
@@ -38,6 +36,13 @@ pub(crate) fn table() -> Entity {
                     .describe("API key that the client sends."),
             ),
             ("tags", typedef::tags()),
+            (
+                IS_REPLACED,
+                Field::boolean().default(false).state().since(10).describe(
+                    "Whether a rotation has replaced the key. Such a key cannot get a successor from \
+                     `key-self-service`. Null means false.",
+                ),
+            ),
         ],
     )
     .of_credentials()

@@ -76,6 +76,7 @@ pub(crate) fn table(plugins: &BTreeMap<&'static str, PluginSchema>) -> Entity {
             ),
             ("tags", typedef::tags()),
             ("ordering", ordering()),
+            ("external_only", typedef::external_only()),
         ],
     )
     .on_traffic(TrafficEffect::None, "instance_name")

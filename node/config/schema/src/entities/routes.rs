@@ -162,6 +162,7 @@ fn fields() -> Vec<(&'static str, Field)> {
         ("preserve_port", preserve_port()),
         ("preserve_path", preserve_path()),
         ("allow_ambiguous_paths", allow_ambiguous_paths()),
+        ("ingress_nginx", ingress_nginx()),
         (
             "request_buffering",
             Field::boolean()
@@ -249,6 +250,13 @@ fn preserve_path() -> Field {
     Field::boolean().default(false).unlisted().describe(
         "Whether the path is forwarded exactly as the client sent it, including double slashes and \
          percent-encoding. A path with a `..` segment is then rejected with 400. Null means false.",
+    )
+}
+
+fn ingress_nginx() -> Field {
+    Field::boolean().default(false).unlisted().since(10).describe(
+        "Whether the route reads paths, expands variables and adds headers as ingress-nginx does. The \
+         Kubernetes controller sets it for an Ingress that was written for ingress-nginx. Null means false.",
     )
 }
 

@@ -60,6 +60,7 @@ pub(crate) fn table() -> Entity {
                      prefers the targets whose zone equals its own `zone` setting.",
                 ),
             ),
+            ("external_only", typedef::external_only()),
             ("tags", typedef::tags()),
         ],
     )

@@ -196,7 +196,7 @@ impl PendingChange {
                     optional.insert(Condition::Empty(children_prefix(entity.name(), field, id)));
                 }
             } else if let Some((entity, after)) = registry.entity(name).zip(after) {
-                let record = decode(after)?;
+                let record = decode(name, after)?;
                 if let Some(consumer) = parent_id(&record, "consumer").filter(|_| name != "plugins") {
                     consumers.insert(consumer);
                 }
@@ -247,8 +247,13 @@ impl PendingChange {
         counts: impl Fn(&Record) -> bool,
     ) -> Result<bool, ViewError> {
         for found in scan_all(view, prefix, ROWS_PER_READ) {
-            let (_, row) = found?;
-            if row.modified > self.revision && decode(&row.value).ok().is_none_or(|record| counts(&record)) {
+            let (key, row) = found?;
+            let entity = key.as_record().map_or("", |(entity, _)| entity);
+            if row.modified > self.revision
+                && decode(entity, &row.value)
+                    .ok()
+                    .is_none_or(|record| counts(&record))
+            {
                 return Ok(true);
             }
         }

@@ -268,7 +268,8 @@ impl<'a> Written<'a> {
         else {
             return None;
         };
-        let [before, after] = [before, after].map(|bytes| bytes.as_deref().map(decode).transpose());
+        let [before, after] =
+            [before, after].map(|bytes| bytes.as_deref().map(|json| decode(schema, json)).transpose());
         Some(Written {
             entity: registry.entity(schema)?,
             id,

@@ -44,8 +44,10 @@ pub(super) struct Staging {
     bytes: usize,
     /// A copy of the operations already written to chunks, or `None` once the change exceeds [`IN_MEMORY_MAX_BYTES`].
     staged: Option<Vec<Op>>,
-    /// The feature level that the ops need.
+    /// The feature level that the operations in the chunks need.
     level: Option<u32>,
+    /// Whether operations that need a feature level were added since the last call of `fit_to_level`.
+    has_new_marks: bool,
     /// Whether the operations only store the pending change of a rollout, and therefore change no entity.
     is_held_back: bool,
 }
@@ -61,6 +63,7 @@ impl Staging {
             bytes: 0,
             staged: Some(Vec::new()),
             level: None,
+            has_new_marks: false,
             is_held_back: false,
         }
     }
@@ -88,7 +91,7 @@ impl Staging {
 
     pub fn push(&mut self, ops: Vec<Op>) {
         self.bytes += ops.iter().map(|op| self.log_len(op)).sum::<usize>();
-        self.level = self.level.max(highest_mark(&ops).map(|(level, ..)| level));
+        self.has_new_marks |= highest_mark(&ops).is_some();
         match self.ops.is_empty() {
             true => self.ops = ops.into(),
             false => self.ops.extend(ops),
@@ -128,6 +131,7 @@ impl Staging {
         conditions: &Conditions,
         required: &mut Vec<Guard>,
     ) -> Result<Option<(Txn, bool)>, ChangeError> {
+        self.fit_to_level().await;
         let Conditions { guards, ensures } = conditions;
         let packed = codec::packed_len(guards) + codec::packed_len(ensures);
         let conditions_bytes = self.store.log_len(packed, guards.len() + ensures.len()) + ENVELOPE_BYTES;
@@ -208,7 +212,18 @@ impl Staging {
         Ok(now.level >= level)
     }
 
+    /// Rewrites the records that have a form at feature level 9 into that form, if the cluster cannot use a higher level.
+    async fn fit_to_level(&mut self) {
+        if take(&mut self.has_new_marks)
+            && let Some(ops) = self.store.levels().at_level_9(self.ops.make_contiguous()).await
+        {
+            self.bytes = ops.iter().map(|op| self.log_len(op)).sum();
+            self.ops = ops.into();
+        }
+    }
+
     async fn write_chunk(&mut self) -> Result<(), ChangeError> {
+        self.fit_to_level().await;
         if self.chunks == CHUNKS_MAX {
             return Err(ChangeError::TooLarge {
                 bytes: CHUNK_BYTES * CHUNKS_MAX as usize + self.bytes,
@@ -216,6 +231,7 @@ impl Staging {
             });
         }
         let ops = self.fill_chunk();
+        self.level = self.level.max(highest_mark(&ops).map(|(level, ..)| level));
         let value = stage::pack(&ops).map_err(|_| ChangeError::TooLarge {
             bytes: ops.iter().map(codec::packed_len).sum(),
             limit: ENTRY_MAX_BYTES,

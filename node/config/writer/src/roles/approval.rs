@@ -319,7 +319,7 @@ impl Check<'_> {
             awaited.insert(key);
             return Ok(true);
         };
-        let (Ok(record), Some(entity)) = (decode(&row.value), self.registry.entity(schema)) else {
+        let (Ok(record), Some(entity)) = (decode(schema, &row.value), self.registry.entity(schema)) else {
             return Ok(false);
         };
         let (mut guards, revision) = (self.used.borrow_mut(), row.modified);

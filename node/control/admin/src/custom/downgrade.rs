@@ -11,7 +11,7 @@ use crate::{
 use http::StatusCode;
 use serde_json::{Value, json};
 use troop_api_types::members::Downgrade;
-use troop_catalog::{CatalogError, decode, level_marks};
+use troop_catalog::{CatalogError, decode, former_tags, level_marks};
 use troop_declarative::record_name;
 use troop_schema::{Entity, Record, Registry, feature_level::needed_by};
 use troop_store::{
@@ -77,7 +77,7 @@ fn wanted_level(request: &ApiRequest) -> Result<Option<u32>, ApiError> {
     }
 }
 
-/// Describes the first entities that need a feature level above `level`.
+/// Describes the first entities that need a feature level above `level`, and that the downgrade cannot rewrite.
 fn entities_above(registry: &Registry, view: &dyn ReadView, level: u32) -> Result<Vec<String>, CatalogError> {
     let mut named = Vec::new();
     for mark in scan_all(view, level_marks::prefix(level + 1), NAMED_MAX + 1) {
@@ -85,15 +85,18 @@ fn entities_above(registry: &Registry, view: &dyn ReadView, level: u32) -> Resul
         let Some((_, kind, id)) = level_marks::marked(&key) else {
             continue;
         };
-        let row = view.get(&Key::record(kind, id.as_bytes()))?;
-        let Some((entity, row)) = registry.entity(kind).zip(row) else {
+        let key = Key::record(kind, id.as_bytes());
+        let Some((entity, row)) = registry.entity(kind).zip(view.get(&key)?) else {
             continue;
         };
+        if former_tags::rewrite(&key, &row.value, registry.descriptors()).is_some() {
+            continue;
+        }
         if named.len() == NAMED_MAX {
             named.push("and more".to_owned());
             break;
         }
-        named.push(described(registry, entity, id, &decode(&row.value)?));
+        named.push(described(registry, entity, id, &decode(kind, &row.value)?));
     }
     Ok(named)
 }

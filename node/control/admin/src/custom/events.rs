@@ -271,7 +271,7 @@ fn event_document(registry: &Registry, event: &Event) -> (&'static str, Value) {
 
 /// Returns a stored entity as JSON with its secrets masked, or null if the entity's schema is unknown.
 fn masked(registry: &Registry, schema: &str, stored: Option<&Bytes>) -> Value {
-    let record: Option<Record> = stored.and_then(|bytes| serde_json::from_slice(bytes).ok());
+    let record: Option<Record> = stored.and_then(|bytes| troop_catalog::decode(schema, bytes).ok());
     match (registry.entity(schema), record) {
         (Some(entity), Some(record)) => Value::Object(roles::masked(registry, entity, record)),
         // Uploaded plugin code has no secret fields to mask.

@@ -85,7 +85,7 @@ fn named_changes(api: &ApiContext, change: &PendingChange) -> Result<Vec<String>
     for (entity, id, after) in change.records().take(NAMED_MAX) {
         let record = match after {
             _ if entity == PLUGIN_CODE => None,
-            Some(json) => Some(decode(json)?),
+            Some(json) => Some(decode(entity, json)?),
             None => read(&*api.whole_store, |view| {
                 api.catalog.stored(view, entity, id, now_ms())
             })?,

@@ -197,7 +197,7 @@ impl ChangedRecord {
             EventBody::Crud { old_entity, .. } => old_entity,
             EventBody::Broadcast { .. } => None,
         };
-        decoded(old(body_at(history, self.first)?))
+        decoded(self.entity, old(body_at(history, self.first)?))
     }
 
     /// Returns the entity as it was stored after its last event in the range, or `None` if it was deleted.
@@ -206,7 +206,7 @@ impl ChangedRecord {
             EventBody::Crud { entity, .. } => entity,
             EventBody::Broadcast { .. } => None,
         };
-        decoded(new(body_at(history, self.last)?))
+        decoded(self.entity, new(body_at(history, self.last)?))
     }
 }
 
@@ -237,6 +237,8 @@ fn body_at(history: History<'_>, position: Position) -> Result<EventBody, ApiErr
     Ok(event.body)
 }
 
-fn decoded(stored: Option<bytes::Bytes>) -> Result<Option<Record>, ApiError> {
-    Ok(stored.map(|bytes| troop_catalog::decode(&bytes)).transpose()?)
+fn decoded(entity: &str, stored: Option<bytes::Bytes>) -> Result<Option<Record>, ApiError> {
+    Ok(stored
+        .map(|bytes| troop_catalog::decode(entity, &bytes))
+        .transpose()?)
 }

@@ -177,7 +177,9 @@ fn named(registry: &Registry, event: &Event) -> Option<EntryRecord> {
         return None;
     };
     let record = entity.as_ref().or(old_entity.as_ref());
-    let record = record.and_then(|bytes| decode(bytes).ok()).unwrap_or_default();
+    let record = record
+        .and_then(|bytes| decode(schema, bytes).ok())
+        .unwrap_or_default();
     let name = match registry.entity(schema) {
         Some(entity) => shown_name(registry, entity, &record),
         None if schema == PLUGIN_CODE => record.get("name").and_then(Value::as_str).map(str::to_owned),

@@ -124,7 +124,7 @@ fn last_named(view: &dyn ReadView, entity: &Entity, field: &str, value: &str) ->
             return;
         }
         for stored in new.iter().chain(old) {
-            let record = decode(stored).unwrap_or_default();
+            let record = decode(schema, stored).unwrap_or_default();
             if has_value(&record, field, value)
                 && let Ok(id) = Uuid::from_slice(id)
             {

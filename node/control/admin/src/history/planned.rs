@@ -23,8 +23,8 @@ pub(crate) fn planned_changes(
         let versions = RecordVersions {
             entity,
             id,
-            before: view.get(key)?.map(|row| decode(&row.value)).transpose()?,
-            after: Some(decode(value)?),
+            before: view.get(key)?.map(|row| decode(entity, &row.value)).transpose()?,
+            after: Some(decode(entity, value)?),
         };
         if versions.is_change(catalog)? {
             changes.push(record_document(catalog.registry(), &versions, false));

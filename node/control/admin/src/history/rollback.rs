@@ -432,7 +432,7 @@ pub(crate) fn named(
             let record = new
                 .as_ref()
                 .or(old.as_ref())
-                .and_then(|bytes| troop_catalog::decode(bytes).ok());
+                .and_then(|bytes| troop_catalog::decode(entity, bytes).ok());
             let table = catalog.registry().entity(entity).zip(record);
             name = table.and_then(|(table, record)| {
                 troop_declarative::record_name(catalog.registry(), table, &record)

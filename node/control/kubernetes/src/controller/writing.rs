@@ -141,7 +141,7 @@ impl Writing {
                 self.unread_plugins.insert(id);
             }
             if collection == LISTENERS {
-                let record = after.as_ref().and_then(|bytes| decode(bytes).ok());
+                let record = after.as_ref().and_then(|bytes| decode(collection, bytes).ok());
                 engine.set_listener(id, record.as_ref().and_then(port));
             }
             if self.unobserved_revisions.contains(&event.revision) {
@@ -152,7 +152,7 @@ impl Writing {
                 .as_ref()
                 .or(before.as_ref())
                 .filter(|_| collection == MEMBERSHIPS);
-            let membership = membership.and_then(|bytes| decode(bytes).ok());
+            let membership = membership.and_then(|bytes| decode(collection, bytes).ok());
             if managed::is_id(id) || membership.is_some_and(|record| managed::is_managed(collection, &record))
             {
                 self.wanted.touch(EntityKey { collection, id });

@@ -47,7 +47,7 @@ pub fn stored_keys(catalog: &Catalog, view: &dyn ReadView) -> Result<Vec<EntityK
             let (key, row) = row?;
             let id = key.as_record().and_then(|(_, id)| Uuid::from_slice(id).ok());
             let Some(id) = id else { continue };
-            if managed::is_id(id) || managed::is_managed(collection, &decode(&row.value)?) {
+            if managed::is_id(id) || managed::is_managed(collection, &decode(collection, &row.value)?) {
                 keys.push(EntityKey { collection, id });
             }
         }
@@ -350,7 +350,7 @@ impl<'a> Planner<'a> {
             }
             let after = match step.change {
                 Change::None | Change::Held => continue,
-                Change::Put(record) => Some(decode(&record)?),
+                Change::Put(record) => Some(decode(key.collection, &record)?),
                 Change::Delete => None,
             };
             write.add(self.catalog, self.view, key.collection, key.id, after)?;

@@ -7,7 +7,6 @@ use crate::{
     kong::{
         backend::{self, Backend},
         plugins::{self, Attached, Scope},
-        privileges,
     },
     model::{Object, Output, View},
 };
@@ -81,12 +80,12 @@ pub fn add(view: &View<'_>, ingress: &Object<Ingress>, rules: Vec<Rule>, out: &m
                 for (field, value) in &common.route {
                     route[field] = value.clone();
                 }
-                let id = out.entity(ingress, "routes", &key, common.tagged(route));
+                let id = out.entity(ingress, "routes", &key, common.with_dialect(route));
                 for plugin in &common.plugins {
                     let mut record =
                         json!({ "name": plugin.name, "config": plugin.config, "route": { "id": id } });
                     if plugin.is_external_only {
-                        privileges::set_external_only(&mut record, true);
+                        record["external_only"] = true.into();
                     }
                     if !plugin.ordering.is_null() {
                         record["ordering"] = plugin.ordering.clone();
@@ -99,7 +98,7 @@ pub fn add(view: &View<'_>, ingress: &Object<Ingress>, rules: Vec<Rule>, out: &m
             }
             Err(reason) => {
                 route["backends"] = json!([{ "status": CLOSED_STATUS }]);
-                out.entity(ingress, "routes", &key, common.tagged(route));
+                out.entity(ingress, "routes", &key, common.with_dialect(route));
                 let message = format!("{} answers {CLOSED_STATUS}: {reason}", paths.join(", "));
                 out.warning(ingress, "RouteClosed", message);
             }

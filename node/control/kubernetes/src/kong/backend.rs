@@ -13,7 +13,7 @@ use super::{
 use crate::model::{ConfigMap, Object, Output, Secret, Service, ServicePort, TargetPort, View, digest};
 use serde_json::{Value, json};
 use std::fmt;
-use troop_schema::{Record, managed::EXTERNAL_ONLY_TAG};
+use troop_schema::Record;
 use uuid::Uuid;
 
 const SERVICE_UPSTREAM: &str = "ingress.kubernetes.io/service-upstream";
@@ -174,7 +174,7 @@ impl Target<'_> {
             };
             let mut target = json!({ "upstream": { "id": id }, "target": target });
             if external_name(self.object).is_some() && !is_trusted(view, &meta.namespace) {
-                target["tags"] = json!([EXTERNAL_ONLY_TAG]);
+                target["external_only"] = true.into();
             }
             out.entity(&owner, "targets", &name, target);
         }

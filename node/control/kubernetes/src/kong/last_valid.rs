@@ -62,7 +62,7 @@ pub(super) fn record(view: &View<'_>, source: &Source<'_>) -> Option<Value> {
     }
     let namespace = &source.meta.namespace;
     let is_trusted = privileges::is_trusted(view, namespace);
-    privileges::set_external_only(&mut record, !is_trusted);
+    record["external_only"] = (!is_trusted).into();
     if !is_trusted {
         // The check runs on a copy, because `confine` would add the namespace prefix to the counter names a second
         // time.

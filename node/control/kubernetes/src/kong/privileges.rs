@@ -5,7 +5,7 @@
 use crate::model::View;
 use serde_json::Value;
 use std::net::IpAddr;
-use troop_schema::{Descriptors, Meaning, Privilege, managed::EXTERNAL_ONLY_TAG};
+use troop_schema::{Descriptors, Meaning, Privilege};
 use troop_writer::roles::privileges::{scripts, texts};
 
 /// The name suffixes of config fields that hold a URL which the plugin itself calls. Origins and redirect targets are
@@ -17,14 +17,6 @@ const CALLED_URLS: [&str; 5] = ["url", "endpoint", "issuer", "discovery", "jwks_
 pub fn is_trusted(view: &View<'_>, namespace: &str) -> bool {
     let mut trusted = view.options().trusted_namespaces.iter();
     namespace.is_empty() || trusted.any(|name| name == "*" || name == namespace)
-}
-
-/// Adds or removes the tag that makes the nodes restrict a plugin instance to connections to external addresses.
-pub fn set_external_only(plugin: &mut Value, is_external_only: bool) {
-    let given = plugin["tags"].as_array().into_iter().flatten();
-    let others = given.filter(|tag| *tag != EXTERNAL_ONLY_TAG).cloned();
-    let new_tag = is_external_only.then(|| Value::from(EXTERNAL_ONLY_TAG));
-    plugin["tags"] = others.chain(new_tag).collect();
 }
 
 /// Restricts a plugin instance from an untrusted namespace to that namespace.
@@ -73,7 +65,7 @@ pub fn confine(namespace: &str, plugin: &mut Value, plugins: &Descriptors) -> Re
                 plugin["config"][path] = format!("{namespace}.{counters}").into();
             }
         }
-        set_external_only(plugin, true);
+        plugin["external_only"] = true.into();
         return Ok(());
     };
     Err(format!(

@@ -387,16 +387,16 @@ fn only_trusted_namespaces_and_cluster_plugins_reach_the_node() {
 
 #[test]
 fn only_plugins_of_untrusted_namespaces_are_external_only() {
-    let is_tagged = |cluster: &Cluster| only(cluster, "plugins").to_string().contains("k8s-external-only");
+    let is_restricted = |cluster: &Cluster| only(cluster, "plugins")["external_only"] == true;
     let objects = [service("web", json!({})), limit("p"), route_with("p")];
-    assert!(is_tagged(&cluster(&objects)));
+    assert!(is_restricted(&cluster(&objects)));
     let invalid = plugin("p", "rate-limiting", json!({ "minutes": 9 }));
-    assert!(is_tagged(&after_edit(&limit("p"), &invalid, "p")));
+    assert!(is_restricted(&after_edit(&limit("p"), &invalid, "p")));
 
     let mut trusted = Cluster::new(|options| options.trusted_namespaces = vec!["default".into()]);
     apply(&mut trusted, &objects);
-    assert!(!is_tagged(&trusted));
-    assert!(!is_tagged(&cluster(&[global("g", "cors", json!({}))])));
+    assert!(!is_restricted(&trusted));
+    assert!(!is_restricted(&cluster(&[global("g", "cors", json!({}))])));
 }
 
 #[test]
@@ -691,10 +691,7 @@ fn an_external_name_is_a_target_unless_it_is_the_node() {
         column(&mapped, "targets", "target"),
         ["api.test:80", "api.test:8080"]
     );
-    assert_eq!(
-        mapped.entities("targets")[0]["tags"],
-        json!(["k8s-external-only"])
-    );
+    assert_eq!(mapped.entities("targets")[0]["external_only"], true);
     for name in ["localhost", "127.0.0.2", "db.other.svc.troop.internal"] {
         assert_closed(&external(name, json!([])), "the node itself");
     }

@@ -499,7 +499,7 @@ fn an_authorizer_that_the_ingress_chooses_is_external_only() {
             .iter()
             .find(|plugin| plugin["name"] == "forward-auth")
             .unwrap();
-        assert_eq!(plugin["tags"][0] == "k8s-external-only", expected, "{of_class}");
+        assert_eq!(plugin["external_only"] == true, expected, "{of_class}");
     }
 }
 
@@ -567,14 +567,14 @@ fn the_cookie_of_a_sticky_client_chooses_its_side_of_a_canary() {
 }
 
 #[test]
-fn open_and_closed_routes_have_the_tag_by_which_the_gateway_acts_as_nginx() {
+fn open_and_closed_routes_have_the_field_by_which_the_gateway_acts_as_nginx() {
     for (annotations, expected) in [
         (json!({}), false),
         (json!({"hsts": "true"}), true),
         (json!({"auth-url": ""}), true),
     ] {
-        let tags = route(&cluster(&[("a", "/a", annotations)]), "default.a")["tags"].to_string();
-        assert_eq!(tags.contains(troop_schema::managed::INGRESS_NGINX_TAG), expected);
+        let route = route(&cluster(&[("a", "/a", annotations)]), "default.a");
+        assert_eq!(route["ingress_nginx"] == true, expected);
     }
 }
 

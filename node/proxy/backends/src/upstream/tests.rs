@@ -12,7 +12,7 @@ fn upstream(hosts: &[&str], before: Option<&Upstream>, resolver: &Resolver) -> A
     let targets = hosts.iter().zip(1..).map(|(host, id)| {
         let record = json!({
             "id": Uuid::from_u128(id), "upstream": {"id": record.id}, "target": format!("{host}:80"), "weight": 100, "created_at": 1,
-            "tags": host.starts_with("external.").then_some([EXTERNAL_ONLY_TAG]),
+            "external_only": host.starts_with("external."),
         });
         let record: TargetRecord = serde_json::from_value(record).expect("a target");
         Arc::new(TargetEntry::compile(&record).expect("a target"))

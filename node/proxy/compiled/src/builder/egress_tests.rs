@@ -5,7 +5,7 @@ use serde_json::json;
 use std::sync::Arc;
 use troop_client::Egress;
 use troop_plugin_api::{Handler, Misconfigured, Plugin, Setup};
-use troop_schema::{Descriptor, PluginSchema, managed::EXTERNAL_ONLY_TAG};
+use troop_schema::{Descriptor, PluginSchema};
 use uuid::Uuid;
 
 /// A test plugin whose configuration fails with a message that shows the [`Egress`] policy of its outgoing connections.
@@ -40,15 +40,15 @@ impl Plugin for ReportingPlugin {
 }
 
 #[test]
-fn a_tagged_instance_of_a_bundled_plugin_is_external_only() {
-    for (is_bundled, tag, expected) in [
-        (true, EXTERNAL_ONLY_TAG, "egress: ExternalOnly"),
-        (true, "other", "egress: Any"),
-        (false, EXTERNAL_ONLY_TAG, "egress: Any"),
-        (false, "other", "egress: Any"),
+fn external_only_restricts_an_instance_of_a_bundled_plugin() {
+    for (is_bundled, external_only, expected) in [
+        (true, true, "egress: ExternalOnly"),
+        (true, false, "egress: Any"),
+        (false, true, "egress: Any"),
+        (false, false, "egress: Any"),
     ] {
         let registry = PluginRegistry::new(vec![Arc::new(ReportingPlugin { is_bundled })], Arc::new(NoTasks));
-        let record = json!({"id": Uuid::from_u128(1), "name": "reporting", "enabled": true, "tags": [tag]});
+        let record = json!({"id": Uuid::from_u128(1), "name": "reporting", "enabled": true, "external_only": external_only});
         let instance = registry.compile(&serde_json::from_value(record).unwrap(), &Vaults::default());
         let unusable = instance.unwrap().unusable.clone().unwrap();
         assert!(unusable.problem.contains(expected), "{}", unusable.problem);

@@ -9,13 +9,13 @@ use crate::{
 };
 use serde_json::{Value, json};
 use troop_expression::Flavor;
-use troop_schema::managed::{self, INGRESS_NGINX_TAG};
+use troop_schema::managed;
 
 async fn route(harness: &TestGateway, prefix: &str, mut route: Value) {
     route["match"] = json!({"rules": [{"path": {"prefix": prefix}}]});
     route["strip_path"] = json!(false);
-    if route["tags"].is_null() {
-        route["tags"] = json!([INGRESS_NGINX_TAG]);
+    if route["ingress_nginx"].is_null() {
+        route["ingress_nginx"] = json!(true);
     }
     harness.insert("routes", route).await;
 }
@@ -28,7 +28,7 @@ async fn every_spelling_that_nginx_takes_for_a_path_gets_its_route() {
     route(
         &harness,
         "/kong",
-        json!({"service": {"id": service}, "tags": ["other"]}),
+        json!({"service": {"id": service}, "ingress_nginx": false}),
     )
     .await;
     for prefix in ["/admin", "/a:b"] {

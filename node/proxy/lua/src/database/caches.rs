@@ -101,7 +101,7 @@ fn changed_keys(catalog: &Catalog, event: &EventBody) -> Vec<String> {
                 return Vec::new();
             };
             let records = [entity, old_entity].into_iter().flatten();
-            let records = records.filter_map(|bytes| decode(bytes).ok());
+            let records = records.filter_map(|bytes| decode(schema, bytes).ok());
             records
                 .flat_map(|record| cache_keys::of(table, &record))
                 .collect()

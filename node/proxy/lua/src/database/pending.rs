@@ -32,10 +32,10 @@ impl Database {
                 let row = view.get(key);
                 is_complete &= row.is_ok();
                 if let Ok(Some(row)) = row
-                    && let Ok(record) = decode(&row.value)
                     && let Some(entity) = key
                         .as_record()
                         .and_then(|(name, _)| catalog.registry().entity(name))
+                    && let Ok(record) = decode(entity.name(), &row.value)
                 {
                     keys.extend(cache_keys::of(entity, &record));
                 }

@@ -104,7 +104,7 @@ impl Selector<'_> {
             if let Some(entity) = self.registry.entity(name)
                 && let Some(row) = view.get(&Key::record(name, id.as_bytes()))?
             {
-                let record = decode(&row.value)?;
+                let record = decode(name, &row.value)?;
                 for foreign in entity.foreigns() {
                     found.add(
                         foreign.reference,

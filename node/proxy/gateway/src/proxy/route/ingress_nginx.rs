@@ -1,5 +1,5 @@
 //! Matches paths with their percent-encoding decoded, on routes from Ingresses that were written for ingress-nginx.
-//! Such routes have the tag [`troop_schema::managed::INGRESS_NGINX_TAG`].
+//! Such routes have the field `ingress_nginx`.
 
 use crate::proxy::{RequestState, route::validate::RequestTarget};
 use std::borrow::Cow;
