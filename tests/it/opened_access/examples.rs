@@ -127,6 +127,30 @@ fn a_rollback_does_not_end_the_expiry_of_a_rotated_key_unnoticed() {
 }
 
 #[test]
+fn letting_a_replaced_key_rotate_again_is_harmful() {
+    let node = node_with(&["consumer add ann"]);
+    node.admin()
+        .post("/consumers/ann/key-auth", &json!({"key": "old"}))
+        .expecting(201);
+    run(&node, "key rotate ann --overlap 1h").expecting(0);
+    let mut file: Value = node.admin().get("/consumers/ann/key-auth/old").json();
+    file["is_replaced"] = json!(false);
+    file["consumer"] = json!("ann");
+    let file =
+        json!({"_format_version": "3.0", "consumers": [{"username": "ann"}], "keyauth_credentials": [file]});
+    let line = format!(
+        "config apply {} {STRICT}",
+        saved(&node, "rotates", &file.to_string())
+    );
+    check(
+        &node,
+        &line,
+        8,
+        "consumer ann would get back a revoked key-auth credential",
+    );
+}
+
+#[test]
 fn a_cache_opens_no_access() {
     let node = node_with(&["route add r --path /a"]);
     let enable = "plugin enable proxy-cache --route r strategy=memory";

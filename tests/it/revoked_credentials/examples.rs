@@ -3,19 +3,23 @@
 use super::client::{KINDS, bearer, cookie_of, ends, oauth, site, websocket, with};
 use crate::ended_streams::echoes;
 use serde_json::{Value, json};
-use troop_tests::{node::Node, origin::Origin, wire::Request};
+use troop_tests::{node::Node, origin::Origin, response::Response, wire::Request};
 
 fn node_with(origin: &Origin, plugin: &str, credentials: Value) -> Node {
     let node = Node::single(&[("trusted_ips", "127.0.0.1/32")]);
+    load(&node, origin, plugin, credentials);
+    node
+}
+
+fn load(node: &Node, origin: &Origin, plugin: &str, credentials: Value) -> Response {
     let kind = KINDS.iter().find(|kind| kind.plugin == plugin).expect("a kind");
     let mut file = site(origin, kind);
     let consumers = file["consumers"].as_array_mut().expect("a list");
     consumers.push(json!({"username": "ann", kind.entity: credentials}));
-    node.admin().post("/config", &file).expecting(201);
-    node
+    node.admin().post("/config", &file).expecting(201)
 }
 
-fn rotate(node: &Node, key: &str) -> troop_tests::response::Response {
+fn rotate(node: &Node, key: &str) -> Response {
     node.proxy(&Request::new("POST", "/keys?overlap=0").header("apikey", key))
 }
 
@@ -101,6 +105,77 @@ fn tokens_stay_when_a_tool_writes_the_same_hashed_secret_again() {
     node.admin().patch(path, &application).expecting(200);
     node.proxy(&with(Request::get("/cookie"), &bearer(&tokens)))
         .expecting(200);
+}
+
+#[test]
+fn tokens_outlast_every_change_of_hash_secret_and_end_with_a_new_secret() {
+    for (way, is_hashed_at_first) in ["PATCH", "PUT", "file"]
+        .into_iter()
+        .flat_map(|way| [(way, false), (way, true)])
+    {
+        let origin = Origin::start("origin");
+        let application = |secret: &str, is_hashed: bool| {
+            let mut application = KINDS[4].record("app", secret);
+            application["hash_secret"] = json!(is_hashed);
+            application
+        };
+        let node = node_with(
+            &origin,
+            "oauth2",
+            json!([application("secret", is_hashed_at_first)]),
+        );
+        let write = |application: Value| {
+            let path = "/consumers/ann/oauth2/app";
+            let written = match way {
+                "PATCH" => node.admin().patch(path, &application).expecting(200),
+                "PUT" => node.admin().put(path, &application).expecting(200),
+                _ => load(&node, &origin, "oauth2", json!([application])),
+            };
+            assert!(written.json().get("kept_fingerprint").is_none());
+        };
+        let issue = || {
+            oauth(
+                &node,
+                "token",
+                ("app", "secret"),
+                json!({"grant_type": "password"}),
+            )
+            .json()
+        };
+        let status = |tokens: &Value| node.proxy(&with(Request::get("/keys"), &bearer(tokens))).status;
+        let mut issued = vec![issue()];
+        for is_changed in [true, true, false, true] {
+            write(application("secret", is_hashed_at_first != is_changed));
+            issued.push(issue());
+            assert!(issued.iter().all(|tokens| status(tokens) == 200), "{way}");
+        }
+        write(application("other", is_hashed_at_first));
+        assert!(issued.iter().all(|tokens| status(tokens) == 401), "{way}");
+    }
+}
+
+#[test]
+fn no_edit_of_its_tags_lets_a_replaced_key_rotate() {
+    let origin = Origin::start("origin");
+    let node = node_with(&origin, "key-auth", json!([{"key": "old", "tags": ["team"]}]));
+    let rotation = json!({"overlap": 600});
+    node.admin()
+        .post("/consumers/ann/key-rotations", &rotation)
+        .expecting(201);
+    let path = "/consumers/ann/key-auth/old";
+    let key = node.admin().get(path).json();
+    assert_eq!(
+        (&key["tags"], &key["is_replaced"]),
+        (&json!(["team"]), &json!(true))
+    );
+    for tags in [json!(["other"]), json!([]), Value::Null] {
+        node.admin().patch(path, &json!({"tags": tags})).expecting(200);
+        rotate(&node, "old").expecting(403);
+        node.admin()
+            .put(path, &json!({"tags": tags, "ttl": 500}))
+            .expecting(200);
+        rotate(&node, "old").expecting(403);
+    }
 }
 
 #[test]

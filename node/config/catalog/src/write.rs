@@ -252,7 +252,7 @@ impl Catalog {
             context,
         )?;
         if let Some(old) = old {
-            entity.keep_hash_of_same_secret(&candidate.sent, &mut record, old);
+            entity.keep_grants_of_same_secret(&candidate.sent, &mut record, old);
         }
         refuse_nulls(entity, &record)?;
         let id = layout::id_of(&record).ok_or_else(|| CatalogError::PrimaryKey(one("id", Value::Null)))?;

@@ -83,6 +83,9 @@ impl Document {
                 if !is_masked && (self.transform || !entity.holds_hash(&record)) {
                     registry.hash_secret(entity, &mut record, stored, context);
                 }
+                if let Some(stored) = stored.filter(|_| !is_masked) {
+                    entity.keep_fingerprint(&mut record, stored);
+                }
                 if self.transform && entity.converts(&record) {
                     convert(registry, entity, &mut record, stored);
                 } else if !self.transform && entity.only_validators_convert(&record) {

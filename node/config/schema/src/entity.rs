@@ -602,9 +602,9 @@ impl Entity {
         keep.is_some_and(|keep| keep(record, stored))
     }
 
-    /// Puts the hash of `stored` back into `record` if `sent` has the same secret. A hash with another salt would end everything
-    /// that was obtained with the secret.
-    pub fn keep_hash_of_same_secret(&self, sent: &Record, record: &mut Record, stored: &Record) {
+    /// Keeps what was obtained with the secret of `stored` valid if `sent` has the same secret: puts the stored hash back into
+    /// `record`, because another salt would change the fingerprint, and keeps the fingerprint unless `sent` removes it.
+    pub fn keep_grants_of_same_secret(&self, sent: &Record, record: &mut Record, stored: &Record) {
         if !self.hashes() {
             return;
         }
@@ -614,6 +614,9 @@ impl Entity {
                 kept.into_iter()
                     .filter(|(name, value)| sent.get(name) != Some(value)),
             );
+        }
+        if sent.get(crate::fingerprint::KEPT) != Some(&Value::Null) {
+            self.keep_fingerprint(record, stored);
         }
     }
 

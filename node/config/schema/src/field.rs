@@ -97,6 +97,7 @@ pub struct Field {
     pub(crate) is_unlisted: bool,
     pub(crate) is_troop_specific: bool,
     pub(crate) is_state: bool,
+    pub(crate) is_identifying: bool,
     /// Values that are accepted in addition to those of [`Rule::OneOf`], but that `/schemas` does not show.
     pub(crate) unlisted_values: Vec<Value>,
     /// The name of a sibling field that is not required while this field has a value.
@@ -135,6 +136,7 @@ impl Field {
             is_unlisted: false,
             is_troop_specific: false,
             is_state: false,
+            is_identifying: false,
             unlisted_values: Vec::new(),
             instead_of: None,
             soft_reference: None,

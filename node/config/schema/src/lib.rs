@@ -30,6 +30,7 @@ mod entity;
 pub mod feature_level;
 mod field;
 mod field_errors;
+mod fingerprint;
 pub mod former_tags;
 mod function;
 mod generated_values;
@@ -91,6 +92,7 @@ pub use entities::{
 pub use entity::{Child, Entity, Foreign, NamedChildren, Prepare};
 pub use field::{Auto, Field, Kind, OnDelete, Shape, Shorthand};
 pub use field_errors::{ENTITY, FieldError, FieldErrors};
+pub use fingerprint::fingerprint;
 pub use function::Function;
 pub use hazard::{Admission, EntityRisks, Hazard, Risk};
 pub use level_requirement::Conditions;

@@ -338,6 +338,9 @@ impl Registry {
             .conversions()
             .try_for_each(|conversion| conversion.read(&mut record));
         add_old_names(layers, &mut record);
+        if entity.hashes() {
+            record.remove(crate::fingerprint::KEPT);
+        }
         record
     }
 

@@ -39,6 +39,9 @@ impl<'a> Sent<'a> {
 /// Converts a complete record into its stored form.
 pub(crate) type Write = fn(&mut Record, &mut WriteContext<'_>);
 
+/// If two records store the same secret in different forms, returns the first record with the form of the second.
+pub(crate) type InFormOf = fn(&Record, &Record) -> Option<Record>;
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Transform {
     /// The field that is transformed. The transformation runs only if the client sent this field.
@@ -60,6 +63,8 @@ pub(crate) struct Hash {
     /// For salted hashes: if the secret in the first record matches the hash in the stored record, this replaces the
     /// secret with that hash and returns true.
     pub(crate) keep: Option<fn(&mut Record, &Record) -> bool>,
+    /// For a secret that can be stored with or without a hash.
+    pub(crate) in_form_of: Option<InFormOf>,
 }
 
 impl Transform {

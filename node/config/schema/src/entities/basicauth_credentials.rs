@@ -24,6 +24,7 @@ pub(crate) fn table() -> Entity {
                 Field::string()
                     .required()
                     .unique()
+                    .identifying()
                     .describe("User name that the client sends."),
             ),
             (
@@ -48,6 +49,7 @@ pub(crate) fn table() -> Entity {
         hash: Some(Hash {
             is_in: holds_hash,
             keep: None,
+            in_form_of: None,
         }),
         derived: None,
     })

@@ -18,6 +18,7 @@ pub(crate) fn table() -> Entity {
                 Field::string()
                     .required()
                     .unique()
+                    .identifying()
                     .describe("User name that the client sends in signed requests."),
             ),
             (

@@ -11,6 +11,7 @@ use crate::{
     field_errors::FieldError,
     masking_rule::Masking,
     pki::PublicKey,
+    record::Record,
     rule::{Custom, Rule},
     typedef,
 };
@@ -32,6 +33,7 @@ pub(crate) fn table() -> Entity {
                 "key",
                 Field::string()
                     .unique()
+                    .identifying()
                     .auto(Auto::Token)
                     .masked(Masking::Never)
                     .describe("Value that identifies this credential. By default, tokens carry it in the `iss` claim."),
@@ -41,6 +43,7 @@ pub(crate) fn table() -> Entity {
                 Field::string()
                     .auto(Auto::Token)
                     .secret()
+                    .access(Access::Credential(uses_secret))
                     .describe("Shared secret for the algorithms `HS256`, `HS384` and `HS512`."),
             ),
             (
@@ -54,6 +57,7 @@ pub(crate) fn table() -> Entity {
                 Field::string()
                     .one_of(ALGORITHMS)
                     .default("HS256")
+                    .identifying()
                     .describe("Algorithm with which tokens must be signed."),
             ),
             ("tags", typedef::tags()),
@@ -70,6 +74,12 @@ pub(crate) fn table() -> Entity {
         "rsa_public_key",
         Match::required().and(Rule::Custom(Custom::new(public_key))),
     ))
+}
+
+/// A credential with a public key has a generated secret too, which nothing uses.
+fn uses_secret(credential: &Record) -> bool {
+    let algorithm = credential.get("algorithm").and_then(Value::as_str);
+    algorithm.is_none_or(|name| name.starts_with("HS"))
 }
 
 fn public_key(value: &Value) -> Result<(), FieldError> {

@@ -21,7 +21,7 @@ pub(crate) fn table() -> Entity {
             ),
             (
                 "ca_certificate",
-                typedef::deleted_with("ca_certificates").describe(
+                typedef::deleted_with("ca_certificates").identifying().describe(
                     "CA that must be in the client certificate's chain. If null, any CA that the plugin \
                      trusts is accepted.",
                 ),

@@ -7,6 +7,7 @@ use crate::{
     entity::Entity,
     field::{Auto, Field},
     field_errors::FieldError,
+    fingerprint,
     masking_rule::Masking,
     message::Message,
     password,
@@ -36,6 +37,7 @@ pub(crate) fn table() -> Entity {
                 "client_id",
                 Field::string()
                     .unique()
+                    .identifying()
                     .auto(Auto::Token)
                     .describe("Public id of the application (`client_id`)."),
             ),
@@ -51,6 +53,7 @@ pub(crate) fn table() -> Entity {
                 Field::boolean()
                     .required()
                     .default(false)
+                    .identifying()
                     .describe("Whether `client_secret` is stored and shown as a hash.")
                     .protects_when(true),
             ),
@@ -67,8 +70,10 @@ pub(crate) fn table() -> Entity {
                     .one_of(["confidential", "public"])
                     .required()
                     .default("confidential")
+                    .identifying()
                     .describe("Use `public` if the application cannot keep a secret."),
             ),
+            (fingerprint::KEPT, fingerprint::kept_field()),
         ],
     )
     .on_traffic(TrafficEffect::None, "name")
@@ -83,6 +88,7 @@ pub(crate) fn table() -> Entity {
         hash: Some(Hash {
             is_in: |record| is_hashed(record) && password::looks_hashed(secret(record)),
             keep: Some(keep),
+            in_form_of: Some(in_form_of),
         }),
         derived: None,
     })
@@ -124,4 +130,18 @@ fn keep(record: &mut Record, stored: &Record) -> bool {
         record.insert("client_secret".into(), json!(secret(stored)));
     }
     is_same
+}
+
+fn in_form_of(record: &Record, stored: &Record) -> Option<Record> {
+    let (hashed, plain) = match (is_hashed(record), is_hashed(stored)) {
+        (true, false) => (record, stored),
+        (false, true) => (stored, record),
+        _ => return None,
+    };
+    password::is_of(secret(hashed), secret(plain)).then(|| {
+        let mut converted = record.clone();
+        converted.insert("hash_secret".into(), is_hashed(stored).into());
+        converted.insert("client_secret".into(), secret(stored).into());
+        converted
+    })
 }

@@ -6,6 +6,7 @@ mod certificates;
 mod credentials;
 mod documents;
 mod expressions;
+mod fingerprints;
 mod fixture;
 mod listeners;
 mod properties;

@@ -6,6 +6,7 @@ mod cluster;
 mod conflicts;
 mod dry_runs;
 mod examples;
+mod former_tags;
 mod rights;
 
 use rand::{SeedableRng, rngs::StdRng};

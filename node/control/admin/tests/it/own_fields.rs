@@ -47,7 +47,7 @@ fn entities() -> Vec<Sample> {
                 "timeouts": {"request": 5}, "retry": {"attempts": 2}, "listeners": ["inner"],
                 "https_redirect_port": 8443, "preserve_port": true, "preserve_path": true,
                 "full_request_buffering": true, "exempt_from": ["acl"], "access_log": "off",
-                "allow_ambiguous_paths": true,
+                "allow_ambiguous_paths": true, "ingress_nginx": true,
             }),
         ),
         sample(
@@ -96,13 +96,13 @@ fn entities() -> Vec<Sample> {
             "targets",
             "/upstreams/u/targets/ID /upstreams/u/targets/a.test:80",
             json!({"target": "a.test:80"}),
-            json!({"failover": true, "zone": "a"}),
+            json!({"failover": true, "zone": "a", "external_only": true}),
         ),
         sample(
             "plugins",
             "/plugins/ID /services/s/plugins/ID",
             json!({"name": "request-termination", "service": {"name": "s"}}),
-            json!({"ordering": {"before": {"access": ["acl"]}}}),
+            json!({"ordering": {"before": {"access": ["acl"]}}, "external_only": true}),
         ),
         sample(
             "plugins",
@@ -189,7 +189,12 @@ fn warnings(response: &TestResponse) -> String {
 #[tokio::test]
 async fn the_samples_have_every_field_of_an_entity_that_kong_lacks() {
     let test_admin = TestAdmin::new();
-    let mut sampled = BTreeSet::new();
+    // Every client's `PUT` keeps these two, which the tests of rotated keys and of tokens check.
+    let state = [
+        "keyauth_credentials.is_replaced",
+        "oauth2_credentials.kept_fingerprint",
+    ];
+    let mut sampled = BTreeSet::from(state.map(str::to_owned));
     for Sample { schema, own, .. } in entities() {
         sampled.extend(
             own.as_object()

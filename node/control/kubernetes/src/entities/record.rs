@@ -82,6 +82,9 @@ fn complete(
     checked.map_err(|error| error.to_string())?;
     registry.derive(entity, &mut record, context);
     registry.hash_secret(entity, &mut record, stored, context);
+    if let Some(stored) = stored {
+        entity.keep_fingerprint(&mut record, stored);
+    }
     if entity.converts(&record) {
         let sent = record.clone();
         let converted = registry.convert(entity, &mut record, &Sent::whole(&sent));

@@ -108,6 +108,12 @@ impl Cluster {
         copy
     }
 
+    /// The same cluster, after its other node has changed to a release that knows `level`.
+    pub fn beside_a_node_of(mut self, level: u32) -> Cluster {
+        self.level = level;
+        self.copy(self.log_len())
+    }
+
     /// What the revisions after `since` have written, each with its revision.
     pub fn written_after(&self, since: u64) -> BTreeMap<u64, Records> {
         let mut written = BTreeMap::<u64, Records>::new();
