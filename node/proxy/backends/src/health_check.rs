@@ -14,8 +14,10 @@ use crate::{
     verification::DefaultTls,
 };
 use futures_util::{StreamExt, future::join_all, stream};
+use request::Network;
 use starts::Starts;
 use std::{
+    io,
     net::SocketAddr,
     sync::{Arc, OnceLock, Weak},
     time::Duration,
@@ -26,10 +28,11 @@ use tokio::{
 };
 use troop_api_types::signals::{Signal, Signals};
 use troop_balancer::{BackendEntry, Fault, health::Report};
+use troop_client::{ServerStream, connect_address};
 use troop_entities::ChecksRecord;
 
 pub struct HealthChecker {
-    tls: Arc<DefaultTls>,
+    network: Network,
     /// Limits concurrent checks over all upstreams.
     permits: Semaphore,
     starts: Starts,
@@ -49,8 +52,21 @@ pub enum TargetState {
 impl HealthChecker {
     /// At most `checks_max` checks run at once.
     pub fn new(tls: Arc<DefaultTls>, checks_max: usize) -> Arc<Self> {
+        HealthChecker::with_dial(tls, checks_max, connect_address)
+    }
+
+    /// Creates a checker that opens its connections with `dial`.
+    pub fn with_dial<S, F>(
+        tls: Arc<DefaultTls>,
+        checks_max: usize,
+        dial: impl Fn(SocketAddr) -> F + Send + Sync + 'static,
+    ) -> Arc<Self>
+    where
+        S: ServerStream + 'static,
+        F: Future<Output = io::Result<S>> + Send + 'static,
+    {
         Arc::new(HealthChecker {
-            tls,
+            network: Network::new(tls, dial),
             permits: Semaphore::new(checks_max),
             starts: Starts::default(),
             count_failure: OnceLock::new(),
@@ -103,7 +119,7 @@ impl HealthChecker {
         let active = HealthChecks::of(checks).active?;
         let failures = entries.iter().map(|entry| async {
             let _permit = self.permits.acquire().await;
-            let failed = request::run_check(&active, &entry.backend, upstream, &self.tls)
+            let failed = request::run_check(&active, &entry.backend, upstream, &self.network)
                 .await
                 .err()?;
             let limits = active.rules.limits;
@@ -131,7 +147,7 @@ impl HealthChecker {
         let Ok(_permit) = self.permits.acquire().await else {
             return;
         };
-        let checked = request::run_check(active, &entry.backend, upstream, &self.tls).await;
+        let checked = request::run_check(active, &entry.backend, upstream, &self.network).await;
         let (report, fault, reason) = match checked {
             Ok(None) => return entry.stats.faults.record_check(None),
             Ok(Some(report)) => (report, None, String::new()),

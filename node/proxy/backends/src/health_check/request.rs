@@ -10,6 +10,7 @@ use crate::{
     verification::{DefaultTls, tls_server_name},
 };
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::{Request, header};
 use http_body::Body;
 use hyper::client::conn::http2;
@@ -17,18 +18,16 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use std::{
     borrow::Cow,
     io,
+    net::SocketAddr,
     pin::{Pin, pin},
     sync::Arc,
     task::{Context, Poll},
 };
 use thiserror::Error;
-use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    net::TcpStream,
-};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::TlsConnector;
 use troop_balancer::{Backend, Fault, health::Report};
-use troop_client::Remedies;
+use troop_client::{Remedies, ServerStream};
 use troop_http::host::{host_name, in_brackets};
 use troop_runtime::running_timeout;
 
@@ -105,10 +104,27 @@ impl CheckFailed {
     }
 }
 
-/// A plain TCP or TLS stream for a health check.
-trait CheckStream: AsyncRead + AsyncWrite + Send + Unpin {}
+/// How the checks of all upstreams reach their backends.
+pub(super) struct Network {
+    dial: Box<Dial>,
+    tls: Arc<DefaultTls>,
+}
 
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> CheckStream for T {}
+type Dial = dyn Fn(SocketAddr) -> BoxFuture<'static, io::Result<Box<dyn ServerStream>>> + Send + Sync;
+
+impl Network {
+    pub fn new<S, F>(tls: Arc<DefaultTls>, dial: impl Fn(SocketAddr) -> F + Send + Sync + 'static) -> Self
+    where
+        S: ServerStream + 'static,
+        F: Future<Output = io::Result<S>> + Send + 'static,
+    {
+        let dial: Box<Dial> = Box::new(move |address| {
+            let connecting = dial(address);
+            Box::pin(async move { Ok(Box::new(connecting.await?) as Box<dyn ServerStream>) })
+        });
+        Network { dial, tls }
+    }
+}
 
 /// Runs one health check with its timeout. Returns `Ok(None)` if the response status counts as neither healthy nor
 /// unhealthy.
@@ -116,9 +132,9 @@ pub(super) async fn run_check(
     active: &ActiveCheck,
     backend: &Backend,
     upstream: &Upstream,
-    tls: &DefaultTls,
+    network: &Network,
 ) -> Result<Option<Report>, CheckFailed> {
-    let checked = running_timeout(active.timeout, send_check(active, backend, upstream, tls));
+    let checked = running_timeout(active.timeout, send_check(active, backend, upstream, network));
     let checked = checked.await.unwrap_or(Err(CheckFailed::TimedOut));
     checked.inspect_err(|error| tracing::debug!(peer = %backend.address, %error, "health check failed"))
 }
@@ -127,12 +143,12 @@ async fn send_check(
     active: &ActiveCheck,
     backend: &Backend,
     upstream: &Upstream,
-    tls: &DefaultTls,
+    network: &Network,
 ) -> Result<Option<Report>, CheckFailed> {
-    let tls = (tls, upstream.certified_keys.as_ref());
+    let tls = (&*network.tls, upstream.certified_keys.as_ref());
     let host = host_of(backend, upstream.host_header.as_deref());
     let host = &*host;
-    let stream = connect(backend, upstream).await?;
+    let stream = connect(backend, upstream, network).await?;
     match &active.request {
         CheckRequest::Connect => Ok(Some(Report::Connected)),
         CheckRequest::Http {
@@ -140,13 +156,13 @@ async fn send_check(
             headers,
             tls: wanted,
         } => {
-            let stream = connect_tls(stream, wanted.as_ref(), host, tls, None).await?;
+            let stream = connect_tls(stream, backend, wanted.as_ref(), host, tls, None).await?;
             // Kong: the check uses HTTP/1.0, so that the server closes the connection itself.
             let mut status = ask(stream, &http_request("1.0", path, headers, host)).await?;
             if status == Some(UPGRADE_REQUIRED) {
                 // Retry with HTTP/1.1. Some proxies reject HTTP/1.0, which says nothing about the backend's health.
-                let stream = connect(backend, upstream).await?;
-                let stream = connect_tls(stream, wanted.as_ref(), host, tls, None).await?;
+                let stream = connect(backend, upstream, network).await?;
+                let stream = connect_tls(stream, backend, wanted.as_ref(), host, tls, None).await?;
                 status = ask(stream, &http_request("1.1", path, headers, host)).await?;
             }
             let status = status.ok_or(CheckFailed::NoStatus)?;
@@ -156,24 +172,24 @@ async fn send_check(
             }
         }
         CheckRequest::Grpc { tls: wanted } => {
-            let stream = connect_tls(stream, wanted.as_ref(), host, tls, Some(HTTP2)).await?;
+            let stream = connect_tls(stream, backend, wanted.as_ref(), host, tls, Some(HTTP2)).await?;
             check_grpc(stream, host, wanted.is_some()).await.map(Some)
         }
     }
 }
 
-async fn connect(backend: &Backend, upstream: &Upstream) -> io::Result<TcpStream> {
+async fn connect(
+    backend: &Backend,
+    upstream: &Upstream,
+    network: &Network,
+) -> io::Result<Box<dyn ServerStream>> {
     let named = NamedBackend {
         name: backend.target.host(),
         address: backend.address,
         upstream: Some(upstream),
     };
     named
-        .connect(
-            &upstream.connector,
-            false,
-            troop_client::connect_address(backend.address),
-        )
+        .connect(&upstream.connector, false, (network.dial)(backend.address))
         .await
 }
 
@@ -185,20 +201,21 @@ fn host_of<'a>(backend: &'a Backend, host_header: Option<&'a str>) -> Cow<'a, st
 
 /// Wraps `stream` in TLS if the check requires it, offering `protocol` through ALPN.
 async fn connect_tls(
-    stream: TcpStream,
+    stream: Box<dyn ServerStream>,
+    backend: &Backend,
     wanted: Option<&CheckTls>,
     host: &str,
     (tls, certified_keys): (&DefaultTls, Option<&Arc<CertifiedKeys>>),
     protocol: Option<&[u8]>,
-) -> Result<Box<dyn CheckStream>, CheckFailed> {
+) -> Result<Box<dyn ServerStream>, CheckFailed> {
     let Some(wanted) = wanted else {
-        return Ok(Box::new(stream));
+        return Ok(stream);
     };
     if certified_keys.is_some_and(|keys| !keys.is_usable()) {
         return Err(CheckFailed::NoClientCertificate);
     }
     let name = bare_name(wanted.sni.as_deref().unwrap_or(host));
-    let name = tls_server_name(name, wanted.verify, stream.peer_addr()?.ip())?;
+    let name = tls_server_name(name, wanted.verify, backend.address.ip())?;
     let connector = TlsConnector::from(tls.upstream_tls(wanted.verify).config(certified_keys, protocol));
     let connected = connector.connect(name, stream).await;
     let stream = connected.map_err(|error| CheckFailed::Tls(REMEDIES.explain(error)))?;
@@ -227,13 +244,13 @@ fn http_request(version: &str, path: &str, headers: &[(String, String)], host: &
 }
 
 /// Sends a request and reads the status of the response.
-async fn ask(mut stream: Box<dyn CheckStream>, request: &[u8]) -> io::Result<Option<u16>> {
+async fn ask(mut stream: Box<dyn ServerStream>, request: &[u8]) -> io::Result<Option<u16>> {
     stream.write_all(request).await?;
     read_status(&mut stream).await
 }
 
 /// Reads the status code of the response. Returns `None` if the first line is not a status line.
-async fn read_status(stream: &mut Box<dyn CheckStream>) -> io::Result<Option<u16>> {
+async fn read_status(stream: &mut Box<dyn ServerStream>) -> io::Result<Option<u16>> {
     let mut line = Vec::new();
     while !line.contains(&b'\n') && line.len() < STATUS_LINE_MAX_BYTES {
         if stream.read_buf(&mut line).await? == 0 {
@@ -251,7 +268,7 @@ fn status_of(line: &[u8]) -> Option<u16> {
 }
 
 /// Calls the gRPC health service. Any status other than `SERVING` counts as a failure.
-async fn check_grpc(stream: Box<dyn CheckStream>, host: &str, tls: bool) -> Result<Report, CheckFailed> {
+async fn check_grpc(stream: Box<dyn ServerStream>, host: &str, tls: bool) -> Result<Report, CheckFailed> {
     let (mut sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
     let scheme = if tls { "https" } else { "http" };
     let request = Request::post(format!("{scheme}://{host}/grpc.health.v1.Health/Check"))
@@ -345,7 +362,8 @@ mod tests {
         };
         let active = upstream.checks.active.as_ref().expect("active checks");
         let tls = DefaultTls::load(None).expect("TLS settings");
-        let checked = run_check(active, &backend, &upstream, &tls).await;
+        let network = Network::new(Arc::new(tls), troop_client::connect_address);
+        let checked = run_check(active, &backend, &upstream, &network).await;
         checked.expect_err("a failure").to_string()
     }
 
