@@ -3,7 +3,7 @@
 
 use crate::health_checks::HealthChecks;
 use troop_api_types::targets::{TargetCondition, TargetState};
-use troop_balancer::{BackendEntry, Fault};
+use troop_balancer::{BackendEntry, Fault, health::FirstCheck};
 
 /// Returns the condition of a target. `backends` holds the target's addresses.
 pub(super) fn of_target(backends: &[&BackendEntry], checks: &HealthChecks, now_ms: u64) -> TargetCondition {
@@ -61,6 +61,13 @@ pub(super) fn why_down(entry: &BackendEntry, checks: &HealthChecks, now_ms: u64)
                 format!("active health checks have marked it unhealthy ({latest})")
             }
         });
+    }
+    if stats.health.load().first_check() == FirstCheck::Failed
+        && let Some(Err(fault)) = faults.last_check()
+    {
+        return Some(format!(
+            "its last active health check failed ({fault}), and it has not passed one yet"
+        ));
     }
     if let Some(Err(fault)) = last_check(entry, checks) {
         return Some(format!(

@@ -6,18 +6,22 @@
 
 use arc_swap::{ArcSwap, Guard};
 use std::sync::{
-    Arc,
+    Arc, Weak,
     atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
 };
+use tokio::sync::watch;
 use troop_balancer::{Backend, Backends, BalancingPolicy, Cursor};
 use troop_stdx::clock::monotonic_ms;
 
-pub struct SharedBackends {
+/// `G` is the type of a generation.
+pub struct SharedBackends<G> {
     pub cursor: Cursor,
+    /// The generation whose settings the active health checks use. Their task is also notified of each new list of backends.
+    pub(crate) checked: watch::Sender<Weak<G>>,
     backends: ArcSwap<Backends>,
     generation: AtomicU64,
-    /// Whether all names have been looked up once. `is_used` says whether a request has arrived since then. Slow start
-    /// applies only after both, because the first backend to be resolved would otherwise get the whole load.
+    /// Whether all names have been looked up once, and their addresses checked once. `is_used` says whether a request has
+    /// arrived since then. Slow start applies only after both, because the first backend would otherwise get the whole load.
     is_complete: AtomicBool,
     is_used: AtomicBool,
 }
@@ -26,11 +30,12 @@ pub struct SharedBackends {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Generation(u64);
 
-impl SharedBackends {
+impl<G> SharedBackends<G> {
     /// Starts at a random round-robin position, so that nodes do not all begin with the same backend.
-    pub fn new() -> Arc<SharedBackends> {
+    pub fn new() -> Arc<Self> {
         Arc::new(SharedBackends {
             cursor: Cursor::starting_at(rand::random()),
+            checked: watch::Sender::new(Weak::new()),
             backends: ArcSwap::default(),
             generation: AtomicU64::new(0),
             is_complete: AtomicBool::new(false),
@@ -60,12 +65,14 @@ impl SharedBackends {
                 Arc::clone(now)
             }
         });
+        self.checked.send_modify(|_| {});
     }
 
     /// Rebuilds the backend list from the current health states. If two backends change at the same moment, the later
     /// call sees both changes.
     pub fn refresh(&self) {
         self.backends.rcu(|now| self.following(now, now.refreshed()));
+        self.checked.send_modify(|_| {});
     }
 
     pub fn mark_complete(&self) {
@@ -107,7 +114,7 @@ mod tests {
 
     #[test]
     fn an_older_generation_cannot_change_the_backends() {
-        let shared_backends = SharedBackends::new();
+        let shared_backends = SharedBackends::<()>::new();
         let old = shared_backends.next_generation();
         shared_backends.set_backends(old, &one_backend(1), BalancingPolicy::default());
         let new = shared_backends.next_generation();
@@ -119,7 +126,7 @@ mod tests {
 
     #[test]
     fn refreshed_backends_know_who_is_up() {
-        let shared_backends = SharedBackends::new();
+        let shared_backends = SharedBackends::<()>::new();
         let rule = BalancingPolicy {
             checks: true,
             ..BalancingPolicy::default()

@@ -1,10 +1,11 @@
 //! Active health checks. They run on the control runtime, never on a worker.
 //!
-//! The checks of one generation of an upstream end with it. The number of concurrent checks is limited, and
-//! the upstreams are spread over the interval. Every node checks every backend itself, because a backend may be
-//! reachable from one node and not from another.
+//! One task checks an upstream through all its generations, and checks a new backend at once. The number of concurrent
+//! checks is limited, and the upstreams are spread over the interval. Every node checks every backend itself, because a
+//! backend may be reachable from one node and not from another.
 
 mod request;
+mod schedule;
 mod starts;
 
 use crate::{
@@ -13,21 +14,25 @@ use crate::{
     upstream::Upstream,
     verification::DefaultTls,
 };
-use futures_util::{StreamExt, future::join_all, stream};
-use request::Network;
+use futures_util::{
+    FutureExt, StreamExt,
+    future::{Abortable, join_all},
+    stream::FuturesUnordered,
+};
+use request::{CheckFailed, CheckSettings, Network};
+use schedule::{BackendNumber, DueCheck, Schedule};
 use starts::Starts;
 use std::{
     io,
     net::SocketAddr,
     sync::{Arc, OnceLock, Weak},
-    time::Duration,
 };
 use tokio::{
-    sync::Semaphore,
-    time::{MissedTickBehavior, interval_at},
+    sync::{Semaphore, watch},
+    time::{Instant, sleep, sleep_until},
 };
 use troop_api_types::signals::{Signal, Signals};
-use troop_balancer::{BackendEntry, Fault, health::Report};
+use troop_balancer::{Backend, BackendEntry, Fault, health::Report};
 use troop_client::{ServerStream, connect_address};
 use troop_entities::ChecksRecord;
 
@@ -42,12 +47,8 @@ pub struct HealthChecker {
 /// A callback that adds a failed health check to the traffic counts of the backend with this address.
 type CountFailure = Box<dyn Fn(&Upstream, SocketAddr, Signals) + Send + Sync>;
 
-/// Selects whether the healthy or the unhealthy backends are checked. The two groups have separate intervals.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TargetState {
-    Up,
-    Down,
-}
+/// The result of a check, as [`request::run_check`] returns it.
+type Checked = Result<Option<Report>, CheckFailed>;
 
 impl HealthChecker {
     /// At most `checks_max` checks run at once.
@@ -82,30 +83,22 @@ impl HealthChecker {
         _ = self.count_failure.set(Box::new(count));
     }
 
-    /// Checks the backends in `state` periodically, until this version of the upstream has been replaced.
-    pub async fn run(self: Arc<Self>, upstream: Weak<Upstream>, state: TargetState) {
-        let Some(interval) = upstream
-            .upgrade()
-            .and_then(|upstream| upstream.check_interval(state))
-        else {
-            return;
-        };
+    /// Makes the checks of an upstream go on with this generation. Returns a task that the caller must spawn, if the upstream
+    /// needs one and has none yet. The task ends when all generations of the upstream have been dropped.
+    pub fn follow(
+        self: &Arc<Self>,
+        upstream: &Arc<Upstream>,
+    ) -> Option<impl Future<Output = ()> + Send + use<>> {
+        let changes = upstream.hand_over_to_checks()?;
+        let interval = upstream.checks.active.as_ref()?.shortest_interval()?;
         // A target whose name is not resolved yet will have a backend soon.
-        let backends = upstream
-            .upgrade()
-            .map_or(0, |upstream| upstream.backends_in(state).len())
-            .max(1);
-        let now = tokio::time::Instant::now();
-        let first = now + self.starts.delay(backends, interval, now);
-        let mut ticks = interval_at(first, interval);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            ticks.tick().await;
-            let Some(upstream) = upstream.upgrade().filter(|upstream| upstream.is_current()) else {
-                return;
-            };
-            self.check_all(&upstream, state).await;
-        }
+        let backends = upstream.backends().entries().len().max(1);
+        let delay = self.starts.delay(backends, interval, Instant::now());
+        let checker = Arc::clone(self);
+        Some(async move {
+            sleep(delay).await;
+            checker.run(changes).await;
+        })
     }
 
     /// Sends the active check of `checks` to each of the backends once, and changes no backend's health. Each result is the
@@ -116,13 +109,10 @@ impl HealthChecker {
         checks: &ChecksRecord,
         entries: &[BackendEntry],
     ) -> Option<Vec<Option<String>>> {
-        let active = HealthChecks::of(checks).active?;
+        let settings = CheckSettings::new(upstream, HealthChecks::of(checks).active?);
         let failures = entries.iter().map(|entry| async {
-            let _permit = self.permits.acquire().await;
-            let failed = request::run_check(&active, &entry.backend, upstream, &self.network)
-                .await
-                .err()?;
-            let limits = active.rules.limits;
+            let failed = self.check(&settings, &entry.backend).await.err()?;
+            let limits = settings.active.rules.limits;
             let limit = match failed.report() {
                 Report::HttpFailure => limits.http_failures,
                 Report::Timeout => limits.timeouts,
@@ -133,34 +123,85 @@ impl HealthChecker {
         Some(join_all(failures).await)
     }
 
-    async fn check_all(&self, upstream: &Arc<Upstream>, state: TargetState) {
+    async fn run(&self, mut changes: watch::Receiver<Weak<Upstream>>) {
+        let mut schedule = Schedule::default();
+        let mut in_flight = FuturesUnordered::new();
+        let mut ended: Vec<(BackendNumber, Checked)> = Vec::new();
+        let mut has_changed = true;
+        loop {
+            let mut next_due = None;
+            // Between the compilation of a generation and its handover, results wait and no check begins.
+            if let Some(upstream) = current_generation(&mut changes, &mut has_changed) {
+                let now = Instant::now();
+                if std::mem::take(&mut has_changed) {
+                    schedule.follow(&upstream, now);
+                }
+                self.record_all(&upstream, &mut schedule, std::mem::take(&mut ended));
+                let concurrency = upstream
+                    .checks
+                    .active
+                    .as_ref()
+                    .map_or(0, |active| active.concurrency);
+                while in_flight.len() < concurrency
+                    && let Some(due) = schedule.begin(now)
+                {
+                    in_flight.push(self.check_due(due));
+                }
+                next_due = schedule.next_due().filter(|_| in_flight.len() < concurrency);
+            }
+            tokio::select! {
+                biased;
+                Some(first) = in_flight.next() => {
+                    ended.extend(first);
+                    // Results that are ready together are recorded together, because each new list of backends costs work.
+                    while let Some(Some(more)) = in_flight.next().now_or_never() {
+                        ended.extend(more);
+                    }
+                }
+                changed = changes.changed() => match changed {
+                    Ok(()) => has_changed = true,
+                    Err(_) => return,
+                },
+                () = sleep_until(next_due.unwrap_or_else(Instant::now)), if next_due.is_some() => {}
+            }
+        }
+    }
+
+    /// Returns `None` if the check was aborted.
+    async fn check_due(&self, due: DueCheck) -> Option<(BackendNumber, Checked)> {
+        let checking = Abortable::new(self.check(&due.settings, &due.backend), due.abort);
+        Some((due.number, checking.await.ok()?))
+    }
+
+    async fn check(&self, settings: &CheckSettings, backend: &Backend) -> Checked {
+        let _permit = self.permits.acquire().await;
+        request::run_check(settings, backend, &self.network).await
+    }
+
+    fn record_all(&self, upstream: &Upstream, schedule: &mut Schedule, ended: Vec<(BackendNumber, Checked)>) {
         let Some(active) = &upstream.checks.active else {
             return;
         };
-        let entries = upstream.backends_in(state);
-        stream::iter(&entries)
-            .for_each_concurrent(active.concurrency, |entry| self.check(upstream, active, entry))
-            .await;
+        let mut has_first_results = false;
+        for (number, checked) in ended {
+            schedule.end(number, |entry| {
+                if !is_own_shortage(&checked, entry.backend.address) {
+                    has_first_results |= entry.stats.health.note_check(checked.is_ok());
+                    self.record(upstream, active, entry, checked);
+                }
+            });
+        }
+        if has_first_results {
+            upstream.apply_first_checks();
+        }
     }
 
-    async fn check(&self, upstream: &Upstream, active: &ActiveCheck, entry: &BackendEntry) {
-        let Ok(_permit) = self.permits.acquire().await else {
-            return;
-        };
-        let checked = request::run_check(active, &entry.backend, upstream, &self.network).await;
+    fn record(&self, upstream: &Upstream, active: &ActiveCheck, entry: &BackendEntry, checked: Checked) {
         let (report, fault, reason) = match checked {
             Ok(None) => return entry.stats.faults.record_check(None),
             Ok(Some(report)) => (report, None, String::new()),
-            Err(request::CheckFailed::Io(error) | request::CheckFailed::Tls(error))
-                if shortage::detect(&error, Some(entry.backend.address)) =>
-            {
-                return;
-            }
             Err(failed) => (failed.report(), Some(failed.fault()), failed.to_string()),
         };
-        if !upstream.is_current() {
-            return;
-        }
         let (peer, was_up) = (entry.backend.address, entry.stats.health.load().is_up());
         upstream.report(peer, &entry.stats, report, &active.rules.limits, fault, &reason);
         if let Some((fault, count)) = fault.zip(self.count_failure.get()).filter(|_| was_up) {
@@ -178,22 +219,18 @@ impl HealthChecker {
     }
 }
 
-impl Upstream {
-    /// Returns the interval between checks of backends in `state`, or `None` if they are not checked.
-    pub fn check_interval(&self, state: TargetState) -> Option<Duration> {
-        let active = self.checks.active.as_ref()?;
-        match state {
-            TargetState::Up => active.healthy_interval,
-            TargetState::Down => active.unhealthy_interval,
-        }
-    }
+/// Returns the generation that was handed over last, unless it has been replaced. Sets `has_changed` if there is news.
+fn current_generation(
+    changes: &mut watch::Receiver<Weak<Upstream>>,
+    has_changed: &mut bool,
+) -> Option<Arc<Upstream>> {
+    let seen = changes.borrow_and_update();
+    *has_changed |= seen.has_changed();
+    let upstream = Weak::upgrade(&seen);
+    drop(seen);
+    upstream.filter(|upstream| upstream.is_current())
+}
 
-    /// Returns the backends to check in `state`. Kong: backends with weight 0 are not checked.
-    fn backends_in(&self, state: TargetState) -> Vec<BackendEntry> {
-        let wanted = |entry: &&BackendEntry| {
-            let is_up = entry.stats.health.load().is_up();
-            entry.backend.weight > 0 && is_up == (state == TargetState::Up)
-        };
-        self.backends().entries().iter().filter(wanted).cloned().collect()
-    }
+fn is_own_shortage(checked: &Checked, address: SocketAddr) -> bool {
+    matches!(checked, Err(CheckFailed::Io(error) | CheckFailed::Tls(error)) if shortage::detect(error, Some(address)))
 }

@@ -3,10 +3,10 @@
 //! Kong: health checks are enabled if any interval or failure limit is non-zero. A limit on passive successes alone
 //! does not enable them, because no backend could ever become unhealthy and need to recover.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 use troop_balancer::{
     Algorithm, BalancingPolicy,
-    health::{Limits, StatusRule},
+    health::{BackendHealth, FirstCheck, Limits, StatusRule},
 };
 use troop_entities::{ActiveRecord, ChecksRecord, HealthyRecord, UnhealthyRecord, UpstreamRecord};
 
@@ -31,7 +31,7 @@ pub struct HealthChecks {
     /// Whether passive checks are on.
     pub reads_traffic: bool,
     /// Active checks, if any interval is set.
-    pub active: Option<ActiveCheck>,
+    pub active: Option<Arc<ActiveCheck>>,
     /// Whether any check can mark a backend as unhealthy.
     pub enabled: bool,
 }
@@ -72,7 +72,7 @@ pub struct CheckTls {
 impl HealthChecks {
     pub fn of(record: &ChecksRecord) -> HealthChecks {
         let passive = health_rules(&record.passive.healthy, &record.passive.unhealthy);
-        let active = ActiveCheck::of(&record.active);
+        let active = ActiveCheck::of(&record.active).map(Arc::new);
         let limits = passive.limits;
         let fails = limits.tcp_failures > 0 || limits.timeouts > 0 || limits.http_failures > 0;
         let probes = record.active.healthy.interval > 0.0 || record.active.unhealthy.interval > 0.0;
@@ -90,7 +90,7 @@ impl HealthChecks {
         let brings_back =
             |active: &ActiveCheck| active.unhealthy_interval.is_some() && active.rules.limits.successes > 0;
         [limits.tcp_failures, limits.timeouts, limits.http_failures] != [0; 3]
-            && !self.active.as_ref().is_some_and(brings_back)
+            && !self.active.as_deref().is_some_and(brings_back)
     }
 }
 
@@ -107,6 +107,25 @@ fn health_rules(healthy: &HealthyRecord, unhealthy: &UnhealthyRecord) -> HealthR
 }
 
 impl ActiveCheck {
+    /// Returns the interval between the checks of a backend with this health, or `None` if it is not checked. A backend
+    /// that has yet to pass its first check is checked even if healthy backends are not, because it gets no requests until then.
+    pub(crate) fn interval_for(&self, health: BackendHealth) -> Option<Duration> {
+        if !health.is_up() {
+            self.unhealthy_interval
+        } else if health.first_check() == FirstCheck::Passed {
+            self.healthy_interval
+        } else {
+            self.shortest_interval()
+        }
+    }
+
+    pub(crate) fn shortest_interval(&self) -> Option<Duration> {
+        self.healthy_interval
+            .into_iter()
+            .chain(self.unhealthy_interval)
+            .min()
+    }
+
     /// Compiles the active check settings. Returns `None` if neither interval is set.
     fn of(record: &ActiveRecord) -> Option<ActiveCheck> {
         let while_up = interval(record.healthy.interval);
@@ -175,6 +194,7 @@ pub(crate) fn balancing_rule(record: &UpstreamRecord, targets: usize) -> Balanci
         },
         threshold: record.healthchecks.threshold,
         checks: checks.enabled,
+        active_checks: checks.active.is_some(),
         targets,
         ejection_ms: match record.ejection_time {
             None if checks.needs_recovery_probes() => EJECTION_DEFAULT_MS,
@@ -235,7 +255,8 @@ mod tests {
         let request = |kind: &str| {
             let active =
                 json!({"type": kind, "healthy": {"interval": 1}, "https_sni": "a.test", "http_path": "/h"});
-            checks(json!({"active": active})).active.expect("probes").request
+            let record: ChecksRecord = serde_json::from_value(json!({"active": active})).expect("a record");
+            CheckRequest::of(&record.active)
         };
         let tls = || {
             Some(CheckTls {

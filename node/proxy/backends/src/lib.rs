@@ -24,7 +24,7 @@ pub mod verification;
 pub use affinity::{HashInputs, HashKey};
 pub use certified_keys::{CertifiedKeyError, CertifiedKeys, CurrentKeys, ServedCertificate};
 pub use concurrency::{ConcurrencyLimit, ConcurrencyPermit};
-pub use health_check::{HealthChecker, TargetState};
+pub use health_check::HealthChecker;
 pub use latency::TimedAttempt;
 pub use named_backend::NamedBackend;
 pub use options::{DefaultAuthorities, UpstreamVerification, VerificationDefaults};

@@ -75,7 +75,7 @@ pub struct Upstream {
     pub affinity: Option<Affinity>,
     pub sticky: Option<StickySessions>,
     /// The list of backends, which all generations of this upstream share.
-    pub shared_backends: Arc<SharedBackends>,
+    pub shared_backends: Arc<SharedBackends<Upstream>>,
     /// The strictest policy among the targets, which the probes of their addresses obey.
     pub(crate) egress: Egress,
     pub(crate) connector: Arc<Connector>,
@@ -300,7 +300,7 @@ impl Upstream {
 
     fn update_resolved(&self) {
         let is_complete = self.resolutions.load().len() == self.hosts().len();
-        if is_complete {
+        if is_complete && !self.backends().awaits_first_checks() {
             self.shared_backends.mark_complete();
         }
         if is_complete || !self.backends().entries().is_empty() {
@@ -314,6 +314,27 @@ impl Upstream {
 
     pub fn is_current(&self) -> bool {
         self.shared_backends.is_current(self.generation)
+    }
+
+    /// Gives this generation to the task of the active health checks. If the upstream has such checks but no task, returns
+    /// the receiver that a new task must follow.
+    pub(crate) fn hand_over_to_checks(self: &Arc<Self>) -> Option<watch::Receiver<Weak<Upstream>>> {
+        let checked = &self.shared_backends.checked;
+        let mut changes = None;
+        checked.send_modify(|generation| {
+            if self.is_current() {
+                *generation = Arc::downgrade(self);
+                let needs_task = self.checks.active.is_some() && checked.receiver_count() == 0;
+                changes = needs_task.then(|| checked.subscribe());
+            }
+        });
+        changes
+    }
+
+    /// Rebuilds the backend list after backends have got the result of their first active check.
+    pub(crate) fn apply_first_checks(&self) {
+        self.shared_backends.refresh();
+        self.update_resolved();
     }
 
     /// Stops the upstream's background tasks. Call this when the upstream has been deleted.
@@ -483,7 +504,9 @@ impl Upstream {
     pub(crate) fn is_up_at(&self, address: SocketAddr) -> bool {
         let backends = self.backends();
         let mut entries = backends.entries().iter().enumerate();
-        entries.any(|(at, entry)| entry.backend.address == address && backends.is_up(at))
+        entries.any(|(at, entry)| {
+            entry.backend.address == address && backends.is_up(at) && !backends.is_withheld(at)
+        })
     }
 
     /// Whether the target's name is resolved through `SRV` records.
@@ -609,7 +632,7 @@ pub struct AddressStatus {
     pub ip: IpAddr,
     pub port: u16,
     pub weight: u32,
-    /// Whether the address is healthy, so that requests may be sent to it.
+    /// Whether the address is not marked as unhealthy. Kong: that includes an address that has not been checked yet.
     pub up: bool,
 }
 

@@ -8,6 +8,7 @@ use crate::{
     capacity::Capacity,
     consistent_hash::ConsistentHash,
     hash_ring::hash_key,
+    health::{BackendHealth, FirstCheck},
     round_robin::{Cursor, RoundRobin},
     stats::{BackendStats, LatencyAverage},
     target::Target,
@@ -46,6 +47,8 @@ pub struct BalancingPolicy {
     pub threshold: f64,
     /// Whether health checks are on. If not, all backends are up.
     pub checks: bool,
+    /// Whether active health checks are on, so that a new backend has to pass one before it gets requests.
+    pub active_checks: bool,
     /// Number of targets, including those without addresses.
     pub targets: usize,
     /// The interval at which an ejected backend gets a client request as a probe, or 0 if it never does.
@@ -68,7 +71,7 @@ pub struct BackendEntry {
 pub struct Backends {
     policy: BalancingPolicy,
     entries: Arc<[BackendEntry]>,
-    up: Box<[bool]>,
+    states: Box<[Availability]>,
     /// Whether the failover backends are serving instead of the regular ones.
     has_failed_over: bool,
     capacity: Capacity,
@@ -76,6 +79,16 @@ pub struct Backends {
     /// The backends split into the node's zone and all other zones. It is `None` unless both groups have serving
     /// backends.
     zones: Option<Box<Zones<Backends>>>,
+}
+
+/// The state of a backend in one version of the list.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Availability {
+    Up,
+    /// The backend has not passed its first active check, and the upstream can serve without it. Its weight does not count
+    /// towards the capacity, so that new targets cannot push an upstream below its threshold.
+    Withheld,
+    Down,
 }
 
 #[derive(Debug)]
@@ -114,13 +127,21 @@ impl Backends {
         let entries: Arc<[BackendEntry]> = backends
             .into_iter()
             .map(|backend| {
-                let stats = known.get(&identity(&backend)).map_or_else(
+                let earlier = known.get(&identity(&backend));
+                let stats = earlier.map_or_else(
                     || Arc::new(BackendStats::starting_at(mean_latency)),
                     |entry| Arc::clone(&entry.stats),
                 );
                 if !policy.checks {
                     // Health is reset, so that a backend starts healthy when checks are turned on again.
                     stats.health.set(true);
+                }
+                // A drained backend is not checked, and its server has often been restarted when it gets a weight again.
+                let is_new = earlier.is_none_or(|entry| entry.backend.weight == 0 && backend.weight > 0);
+                if !policy.active_checks {
+                    stats.health.note_check(true);
+                } else if is_new {
+                    stats.health.require_check();
                 }
                 BackendEntry { backend, stats }
             })
@@ -149,11 +170,23 @@ impl Backends {
         entries: Arc<[BackendEntry]>,
         hash_ring: Option<Arc<ConsistentHash>>,
     ) -> Self {
-        let up: Box<[bool]> = entries
+        let states: Box<[Availability]> = entries
             .iter()
-            .map(|entry| !policy.checks || entry.stats.health.load().is_up())
+            .map(|entry| Availability::from_health(entry.stats.health.load(), &policy))
             .collect();
-        let mut all = Backends::with_health(policy, entries, up, hash_ring.clone());
+        let mut all = Backends::with_health(policy, entries, states, hash_ring.clone());
+        if !all.has_capacity() && all.states.contains(&Availability::Withheld) {
+            let states = all.states.iter().map(|state| match state {
+                Availability::Up | Availability::Withheld => Availability::Up,
+                Availability::Down => Availability::Down,
+            });
+            all = Backends::with_health(
+                policy,
+                Arc::clone(&all.entries),
+                states.collect(),
+                hash_ring.clone(),
+            );
+        }
         all.zones = all.split_by_zone(hash_ring);
         all
     }
@@ -172,24 +205,34 @@ impl Backends {
         };
         let side = |is_local| {
             let entries = self.entries.iter().enumerate();
-            let up =
-                entries.map(|(at, entry)| entry.backend.is_local == is_local && self.serves(BackendId(at)));
-            Backends::with_health(policy, Arc::clone(&self.entries), up.collect(), hash_ring.clone())
+            let states = entries.map(|(at, entry)| {
+                if entry.backend.is_local == is_local && self.serves(BackendId(at)) {
+                    Availability::Up
+                } else {
+                    Availability::Down
+                }
+            });
+            Backends::with_health(
+                policy,
+                Arc::clone(&self.entries),
+                states.collect(),
+                hash_ring.clone(),
+            )
         };
-        let backends = self.entries.iter().map(|entry| &entry.backend).zip(&self.up);
+        let backends = self.entries.iter().map(|entry| &entry.backend).zip(&self.states);
         let local =
             backends.filter(|(backend, _)| backend.is_local && backend.is_failover == self.has_failed_over);
         Some(Box::new(Zones {
             local: side(true),
             remote: side(false),
-            local_capacity: Capacity::of(local.map(|(backend, up)| (backend.weight, *up))),
+            local_capacity: Capacity::of(local.map(|(backend, state)| state.weigh(backend.weight))),
         }))
     }
 
     fn with_health(
         policy: BalancingPolicy,
         entries: Arc<[BackendEntry]>,
-        up: Box<[bool]>,
+        states: Box<[Availability]>,
         hash_ring: Option<Arc<ConsistentHash>>,
     ) -> Self {
         let weights_of = |failover: bool| {
@@ -202,8 +245,8 @@ impl Backends {
             };
             entries
                 .iter()
-                .zip(&up)
-                .map(move |(entry, up)| (weight(&entry.backend), *up))
+                .zip(&states)
+                .map(move |(entry, state)| state.weigh(weight(&entry.backend)))
         };
         let serve = |failover| Capacity::of(weights_of(failover)).exceeds(policy.threshold);
         let has_failed_over = !serve(false) && serve(true);
@@ -222,7 +265,7 @@ impl Backends {
         Backends {
             policy,
             entries,
-            up,
+            states,
             has_failed_over,
             capacity,
             choice,
@@ -239,9 +282,23 @@ impl Backends {
         self.entries.get(id.0)
     }
 
-    /// Whether the backend at this index of [`Backends::entries`] is healthy.
+    /// Whether the backend at this index of [`Backends::entries`] is not marked as unhealthy.
     pub fn is_up(&self, at: usize) -> bool {
-        self.up.get(at).copied().unwrap_or(false)
+        self.states
+            .get(at)
+            .is_some_and(|state| *state != Availability::Down)
+    }
+
+    /// Whether the backend at this index gets no requests, because it has not passed its first active check.
+    pub fn is_withheld(&self, at: usize) -> bool {
+        self.states.get(at) == Some(&Availability::Withheld)
+    }
+
+    /// Whether a backend with a weight is waiting for the result of its first active check.
+    pub fn awaits_first_checks(&self) -> bool {
+        self.entries.iter().any(|entry| {
+            entry.backend.weight > 0 && entry.stats.health.load().first_check() == FirstCheck::Pending
+        })
     }
 
     pub fn capacity(&self) -> Capacity {
@@ -356,7 +413,7 @@ impl Backends {
                     let is_peer =
                         |other: BackendId| self.entries[other.0].backend.is_failover == backend.is_failover;
                     ring.find(input.hash, |other| {
-                        other == *id || (self.is_up(other.0) && is_peer(other))
+                        other == *id || (self.states[other.0] == Availability::Up && is_peer(other))
                     }) == Some(*id)
                 }
                 _ => true,
@@ -403,8 +460,9 @@ impl Backends {
             let group = self
                 .entries
                 .iter()
-                .filter(|entry| entry.backend.is_failover == is_failover);
-            Capacity::of(group.map(|entry| (entry.backend.weight, is_up(entry))))
+                .enumerate()
+                .filter(|(at, entry)| entry.backend.is_failover == is_failover && !self.is_withheld(*at));
+            Capacity::of(group.map(|(_, entry)| (entry.backend.weight, is_up(entry))))
                 .exceeds(self.policy.threshold)
         })
     }
@@ -429,13 +487,26 @@ impl Backends {
     }
 
     /// Returns the first serving backend that `is_meant` selects and that is not in `tried`, even if its weight is 0.
+    /// A backend whose first check is pending counts as serving, so that sticky clients stay on it when the node restarts.
     pub fn find(&self, tried: &[BackendId], is_meant: impl Fn(&Backend) -> bool) -> Option<BackendId> {
         let mut ids = (0..self.entries.len()).map(BackendId);
-        ids.find(|id| is_meant(&self.entries[id.0].backend) && self.serves(*id) && !tried.contains(id))
+        ids.find(|id| {
+            is_meant(&self.entries[id.0].backend)
+                && (self.serves(*id) || self.may_soon_serve(*id))
+                && !tried.contains(id)
+        })
+    }
+
+    fn may_soon_serve(&self, id: BackendId) -> bool {
+        let BackendEntry { backend, stats } = &self.entries[id.0];
+        self.is_withheld(id.0)
+            && stats.health.load().first_check() == FirstCheck::Pending
+            && (self.has_failed_over || !backend.is_failover)
     }
 
     fn serves(&self, id: BackendId) -> bool {
-        self.is_up(id.0) && self.entries[id.0].backend.is_failover == self.has_failed_over
+        self.states[id.0] == Availability::Up
+            && self.entries[id.0].backend.is_failover == self.has_failed_over
     }
 
     fn choose(&self, cursor: &Cursor, input: PickInput<'_>, excluded: &[BackendId]) -> Option<BackendId> {
@@ -509,6 +580,27 @@ impl Backends {
         let (_, id) = best?;
         cursor.record(id);
         Some(id)
+    }
+}
+
+impl Availability {
+    fn from_health(health: BackendHealth, policy: &BalancingPolicy) -> Self {
+        if policy.checks && !health.is_up() {
+            Availability::Down
+        } else if policy.active_checks && health.first_check() != FirstCheck::Passed {
+            Availability::Withheld
+        } else {
+            Availability::Up
+        }
+    }
+
+    /// Returns what a backend with this weight adds to a [`Capacity`].
+    fn weigh(self, weight: u32) -> (u32, bool) {
+        match self {
+            Availability::Up => (weight, true),
+            Availability::Withheld => (0, false),
+            Availability::Down => (weight, false),
+        }
     }
 }
 

@@ -16,6 +16,20 @@ pub struct BackendHealth {
     timeouts: u8,
     /// Whether only a successful response can mark the backend as healthy again, and a successful TCP connect cannot.
     needs_response: bool,
+    first_check: FirstCheck,
+}
+
+/// Whether a new backend has passed an active health check. Until it has, it gets requests only if the upstream cannot
+/// serve without it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum FirstCheck {
+    /// The backend has passed a check, or needs none.
+    #[default]
+    Passed,
+    /// No check of the backend has ended yet.
+    Pending,
+    /// All checks of the backend have failed so far.
+    Failed,
 }
 
 /// The health state of a backend. A `Mostly` state counts as up or down like the corresponding plain state, but some
@@ -42,7 +56,27 @@ impl BackendHealth {
         self.state
     }
 
-    /// Whether the backend may be picked.
+    pub fn first_check(&self) -> FirstCheck {
+        self.first_check
+    }
+
+    /// Makes the backend pass an active check before it gets requests.
+    pub(crate) fn require_check(&mut self) {
+        self.first_check = FirstCheck::Pending;
+    }
+
+    /// Notes the result of an active check. Returns whether that has changed [`Self::first_check`].
+    pub(crate) fn note_check(&mut self, has_passed: bool) -> bool {
+        let before = self.first_check;
+        if has_passed {
+            self.first_check = FirstCheck::Passed;
+        } else if before == FirstCheck::Pending {
+            self.first_check = FirstCheck::Failed;
+        }
+        self.first_check != before
+    }
+
+    /// Whether the backend is not marked as unhealthy.
     pub fn is_up(&self) -> bool {
         matches!(self.state, State::Healthy | State::MostlyHealthy)
     }
@@ -89,6 +123,7 @@ impl BackendHealth {
                 *self = BackendHealth {
                     state: self.state,
                     successes: self.successes,
+                    first_check: self.first_check,
                     ..BackendHealth::default()
                 };
             }
@@ -142,6 +177,7 @@ impl BackendHealth {
             self.tcp_failures,
             self.timeouts,
             u8::from(self.needs_response),
+            self.first_check as u8,
         ];
         numbers
             .iter()
@@ -157,6 +193,7 @@ impl BackendHealth {
             tcp_failures,
             timeouts,
             needs_response,
+            first_check,
             ..,
         ] = word.to_le_bytes();
         BackendHealth {
@@ -171,6 +208,11 @@ impl BackendHealth {
             tcp_failures,
             timeouts,
             needs_response: needs_response != 0,
+            first_check: match first_check {
+                0 => FirstCheck::Passed,
+                1 => FirstCheck::Pending,
+                _ => FirstCheck::Failed,
+            },
         }
     }
 }
@@ -335,11 +377,11 @@ mod tests {
 
     #[test]
     fn all_counters_fit_into_one_word() {
-        for state in [
-            State::Healthy,
-            State::MostlyHealthy,
-            State::MostlyUnhealthy,
-            State::Unhealthy,
+        for (state, first_check) in [
+            (State::Healthy, FirstCheck::Pending),
+            (State::MostlyHealthy, FirstCheck::Passed),
+            (State::MostlyUnhealthy, FirstCheck::Passed),
+            (State::Unhealthy, FirstCheck::Failed),
         ] {
             let health = BackendHealth {
                 state,
@@ -348,6 +390,7 @@ mod tests {
                 tcp_failures: 254,
                 timeouts: 255,
                 needs_response: state == State::Unhealthy,
+                first_check,
             };
             assert_eq!(BackendHealth::unpack(health.pack()), health);
         }

@@ -187,10 +187,21 @@ impl SharedHealth {
         self.change(|health| health.set(up))
     }
 
-    fn change(
-        &self,
-        mut change: impl FnMut(&mut BackendHealth) -> Option<HealthChange>,
-    ) -> Option<HealthChange> {
+    /// Notes the result of an active check. Returns whether it was the backend's first one, or the first that has passed.
+    pub fn note_check(&self, has_passed: bool) -> bool {
+        self.change(|health| health.note_check(has_passed))
+    }
+
+    /// Takes over the health that the same address has in another list.
+    pub fn copy_from(&self, other: &SharedHealth) {
+        self.change(|health| *health = other.load());
+    }
+
+    pub(crate) fn require_check(&self) {
+        self.change(BackendHealth::require_check);
+    }
+
+    fn change<T>(&self, mut change: impl FnMut(&mut BackendHealth) -> T) -> T {
         let mut seen = self.0.load(Acquire);
         loop {
             let mut health = BackendHealth::unpack(seen);

@@ -12,7 +12,10 @@ use crate::{
     records::{CONFIG_ENTITIES, CompileError},
 };
 use bytes::Bytes;
-use std::{collections::HashSet, sync::Arc};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 use troop_backends::{Resolver, Upstream};
 use troop_catalog::PLUGIN_CODE;
 use troop_stdx::clock::monotonic_ms;
@@ -159,24 +162,23 @@ fn apply(builder: &mut ConfigBuilder, event: &EventBody) -> Result<(), String> {
     }
 }
 
-/// Copies backend health between upstreams, so that a backend that is down stays down, as it would after the commit.
+/// Copies backend health between upstreams, so that each backend has the health that it would have after the commit.
 fn copy_health(from: &Upstream, to: &Upstream) {
     let (before, now) = (from.backends(), to.backends());
-    for (_, down) in before
+    let known: HashMap<_, _> = before
         .entries()
         .iter()
-        .enumerate()
-        .filter(|(at, _)| !before.is_up(*at))
-    {
-        for entry in now
-            .entries()
-            .iter()
-            .filter(|entry| entry.backend.address == down.backend.address)
+        .map(|entry| ((entry.backend.address, &entry.backend.target), entry))
+        .collect();
+    for entry in now.entries() {
+        // A drained backend has not been checked lately.
+        if let Some(known) = known.get(&(entry.backend.address, &entry.backend.target))
+            && (known.backend.weight > 0 || !known.stats.health.load().is_up())
         {
-            entry.stats.health.set(false);
+            entry.stats.health.copy_from(&known.stats.health);
             entry
                 .stats
-                .set_ejected(down.stats.is_ejected().then(monotonic_ms));
+                .set_ejected(known.stats.is_ejected().then(monotonic_ms));
         }
     }
     to.shared_backends.refresh();

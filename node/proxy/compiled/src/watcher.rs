@@ -41,8 +41,7 @@ use std::{
 };
 use tokio::sync::{broadcast, watch};
 use troop_backends::{
-    HealthChecker, Resolver, TargetState, Upstream, endpoint_changes::follow_endpoints,
-    upstream::keep_resolved,
+    HealthChecker, Resolver, Upstream, endpoint_changes::follow_endpoints, upstream::keep_resolved,
 };
 use troop_balancer::HealthOverride;
 use troop_impact::{Change, Routing, SeenBackend, UpstreamQuestions};
@@ -597,11 +596,8 @@ impl ConfigWatcher {
     }
 
     fn start_health_checks(&self, upstream: &Arc<Upstream>) {
-        for state in [TargetState::Up, TargetState::Down] {
-            if upstream.check_interval(state).is_some() {
-                let rounds = Arc::clone(&self.health_checker).run(Arc::downgrade(upstream), state);
-                self.tasks.spawn("check upstream health", rounds);
-            }
+        if let Some(checks) = self.health_checker.follow(upstream) {
+            self.tasks.spawn("check upstream health", checks);
         }
     }
 }

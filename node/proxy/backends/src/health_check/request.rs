@@ -5,7 +5,6 @@
 use crate::{
     certified_keys::CertifiedKeys,
     health_checks::{ActiveCheck, CheckRequest, CheckTls},
-    named_backend::NamedBackend,
     upstream::Upstream,
     verification::{DefaultTls, tls_server_name},
 };
@@ -27,7 +26,7 @@ use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::TlsConnector;
 use troop_balancer::{Backend, Fault, health::Report};
-use troop_client::{Remedies, ServerStream};
+use troop_client::{Connector, Egress, Host, Remedies, ServerStream};
 use troop_http::host::{host_name, in_brackets};
 use troop_runtime::running_timeout;
 
@@ -126,29 +125,50 @@ impl Network {
     }
 }
 
+/// The settings with which the backends of one upstream are checked. A check that is in flight holds these instead of the
+/// upstream, because it may outlast any number of the upstream's generations.
+pub(super) struct CheckSettings {
+    pub active: Arc<ActiveCheck>,
+    host_header: Option<Arc<str>>,
+    certified_keys: Option<Arc<CertifiedKeys>>,
+    connector: Arc<Connector>,
+    egress: Egress,
+}
+
+impl CheckSettings {
+    pub fn new(upstream: &Upstream, active: Arc<ActiveCheck>) -> Self {
+        CheckSettings {
+            active,
+            host_header: upstream.host_header.clone(),
+            certified_keys: upstream.certified_keys.clone(),
+            connector: Arc::clone(&upstream.connector),
+            egress: upstream.egress,
+        }
+    }
+}
+
 /// Runs one health check with its timeout. Returns `Ok(None)` if the response status counts as neither healthy nor
 /// unhealthy.
 pub(super) async fn run_check(
-    active: &ActiveCheck,
+    settings: &CheckSettings,
     backend: &Backend,
-    upstream: &Upstream,
     network: &Network,
 ) -> Result<Option<Report>, CheckFailed> {
-    let checked = running_timeout(active.timeout, send_check(active, backend, upstream, network));
+    let checked = running_timeout(settings.active.timeout, send_check(settings, backend, network));
     let checked = checked.await.unwrap_or(Err(CheckFailed::TimedOut));
     checked.inspect_err(|error| tracing::debug!(peer = %backend.address, %error, "health check failed"))
 }
 
 async fn send_check(
-    active: &ActiveCheck,
+    settings: &CheckSettings,
     backend: &Backend,
-    upstream: &Upstream,
     network: &Network,
 ) -> Result<Option<Report>, CheckFailed> {
-    let tls = (&*network.tls, upstream.certified_keys.as_ref());
-    let host = host_of(backend, upstream.host_header.as_deref());
+    let active = &settings.active;
+    let tls = (&*network.tls, settings.certified_keys.as_ref());
+    let host = host_of(backend, settings.host_header.as_deref());
     let host = &*host;
-    let stream = connect(backend, upstream, network).await?;
+    let stream = connect(backend, settings, network).await?;
     match &active.request {
         CheckRequest::Connect => Ok(Some(Report::Connected)),
         CheckRequest::Http {
@@ -161,7 +181,7 @@ async fn send_check(
             let mut status = ask(stream, &http_request("1.0", path, headers, host)).await?;
             if status == Some(UPGRADE_REQUIRED) {
                 // Retry with HTTP/1.1. Some proxies reject HTTP/1.0, which says nothing about the backend's health.
-                let stream = connect(backend, upstream, network).await?;
+                let stream = connect(backend, settings, network).await?;
                 let stream = connect_tls(stream, backend, wanted.as_ref(), host, tls, None).await?;
                 status = ask(stream, &http_request("1.1", path, headers, host)).await?;
             }
@@ -180,16 +200,17 @@ async fn send_check(
 
 async fn connect(
     backend: &Backend,
-    upstream: &Upstream,
+    settings: &CheckSettings,
     network: &Network,
 ) -> io::Result<Box<dyn ServerStream>> {
-    let named = NamedBackend {
+    let host = Host {
         name: backend.target.host(),
-        address: backend.address,
-        upstream: Some(upstream),
+        egress: settings.egress,
     };
-    named
-        .connect(&upstream.connector, false, (network.dial)(backend.address))
+    let connecting = (network.dial)(backend.address);
+    settings
+        .connector
+        .attempt(host, backend.address, connecting)
         .await
 }
 
@@ -360,10 +381,10 @@ mod tests {
             is_failover: false,
             is_local: false,
         };
-        let active = upstream.checks.active.as_ref().expect("active checks");
+        let active = upstream.checks.active.clone().expect("active checks");
         let tls = DefaultTls::load(None).expect("TLS settings");
         let network = Network::new(Arc::new(tls), troop_client::connect_address);
-        let checked = run_check(active, &backend, &upstream, &network).await;
+        let checked = run_check(&CheckSettings::new(&upstream, active), &backend, &network).await;
         checked.expect_err("a failure").to_string()
     }
 

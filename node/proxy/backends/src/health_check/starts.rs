@@ -7,9 +7,6 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// A single upstream begins within this time, so that a change of its targets does not delay the checks by a whole interval.
-const FIRST_CHECK_WITHIN: Duration = Duration::from_secs(1);
-
 /// Each backend that begins delays the next upstream by this much, until the whole interval is used.
 const SPACING: Duration = Duration::from_millis(1);
 
@@ -23,7 +20,7 @@ impl Starts {
         let mut next = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let turn = next.map_or(now, |next| next.max(now));
         *next = Some(turn + SPACING * backends as u32);
-        let delay = turn - now + FIRST_CHECK_WITHIN.min(interval).mul_f64(rand::random());
+        let delay = turn - now;
         Duration::from_nanos((delay.as_nanos() % interval.as_nanos().max(1)) as u64)
     }
 }
@@ -41,6 +38,9 @@ mod tests {
             by_second.iter().all(|upstreams| (850..1_150).contains(upstreams)),
             "{by_second:?}"
         );
-        assert!(starts.delay(5, interval, now + Duration::from_secs(60)) <= FIRST_CHECK_WITHIN);
+        assert_eq!(
+            starts.delay(5, interval, now + Duration::from_secs(60)),
+            Duration::ZERO
+        );
     }
 }

@@ -26,6 +26,7 @@ fn policy(algorithm: Algorithm) -> BalancingPolicy {
         algorithm,
         threshold: 0.0,
         checks: true,
+        active_checks: false,
         targets: 3,
         ejection_ms: 1_000,
         may_eject_all: false,
@@ -127,6 +128,71 @@ fn stats_are_kept_and_new_backends_start_healthy() {
         Some(&backends),
     );
     assert_eq!([next.is_up(0), next.is_up(1), next.is_up(2)], [true, false, true]);
+}
+
+fn checked(algorithm: Algorithm) -> BalancingPolicy {
+    BalancingPolicy {
+        active_checks: true,
+        ..policy(algorithm)
+    }
+}
+
+fn after_check(backends: &Backends, at: usize, has_passed: bool) -> Backends {
+    backends.entries()[at].stats.health.note_check(has_passed);
+    backends.refreshed()
+}
+
+/// Returns the backends that a request reaches with all its retries.
+fn reached(backends: &Backends) -> Vec<usize> {
+    let (cursor, mut tried) = (Cursor::default(), Vec::new());
+    while let Some(id) = backends
+        .pick(&cursor, input(&tried))
+        .filter(|id| !tried.contains(id))
+    {
+        tried.push(id);
+    }
+    tried.sort();
+    tried.into_iter().map(|id| id.0).collect()
+}
+
+#[test]
+fn a_backend_that_has_passed_no_check_serves_only_while_no_other_is_up() {
+    for algorithm in ALL {
+        let backends = Backends::new(weighted(&[1, 1, 1]), checked(algorithm), None);
+        assert_eq!(reached(&backends), [0, 1, 2], "{algorithm:?}");
+        let backends = after_check(&after_check(&backends, 0, true), 1, false);
+        assert_eq!(reached(&backends), [0], "{algorithm:?}");
+        assert!(backends.needs(&backends.entries()[0].stats));
+        let backends = down(&backends, 0);
+        assert_eq!(reached(&backends), [1, 2], "{algorithm:?}");
+        assert_eq!(reached(&after_check(&backends, 1, true)), [1], "{algorithm:?}");
+    }
+}
+
+#[test]
+fn new_backends_do_not_push_an_upstream_below_its_threshold() {
+    let policy = BalancingPolicy {
+        threshold: 50.0,
+        ..checked(Algorithm::RoundRobin)
+    };
+    let first = after_check(&Backends::new(weighted(&[1]), policy, None), 0, true);
+    assert_eq!(
+        reached(&Backends::new(weighted(&[1, 1, 1]), policy, Some(&first))),
+        [0]
+    );
+}
+
+#[test]
+fn a_drained_backend_is_checked_again_and_keeps_its_sticky_clients_unless_it_fails() {
+    let policy = checked(Algorithm::RoundRobin);
+    let drained = Backends::new(weighted(&[1, 0]), policy, None);
+    let drained = after_check(&after_check(&drained, 0, true), 1, true);
+    let backends = Backends::new(weighted(&[1, 1]), policy, Some(&drained));
+    assert_eq!(reached(&backends), [0]);
+    let address = backends.entries()[1].backend.address;
+    let sticky = |backends: &Backends| backends.find(&[], |backend| backend.address == address);
+    assert_eq!(sticky(&backends), Some(BackendId(1)));
+    assert_eq!(sticky(&after_check(&backends, 1, false)), None);
 }
 
 #[test]

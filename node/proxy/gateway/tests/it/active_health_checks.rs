@@ -69,6 +69,48 @@ async fn a_backend_with_failing_checks_goes_down_and_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn checks_go_on_while_other_targets_change() {
+    let (harness, a, b) = (TestGateway::plain().await, Origin::start("a"), Origin::start("b"));
+    let checks = json!({
+        "timeout": 60,
+        "healthy": {"interval": 1, "successes": 2},
+        "unhealthy": {"interval": 1, "http_failures": 2},
+    });
+    let targets = [a.address.to_string(), b.address.to_string()];
+    let upstream = harness.upstream(&targets, active(checks)).await;
+    let other = json!({"upstream": {"id": upstream}, "target": closed_port()});
+    for (status, is_up) in [(500, false), (0, true)] {
+        b.force_status(status);
+        until("the checks notice it", async || {
+            harness
+                .delete("targets", harness.insert("targets", other.clone()).await)
+                .await;
+            harness.up(upstream)[&b.address.port()] == is_up
+        })
+        .await;
+    }
+    harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_target_gets_requests_only_after_it_has_passed_a_check() {
+    let (harness, a, b) = (TestGateway::plain().await, Origin::start("a"), Origin::start("b"));
+    let checks = json!({"unhealthy": {"interval": 0.1, "http_failures": 200}});
+    let upstream = harness.upstream(&[a.address.to_string()], active(checks)).await;
+    until("the first check has ended", async || a.hits() > 1).await;
+    b.force_status(503);
+    let target = json!({"upstream": {"id": upstream}, "target": b.address.to_string()});
+    harness.insert("targets", target).await;
+    assert_eq!(count_responses(&harness, "/x", 20).await, counts(&[("a", 20)]));
+    b.force_status(0);
+    until("it gets requests", async || {
+        count_responses(&harness, "/x", 2).await.contains_key("b")
+    })
+    .await;
+    harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_changed_check_path_applies_at_once() {
     let harness = TestGateway::plain().await;
     let a = Origin::start("a");
