@@ -38,6 +38,8 @@ mod echo;
 mod endpoints;
 #[path = "it/example_plugin.rs"]
 mod example_plugin;
+#[path = "it/freed_places.rs"]
+mod freed_places;
 #[path = "it/grpc.rs"]
 mod grpc;
 #[path = "it/harmless_protections.rs"]

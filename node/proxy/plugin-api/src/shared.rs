@@ -23,6 +23,14 @@ pub use crate::script_value::ScriptValue;
 
 type Value = Arc<dyn Any + Send + Sync>;
 
+const PLACE: Key<Box<dyn Place>> = Key::new("place");
+
+/// A request's place in a limit on concurrent requests. It must also be given back when it is dropped.
+pub trait Place: Send + Sync {
+    /// Frees the place. Further calls have no effect.
+    fn give_back(&self);
+}
+
 /// The per-request values that handlers share, stored by name.
 #[derive(Clone, Default)]
 pub struct Shared {
@@ -110,6 +118,17 @@ impl Shared {
             Some(self.others.swap_remove(at))
         })?;
         Some(value)
+    }
+
+    /// Keeps a place until the response ends. If the handler has a `log` phase, the gateway gives the place back before the
+    /// client can see that end, so that the client's next request finds it free.
+    pub fn hold_place(&mut self, place: impl Place + 'static) {
+        self.set(PLACE, Box::new(place) as Box<dyn Place>);
+    }
+
+    /// Returns the place that a handler passed to [`hold_place`](Shared::hold_place).
+    pub fn place(&self) -> Option<&dyn Place> {
+        self.value(PLACE).map(|place| &**place)
     }
 
     /// Keeps the values of a header or query argument out of log records. Use it for credentials that a handler adds to

@@ -1,15 +1,10 @@
 //! The handler of an instance with `max_concurrent_requests`. A request takes a place before the periods count it, so a
-//! request that finds no place uses up no quota. It gives the place back in the `log` phase, which follows the end of the
-//! response, or when its state is dropped.
+//! request that finds no place uses up no quota. The gateway gives the place back just before the end of the response. A request
+//! that ends in another way does so in the `log` phase, or when its state is dropped.
 
-use super::{
-    handler::Limiter,
-    in_flight::{InFlight, Place},
-};
+use super::{handler::Limiter, in_flight::InFlight};
 use std::sync::Arc;
-use troop_plugin_api::{AccessResult, Exchange, Handler, LogRecord, Phases, Scope, keys::Key};
-
-const PLACE: Key<Place> = Key::new("rate-limiting.place");
+use troop_plugin_api::{AccessResult, Exchange, Handler, LogRecord, Phases, Scope};
 
 pub(super) struct ConcurrencyLimiter {
     limiter: Limiter,
@@ -47,7 +42,7 @@ impl Handler for ConcurrencyLimiter {
         else {
             return AccessResult::Done(Ok(self.limiter.refuse_concurrent(exchange)));
         };
-        exchange.shared.set(PLACE, place);
+        exchange.shared.hold_place(place);
         if self.limiter.has_periods() {
             self.limiter.access(exchange)
         } else {
@@ -57,7 +52,7 @@ impl Handler for ConcurrencyLimiter {
 
     /// A background task may keep a copy of the request's state, so the place is not left to be dropped.
     fn log(&self, record: &LogRecord<'_>) {
-        if let Some(place) = record.shared.value(PLACE) {
+        if let Some(place) = record.shared.place() {
             place.give_back();
         }
     }

@@ -9,6 +9,7 @@ use std::{
         atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
     },
 };
+use troop_plugin_api::shared::{self, Place as _};
 
 /// A slot holds a count in these lower bits, and a part of the hash of the caller's key in the others.
 pub(super) const COUNT_MAX: u32 = (1 << 20) - 1;
@@ -79,8 +80,8 @@ impl InFlight {
     }
 }
 
-impl Place {
-    pub fn give_back(&self) {
+impl shared::Place for Place {
+    fn give_back(&self) {
         if self.is_held.swap(false, SeqCst) {
             self.table.slots()[self.slot].fetch_sub(1, SeqCst);
         }

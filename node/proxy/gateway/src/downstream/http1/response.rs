@@ -20,7 +20,7 @@ use troop_http::{
     ConnectionState, HeaderTable, KnownHeader,
     chunked::{write_end, write_size},
 };
-use troop_runtime::PlainTcp as _;
+use troop_runtime::{PlainTcp as _, SPLICE_MAX_BYTES};
 
 /// Up to this size, copying data into the output buffer is cheaper than a vectored write.
 const COPY_MAX_BYTES: usize = 4 * 1024;
@@ -167,6 +167,7 @@ impl ResponseSender {
                 }
             }
         }
+        body.free_places();
         // A truncated body must not end with a FIN, or it would look complete to a client that reads until the
         // connection closes.
         if self.is_last && !self.is_broken {
@@ -188,6 +189,10 @@ impl ResponseSender {
         body: &mut ResponseBody,
         cx: &mut Context<'_>,
     ) -> bool {
+        // The last byte must not be written while the request holds a place.
+        if self.left <= SPLICE_MAX_BYTES as u64 && body.holds_places() {
+            return false;
+        }
         let io = connection.io();
         let Some(socket) = io.stream.plain_tcp().filter(|_| !io.has_output()) else {
             return false;
@@ -236,6 +241,9 @@ impl ResponseSender {
                 return Poll::Ready(Ok(()));
             }
             self.chunk_left = count;
+            if count as u64 == self.left {
+                self.prepare_last_piece(body);
+            }
         }
         let data = &body.data()[..self.chunk_left];
         let written = ready!(io.poll_write(connection.client(), data, cx));
@@ -247,6 +255,17 @@ impl ResponseSender {
         drop(io);
         self.consume(body, written);
         Poll::Ready(Ok(()))
+    }
+
+    /// Keeps the client from seeing the end of the body while the request holds a place. A slow client may need long for a
+    /// large piece, so the place is kept meanwhile, and the last byte is sent separately.
+    #[inline(never)]
+    fn prepare_last_piece(&mut self, body: &ResponseBody) {
+        if self.chunk_left <= COPY_MAX_BYTES {
+            body.free_places();
+        } else if body.holds_places() {
+            self.chunk_left -= 1;
+        }
     }
 
     fn consume(&mut self, body: &mut ResponseBody, count: usize) {

@@ -17,7 +17,7 @@ use troop_compiled::{AccessLogMode, Route};
 use troop_http::{ClientRequest, HeaderTable, KnownHeader, RequestId};
 use troop_ledger::usage::Subject;
 use troop_plugin_api::{
-    Attempt, Edits, Head, Identity, LogRecord, Matched, Phases, Scheme, Shared, Source, Timing,
+    Attempt, Edits, Head, Identity, LogRecord, Matched, Phases, Scheme, Shared, Source, Timing, shared::Place,
 };
 use troop_stdx::{ClientAddr, clock::now_ms};
 use troop_telemetry::{AccessLine, trace::SentRequest};
@@ -116,6 +116,12 @@ impl MatchedEntity {
 }
 
 impl ExchangeLog {
+    /// Returns the request's place in a plugin's limit on concurrent requests.
+    #[inline(never)]
+    pub fn place(&self) -> Option<&dyn Place> {
+        self.log_phase.as_ref()?.shared.place()
+    }
+
     /// Writes the access log, runs the log phase and exports the spans. `sent` is the size of the response
     /// body.
     pub fn finish(&self, worker: &Worker, sent: u64, outcome: &Outcome) {

@@ -232,6 +232,31 @@ impl ResponseBody {
         }
     }
 
+    /// Whether the request counts towards a `max_concurrent_requests`, of its service or of a plugin.
+    pub fn holds_places(&self) -> bool {
+        self.client
+            .share
+            .borrow()
+            .as_ref()
+            .is_some_and(|share| share.turn.is_some())
+            || self
+                .exchange_log
+                .as_ref()
+                .is_some_and(|log| log.place().is_some())
+    }
+
+    /// Stops counting the request towards any `max_concurrent_requests`. Call this before the client can see the end of the
+    /// response, because its next request may reach another worker before this body is dropped.
+    #[inline]
+    pub fn free_places(&self) {
+        if let Some(share) = &mut *self.client.share.borrow_mut() {
+            share.turn = None;
+        }
+        if let Some(place) = self.exchange_log.as_ref().and_then(|log| log.place()) {
+            place.give_back();
+        }
+    }
+
     /// Starts buffering the body in a temporary file. If memory is short, nothing happens and the next call of
     /// [`buffer`](Self::buffer) tries again.
     fn start_spool(&mut self) {
