@@ -1,7 +1,7 @@
 //! One attempt: picks a backend that has not yet failed for the request, sends the request, and reads the response head.
 //!
-//! If an idle connection turns out to be closed, the request is sent again on a new one, as part of the same attempt. That
-//! happens at most once for each request.
+//! If an idle connection turns out to be closed at once, the request is sent again on a new one, as part of the same attempt.
+//! That happens at most once for each request.
 
 use crate::upstream::{
     attempt_log::AttemptLog,
@@ -43,6 +43,10 @@ use troop_plugin_api::UpstreamFailure;
 /// A reused connection that closes later than this after the request was sent is unlikely to have been closed for being
 /// idle.
 const CLOSING_MAX: Duration = Duration::from_secs(5);
+
+/// A close that has crossed the request arrives within one round trip, which is shorter than this between continents too. After
+/// a later close, the server has probably worked on the request, so sending it again counts as a retry.
+const ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
 
 /// A response head, with the body still to come.
 pub(crate) struct UpstreamResponse<B = UpstreamBody> {
@@ -188,8 +192,10 @@ impl<'a> Attempt<'a> {
                 break failed;
             }
             idle.close_unused_since(now_ms);
-            if !body.can_replay() || (failed.sent && !is_idempotent(request.method)) {
-                if sent_at.elapsed() < CLOSING_MAX {
+            let waited = sent_at.elapsed();
+            let may_resend = !failed.sent || (is_idempotent(request.method) && waited < ROUND_TRIP_MAX);
+            if !body.can_replay() || !may_resend {
+                if waited < CLOSING_MAX {
                     failed.error = UpstreamError::Stale;
                 }
                 break failed;

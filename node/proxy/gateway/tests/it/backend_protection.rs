@@ -49,6 +49,36 @@ async fn a_request_is_repeated_once_however_many_connections_are_idle() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_request_on_which_the_server_has_worked_is_repeated_only_as_a_retry() {
+    for retries in [0, 1] {
+        let deletes = Arc::new(AtomicUsize::new(0));
+        let counted = Arc::clone(&deletes);
+        let backend = Listener::start(move |mut stream, _| {
+            let mut requests = Requests::new(stream);
+            while requests.read()?.method == "GET" {
+                stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")?;
+            }
+            counted.fetch_add(1, SeqCst);
+            std::thread::sleep(Duration::from_millis(600));
+            Ok(())
+        });
+        let harness = TestGateway::plain().await;
+        let service = json!({"host": "127.0.0.1", "port": backend.address().port(), "retries": retries});
+        let service = harness.insert("services", service).await;
+        harness.route("/", Some(service), json!({})).await;
+        get(harness.address(), "/", "").await.expecting(200);
+        let response = fetch(harness.address(), "DELETE / HTTP/1.1\r\nHost: a\r\n\r\n").await;
+        assert_eq!((response.status, deletes.load(SeqCst)), (502, 1 + retries));
+        assert_eq!(
+            backend.connections(),
+            1 + retries,
+            "the first attempt reuses the connection"
+        );
+        harness.close().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn few_requests_are_retried_while_all_targets_hang() {
     let hung = [(); 3].map(|()| Origin::start("hung"));
     let harness = TestGateway::plain().await;
