@@ -95,7 +95,9 @@ enum Availability {
 enum Choice {
     RoundRobin(RoundRobin),
     HashRing(Arc<ConsistentHash>),
-    LeastConnections,
+    /// The schedule is for the time in which all backends are idle. It exists only if their weights differ, because the
+    /// heaviest backend would then win every time.
+    LeastConnections(Option<RoundRobin>),
     Latency,
 }
 
@@ -252,15 +254,16 @@ impl Backends {
         let has_failed_over = !serve(false) && serve(true);
         let weights = weights_of(has_failed_over);
         let capacity = Capacity::of(weights.clone());
+        let effective_weights = Vec::from_iter(weights.map(|(weight, up)| if up { weight } else { 0 }));
         let choice = match (policy.algorithm, hash_ring) {
             (_, Some(hash_ring)) => Choice::HashRing(hash_ring),
-            (Algorithm::LeastConnections, _) => Choice::LeastConnections,
-            (Algorithm::Latency, _) => Choice::Latency,
-            _ => {
-                let effective_weights: Vec<u32> =
-                    weights.map(|(weight, up)| if up { weight } else { 0 }).collect();
-                Choice::RoundRobin(RoundRobin::new(&effective_weights))
+            (Algorithm::LeastConnections, _) => {
+                let serving = effective_weights.iter().filter(|weight| **weight > 0);
+                let do_differ = serving.clone().min() != serving.max();
+                Choice::LeastConnections(do_differ.then(|| RoundRobin::new(&effective_weights)))
             }
+            (Algorithm::Latency, _) => Choice::Latency,
+            _ => Choice::RoundRobin(RoundRobin::new(&effective_weights)),
         };
         Backends {
             policy,
@@ -398,7 +401,7 @@ impl Backends {
                 (0..self.entries.len()).map(BackendId).find(|id| may(*id))?;
                 ring.find(input.hash, may)
             }
-            Choice::LeastConnections | Choice::Latency => None,
+            Choice::LeastConnections(_) | Choice::Latency => None,
         }
     }
 
@@ -514,11 +517,21 @@ impl Backends {
         match &self.choice {
             Choice::RoundRobin(round_robin) => round_robin.pick(cursor, excluded),
             Choice::HashRing(hash_ring) => hash_ring.find(input.hash, may),
-            Choice::LeastConnections => self.least(cursor, input.now_ms, may, |entry| {
+            Choice::LeastConnections(Some(round_robin)) if self.is_idle(input.now_ms) => {
+                round_robin.pick(cursor, excluded)
+            }
+            Choice::LeastConnections(_) => self.least(cursor, input.now_ms, may, |entry| {
                 f64::from(entry.stats.open()) + 1.0
             }),
             Choice::Latency => self.fastest(cursor, input.now_ms, may),
         }
+    }
+
+    /// Whether no serving backend has an active request or is in slow start.
+    fn is_idle(&self, now_ms: u64) -> bool {
+        self.serving().all(|entry| {
+            entry.stats.open() == 0 && entry.stats.weight_factor(now_ms, self.policy.slow_start_ms) >= 1.0
+        })
     }
 
     /// Picks by latency. Kong: the fastest backend gets a whole burst of requests. Here it gets most of them, because
@@ -553,8 +566,8 @@ impl Backends {
             .map(|(_, entry)| entry)
     }
 
-    /// Returns the backend with the smallest `amount` relative to its weight. A tie goes to the first backend, unless
-    /// that one was picked last time. Kong's heap behaves similarly.
+    /// Returns the backend with the smallest `amount` relative to its weight. A tie goes to the next backend after the
+    /// one that was picked last, so that equal backends take turns.
     fn least(
         &self,
         cursor: &Cursor,
@@ -571,8 +584,9 @@ impl Backends {
             }
             let factor = entry.stats.weight_factor(now_ms, self.policy.slow_start_ms);
             let share = amount(entry) / (f64::from(entry.backend.weight) * factor);
-            let is_better =
-                |(least, holder): (f64, BackendId)| share < least || (share == least && Some(holder) == last);
+            let is_better = |(least, holder): (f64, BackendId)| {
+                share < least || (share == least && Some(holder) <= last && Some(id) > last)
+            };
             if best.is_none_or(is_better) {
                 best = Some((share, id));
             }

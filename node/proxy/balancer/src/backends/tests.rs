@@ -224,17 +224,21 @@ fn least_connections_follow_the_weights() {
 }
 
 #[test]
-fn idle_backends_are_used_in_turn() {
-    let backends = Backends::new(
-        weighted(&[100, 100, 100]),
-        policy(Algorithm::LeastConnections),
-        None,
-    );
-    let cursor = Cursor::default();
-    let picks: Vec<usize> = (0..4)
-        .map(|_| backends.pick(&cursor, input(&[])).unwrap().0)
-        .collect();
-    assert_eq!(picks, [0, 1, 0, 1]);
+fn idle_backends_are_used_in_turn_and_by_their_weights() {
+    for (algorithm, weights) in [
+        (Algorithm::LeastConnections, [1, 1, 1, 1, 1]),
+        (Algorithm::LeastConnections, [1, 0, 1, 1, 0]),
+        (Algorithm::LeastConnections, [1, 3, 0, 2, 1]),
+        (Algorithm::Latency, [1, 1, 1, 1, 1]),
+    ] {
+        let backends = Backends::new(weighted(&weights), policy(algorithm), None);
+        let cursor = Cursor::default();
+        let mut counts = [0; 5];
+        for _ in 0..10 * weights.iter().sum::<u32>() {
+            counts[backends.pick(&cursor, input(&[])).unwrap().0] += 1;
+        }
+        assert_eq!(counts, weights.map(|weight| 10 * weight), "{algorithm:?}");
+    }
 }
 
 #[test]
