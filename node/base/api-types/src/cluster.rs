@@ -398,8 +398,7 @@ reason_codes! {
     /// An entity was deleted and created again [without its troop-only fields](verdict.md#lost-fields), such as a
     /// route's `match`.
     FieldsLost = "fields_lost": Warning,
-    /// Many requests are waiting for a service that has stopped responding, and some have timed out or lost their
-    /// clients.
+    /// Requests of a service are waiting for a [target that has stopped responding](verdict.md#targets-that-hang).
     ServiceStuck = "service_stuck": Warning,
     /// A rate limit or an AI budget has more clients than troop can track in its [memory for
     /// counters](rate-limits.md#memory-for-counters).

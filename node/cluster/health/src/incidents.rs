@@ -55,8 +55,8 @@ const TEXTS: &[(Code, &str, &str)] = &[
     ),
     (
         Code::ServiceStuck,
-        "requests pile up for a service that answers none",
-        "Check its targets, or limit it with max_concurrent_requests",
+        "requests wait for a target that answers none",
+        "Check the target, or limit the service with max_concurrent_requests",
     ),
     (
         Code::CountersFull,

@@ -247,6 +247,14 @@ impl Watched {
 
     fn cause(&self, kind: &ErrorKind, facts: &ServiceFacts) -> String {
         let backends = self.seconds.iter().flat_map(|second| &second.backends);
+        if kind.cause == Cause::RetryBudget {
+            // The budget only ends requests whose attempts have failed, so those attempts are the cause to look for.
+            let mut attempts = Errors::default();
+            backends.clone().for_each(|(_, errors)| attempts.add_all(errors));
+            if let Some(attempt) = attempts.worst().filter(|attempt| attempt.is_about_target()) {
+                return format!("{}; {}", self.cause(attempt, facts), kind.message("a target"));
+            }
+        }
         let backends = backends.filter(|(_, errors)| kind.is_about_target() && errors.has(kind));
         let backends: BTreeSet<_> = backends.map(|(address, _)| address).collect();
         match (backends.first(), backends.len()) {

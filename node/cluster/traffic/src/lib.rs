@@ -3,7 +3,7 @@
 //!
 //! Workers count in a [`Tally`] for each route and backend. A node adds the tallies to its [`NodeCounts`], which
 //! respond to a [`Question`]. The replies of all nodes are merged into one [`report`]. [`Failures`] tracks the services
-//! that are currently failing.
+//! that are currently failing, and [`Silences`] those whose targets hang.
 
 mod answer;
 mod baseline;
@@ -22,6 +22,7 @@ mod question;
 mod route_sources;
 mod served_routes;
 mod service_totals;
+mod silences;
 mod slice;
 mod tally;
 mod wait;
@@ -35,5 +36,6 @@ pub use measures::{Distribution, Measures};
 pub use node_counts::{Delivery, NodeAnswer, NodeCounts};
 pub use question::Question;
 pub use service_totals::{ResponseCounts, ServiceTotals};
+pub use silences::{Silences, SilentTarget, WaitingRequests};
 pub use tally::{Content, Routing, Tally};
-pub use wait::Wait;
+pub use wait::{Wait, WaitingRequest};

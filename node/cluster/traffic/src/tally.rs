@@ -134,6 +134,10 @@ impl Tally {
         self.classes.iter().sum()
     }
 
+    pub(crate) fn sessions(&self) -> u64 {
+        self.signals.get(Signal::Session)
+    }
+
     /// Returns the counts for the row of the route, which has more of them than the rows of services and targets.
     pub(crate) fn of_route(&self) -> Counts {
         let mut counts = self.responses();

@@ -2,7 +2,7 @@
 //! a clock, so that a stall of the process or the machine does not make requests count as late.
 
 use crate::tally::Routing;
-use std::cell::Cell;
+use std::{cell::Cell, net::SocketAddr};
 use troop_api_types::signals::{LATE_MS, Signal};
 
 #[derive(Debug, Default)]
@@ -10,6 +10,22 @@ pub struct Wait {
     routing: Cell<Routing>,
     /// How long the open request has waited, or `None` while no request is open.
     waited_ms: Cell<Option<u32>>,
+    /// The backend whose response or connection the request awaits.
+    backend: Cell<Option<SocketAddr>>,
+    /// Whether the backend cannot respond yet, because the client has not sent the whole request.
+    awaits_client: Cell<bool>,
+    /// The deadline that [`Wait::sample`] saw last, and when it first saw that deadline.
+    sampled: Cell<(u64, u64)>,
+}
+
+/// A request that has waited for its backend, without any progress, since an earlier sample.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WaitingRequest {
+    pub routing: Routing,
+    pub backend: SocketAddr,
+    pub waited_ms: u64,
+    /// The time after which the attempt will time out.
+    pub timeout_ms: u64,
 }
 
 impl Wait {
@@ -17,6 +33,37 @@ impl Wait {
     pub fn begin(&self, routing: &Routing) {
         self.routing.set(*routing);
         self.waited_ms.set(Some(0));
+        self.backend.set(None);
+        self.awaits_client.set(false);
+    }
+
+    /// Sets the backend of the attempt that begins, or `None` when the attempt has ended.
+    #[inline]
+    pub fn set_backend(&self, backend: Option<SocketAddr>) {
+        self.backend.set(backend);
+    }
+
+    #[inline]
+    pub fn set_awaits_client(&self, awaits_client: bool) {
+        self.awaits_client.set(awaits_client);
+    }
+
+    /// Returns the request if it is waiting for its backend. Any progress moves the deadline of a request, so one that has the
+    /// same `deadline_ms` as in the previous call has made none.
+    pub fn sample(&self, now_ms: u64, deadline_ms: u64) -> Option<WaitingRequest> {
+        self.waited_ms.get()?;
+        let backend = self.backend.get().filter(|_| !self.awaits_client.get())?;
+        let (sampled_deadline_ms, since_ms) = self.sampled.get();
+        if sampled_deadline_ms != deadline_ms {
+            self.sampled.set((deadline_ms, now_ms));
+            return None;
+        }
+        Some(WaitingRequest {
+            routing: self.routing.get(),
+            backend,
+            waited_ms: now_ms.saturating_sub(since_ms),
+            timeout_ms: deadline_ms.saturating_sub(since_ms),
+        })
     }
 
     /// Returns the routing of the latest request, even after it has ended.
@@ -44,6 +91,29 @@ impl Wait {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_request_that_makes_no_progress_at_its_backend_is_sampled() {
+        let wait = Wait::default();
+        let waited = |now_ms, deadline_ms| {
+            wait.sample(now_ms, deadline_ms)
+                .map(|found| (found.waited_ms, found.timeout_ms))
+        };
+        wait.begin(&Routing::default());
+        assert_eq!([waited(1, 61), waited(2, 61)], [None; 2], "a plugin runs");
+        wait.set_backend(Some(([10, 0, 0, 7], 80).into()));
+        assert_eq!(
+            [waited(3, 63), waited(4, 64)],
+            [None; 2],
+            "the backend reads the body"
+        );
+        wait.set_awaits_client(true);
+        assert_eq!([waited(5, 65), waited(6, 65)], [None; 2], "the client pauses");
+        wait.set_awaits_client(false);
+        assert_eq!([waited(7, 67), waited(9, 67)], [None, Some((2, 60))]);
+        wait.set_backend(None);
+        assert_eq!(waited(10, 67), None, "the response has begun");
+    }
 
     #[test]
     fn a_request_is_counted_once_at_each_step_and_ends_as_late_only_then() {

@@ -86,7 +86,7 @@ pub(crate) async fn serve(client: &Rc<Client>, request: ClientRequest, body: Opt
         pin!(state.run_phases(request, body)).await
     };
     if !matches!(outcome, Err(ProxyOutcome::Error(_)))
-        && let Some(share) = &mut *client.share.borrow_mut()
+        && let Some(share) = &*client.share.borrow()
     {
         share.answered();
     }

@@ -42,6 +42,8 @@ mod example_plugin;
 mod freed_places;
 #[path = "it/grpc.rs"]
 mod grpc;
+#[path = "it/hanging_targets.rs"]
+mod hanging_targets;
 #[path = "it/harmless_protections.rs"]
 mod harmless_protections;
 #[path = "it/harness.rs"]

@@ -416,9 +416,6 @@ impl RequestBody {
 
 impl Drop for RequestBody {
     fn drop(&mut self) {
-        if self.failed.is_some() || self.waiting_ms.is_some() {
-            self.client.note_failed_upload();
-        }
         self.discard_rest();
     }
 }

@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 use troop_api_types::signals::Signal;
-use troop_traffic::{Routing, Wait};
+use troop_traffic::{Routing, Wait, WaitingRequests};
 use uuid::Uuid;
 
 /// How often timers are checked.
@@ -364,6 +364,25 @@ impl Timers {
                 count(&timer.request.routing(), late);
             }
         }
+    }
+
+    /// Returns the requests that have waited for their backends, without any progress, since the previous call.
+    pub fn waiting_requests(&self) -> WaitingRequests {
+        let mut waiting = WaitingRequests::default();
+        // A pause of the worker postpones all deadlines, which must not look like progress.
+        let paused_ms = self.clock.paused_ms.get();
+        for timer in self.timers.borrow().iter() {
+            let deadline = timer.deadline.get();
+            if timer.state() == ConnectionState::Exchange
+                && deadline != NEVER
+                && let Some(request) = timer
+                    .request
+                    .sample(timer.running_ms(), deadline.saturating_sub(paused_ms))
+            {
+                waiting.add(&request);
+            }
+        }
+        waiting
     }
 
     fn tick_at(&self, now: u64) {

@@ -2,6 +2,7 @@
 //! the [`collector`] twice a second.
 
 pub(crate) mod collector;
+mod hangs;
 pub(crate) mod probes;
 pub(crate) mod table;
 pub(crate) mod usage;

@@ -91,7 +91,7 @@ impl Admission {
         Admission {
             connections: Connections::new(Arc::clone(metrics)),
             udp_sessions: UdpSessions::default(),
-            shares: Shares::new(options.workers.get() as u64),
+            shares: Shares::default(),
             memory,
             usual,
             room: Cell::new(usual),
@@ -235,9 +235,7 @@ impl Admission {
         self.connections.tick();
         self.follow_shortage();
         if self.ticks.get().is_multiple_of(TICKS_PER_SECOND) {
-            self.shares.each_second(|id, detail| {
-                incident::report(IncidentKind::ServiceStuck, id, || detail.clone())
-            });
+            self.shares.each_second();
         }
     }
 

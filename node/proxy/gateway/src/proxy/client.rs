@@ -550,12 +550,6 @@ impl ClientConnection for Client {
     fn leave_body_unread(&self) {
         self.has_unread_body.set(true);
     }
-
-    fn note_failed_upload(&self) {
-        if let Some(share) = &mut *self.share.borrow_mut() {
-            share.end_waiting();
-        }
-    }
 }
 
 /// The addresses of a new connection, and the guards that count it against the connection limits.

@@ -464,7 +464,7 @@ impl Worker {
             self.access_loggers.borrow().flush();
             self.timers
                 .tick_requests(|routing, late| self.traffic.signal(routing, late));
-            self.traffic.tick();
+            self.traffic.tick(|| self.timers.waiting_requests());
             let command = *self.commands.borrow();
             if self.command.replace(command) == WorkerCommand::Serve && command != WorkerCommand::Serve {
                 self.stops_accepting.set(true);

@@ -282,7 +282,6 @@ impl StreamSession {
         self.slot.request_started();
         let refused = |refusal| self.refused(refusal);
         let mut share = self.worker.admit(Holder::of(service)).map_err(refused)?;
-        share.begin_waiting();
         if let Some(limit) = &service.limit {
             let turn = Box::pin(limit.take(service.timeouts.connect)).await;
             share.turn = Some(turn.ok_or_else(|| refused(Refusal::ServiceLimit))?);
@@ -327,6 +326,7 @@ impl StreamSession {
                 .check_client_certificate(service)
                 .map_err(StreamError::NoBackend)?;
             attempt_log.picked_at = Some(Instant::now());
+            self.timer.request.set_backend(Some(picked.address));
             let dial = Dial {
                 service,
                 picker: &picker,

@@ -279,7 +279,7 @@ async fn relay(
             stream
         }
     };
-    let mut share = session.admit(service).await?;
+    let share = session.admit(service).await?;
     let preserved = session
         .hello
         .sni

@@ -225,7 +225,7 @@ async fn relay(
     let config = || session.worker.config_of(session.number);
     let worker = &*session.worker;
     make_room(worker, || worker.admission.has_room_for(Holder::of(&service))).await;
-    let mut share = session.admit(&service).await?;
+    let share = session.admit(&service).await?;
     let name = RefCell::new(None);
     let connect_to = async |picked: &PickedBackend<'_>, dial: Dial<'_>| {
         name.replace(dial.picker.last_name().map(|(name, _)| name));

@@ -291,6 +291,7 @@ impl<'a> Attempt<'a> {
         picked.check_client_certificate(self.service)?;
         self.log.picked_at = Some(sent_at);
         self.log.backend = Some(picked.address);
+        self.context.timer.request.set_backend(self.log.backend);
         if picker.cookie.is_some() {
             self.log.cookie = picker.cookie.take();
         }
@@ -313,6 +314,7 @@ impl<'a> Attempt<'a> {
 
     #[inline(always)]
     fn responded(&mut self, picker: &Picker<'_>, picked: &mut PickedBackend<'_>, head: &ResponseHead) {
+        self.context.timer.request.set_backend(None);
         picker.responded(picked, head.status.as_u16());
         if head.status.is_redirection() {
             self.note_redirect(picked, head);
@@ -336,6 +338,8 @@ impl<'a> Attempt<'a> {
         failed: FailedAttempt,
         is_repeatable: bool,
     ) -> Box<NoResponse> {
+        self.context.timer.request.set_backend(None);
+        self.context.timer.request.set_awaits_client(false);
         if let Err(refused) = picked.check_shortage(&failed.error) {
             self.log.backend = None;
             return refused.into();

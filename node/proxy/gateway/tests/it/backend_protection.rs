@@ -231,9 +231,13 @@ async fn a_refused_retry_is_the_cause_of_the_error() {
         let responses = join_all((0..10).map(|_| get(harness.address(), "/drop", ""))).await;
         assert!(responses.iter().all(|response| response.status == 502));
         let failing = harness.gateway.status().traffic.failing_services();
+        let words = [
+            "too many retries".to_owned(),
+            format!("target, {}, closes", origin.address),
+        ];
         failing
             .iter()
-            .any(|service| service.cause.contains("too many retries"))
+            .any(|service| words.iter().all(|word| service.cause.contains(word)))
     })
     .await;
     harness.close().await;

@@ -27,7 +27,4 @@ pub trait ClientConnection: MemorySource {
     /// Marks the connection to be closed after the response, because the unneeded rest of the body is too large to
     /// read.
     fn leave_body_unread(&self);
-
-    /// Called when the request ends while waiting for the client's body, or because the client sent an invalid body.
-    fn note_failed_upload(&self) {}
 }

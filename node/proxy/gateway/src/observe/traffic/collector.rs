@@ -2,13 +2,14 @@
 //! Workers and the peer port only enqueue their counts, and the health verdict reads a copy, so a slow traffic query
 //! blocks none of them.
 
-use crate::observe::traffic::table::TallySender;
+use crate::observe::traffic::{hangs::Hangs, table::TallySender};
 use arc_swap::ArcSwap;
 use std::{
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
+    thread::ThreadId,
     time::Duration,
 };
 use tokio::{sync::mpsc, task::spawn_blocking, time::interval};
@@ -23,6 +24,7 @@ use troop_stdx::{
 use troop_telemetry::incident::{self, IncidentKind};
 use troop_traffic::{
     Failures, LoadQuestion, NodeCounts, NodeLoad, ResponseCounts, ServiceFacts, ServiceTotals, Tally,
+    WaitingRequests,
 };
 use uuid::Uuid;
 
@@ -69,6 +71,7 @@ impl TrafficCollector {
         tasks: &TaskSet,
     ) -> (Arc<Self>, TallySender) {
         let (batches, from_workers) = mpsc::channel(BATCHES_MAX * workers);
+        let (waiting, samples) = mpsc::channel(BATCHES_MAX * workers);
         let (deliveries, from_edges) = mpsc::channel(DELIVERIES_MAX);
         let mut counts = NodeCounts::new(now_s()).with_workers(workers);
         counts.resize_history(memory::max_bytes(Part::TrafficHistory));
@@ -105,10 +108,11 @@ impl TrafficCollector {
         );
         tasks.spawn(
             "count traffic",
-            Arc::clone(&collector).run(from_workers, from_edges),
+            Arc::clone(&collector).run(from_workers, samples, from_edges),
         );
         let sender = TallySender {
             batches,
+            waiting,
             has_lost: Arc::clone(&collector.has_lost),
             waiting_readers: Arc::clone(&collector.waiting_readers),
         };
@@ -165,14 +169,20 @@ impl TrafficCollector {
     async fn run(
         self: Arc<Self>,
         mut batches: mpsc::Receiver<Vec<Tally>>,
+        mut samples: mpsc::Receiver<(ThreadId, WaitingRequests)>,
         mut deliveries: mpsc::Receiver<Vec<u8>>,
     ) {
         let mut seconds = interval(Duration::from_secs(1));
         seconds.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let (mut failures, mut generation) = (Failures::default(), 0);
+        let mut hangs = Hangs::default();
         loop {
             let work = tokio::select! {
                 Some(tallies) = batches.recv() => Work::Tallies(tallies),
+                Some((worker, waiting)) = samples.recv() => {
+                    hangs.add_sample(worker, waiting);
+                    continue;
+                }
                 Some(json) = deliveries.recv() => Work::Delivery(json),
                 _ = seconds.tick() => Work::Second,
             };
@@ -182,21 +192,22 @@ impl TrafficCollector {
             }
             let collector = Arc::clone(&self);
             let working = spawn_blocking(move || {
-                collector.work(work, &mut failures);
-                failures
+                collector.work(work, &mut failures, &mut hangs);
+                (failures, hangs)
             });
             // After a panic, which has already been logged, failure tracking restarts from an empty state.
-            failures = working.await.unwrap_or_default();
+            (failures, hangs) = working.await.unwrap_or_default();
         }
     }
 
-    fn work(&self, work: Work, failures: &mut Failures) {
+    fn work(&self, work: Work, failures: &mut Failures, hangs: &mut Hangs) {
         let mut counts = self.counts();
         let now = now_s();
         match work {
             Work::Tallies(tallies) => {
                 counts.add_tallies(&tallies, now);
                 failures.add(&tallies, now);
+                hangs.add_tallies(&tallies);
                 // Nobody misses the services that are left out of metrics which nobody reads.
                 if !self.totals().add(&tallies) && self.is_scraped.load(Relaxed) {
                     incident::report(IncidentKind::MetricsFull, "services", || {
@@ -216,6 +227,7 @@ impl TrafficCollector {
                 self.history_bytes.store(counts.history_bytes(), Relaxed);
                 self.callers_bytes.store(counts.callers_bytes(), Relaxed);
                 drop(counts);
+                hangs.each_second(|id| self.service_label(id));
                 let config = self.config.load();
                 let facts = |id| config.service(id).map(|service| facts(&config, service));
                 let failing = failures.judge(now, config.revision.get(), |id| ServiceFacts {

@@ -12,11 +12,12 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
+    thread::{self, ThreadId},
 };
 use tokio::sync::mpsc;
 use troop_api_types::signals::Signal;
 use troop_stdx::{CLIENT_PREFIX, Network};
-use troop_traffic::{Caller, CallerCounts, ErrorKind, Routing, Tally, Wait};
+use troop_traffic::{Caller, CallerCounts, ErrorKind, Routing, Tally, Wait, WaitingRequests};
 use uuid::Uuid;
 
 const SLOT_BITS: u32 = 11;
@@ -36,6 +37,8 @@ const TICKS: u8 = 5;
 #[derive(Clone)]
 pub(crate) struct TallySender {
     pub batches: mpsc::Sender<Vec<Tally>>,
+    /// The requests that wait for their backends on the worker with this thread.
+    pub waiting: mpsc::Sender<(ThreadId, WaitingRequests)>,
     /// Set when a batch was dropped because the queue was full.
     pub has_lost: Arc<AtomicBool>,
     /// The number of previews that wait for the latest counts. Meanwhile the workers flush at every tick.
@@ -156,9 +159,17 @@ impl TrafficTable {
         }
     }
 
-    pub fn tick(&self) {
+    /// `waiting` samples the requests that wait for their backends. It is called as often as the tallies are flushed.
+    pub fn tick(&self, waiting: impl FnOnce() -> WaitingRequests) {
         let mut table = self.0.borrow_mut();
         table.ticks = (table.ticks + 1) % TICKS;
+        if table.ticks == 0
+            && let Some(sender) = &table.sender
+            && let Some(waiting) = Some(waiting()).filter(|waiting| !waiting.is_empty())
+        {
+            // If the queue is full, the next sample takes the place of this one.
+            _ = sender.waiting.try_send((thread::current().id(), waiting));
+        }
         let is_awaited = |sender: &TallySender| sender.waiting_readers.load(Relaxed) > 0;
         if (table.ticks == 0 || table.sender.as_ref().is_some_and(is_awaited)) && !table.tallies.is_empty() {
             table.flush();
@@ -260,6 +271,7 @@ mod tests {
         let ((batches, received), has_lost) = (mpsc::channel(batches_max), Arc::default());
         let sender = TallySender {
             waiting_readers: Arc::default(),
+            waiting: mpsc::channel(1).0,
             batches,
             has_lost: Arc::clone(&has_lost),
         };
@@ -290,7 +302,7 @@ mod tests {
             count(&table, 1);
             collect();
         }
-        (0..TICKS).for_each(|_| table.tick());
+        (0..TICKS).for_each(|_| table.tick(WaitingRequests::default));
         collect();
         let query = TrafficQuery {
             group: TrafficGroup::Routes,

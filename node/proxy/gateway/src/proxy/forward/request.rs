@@ -57,9 +57,6 @@ impl<'c> RequestState<'c> {
         let upstream_edits = edits.upstream.as_deref();
         let forwarded = forwarded_headers(self.client, &self.id, routed, &address_text, upstream_edits);
         let method = edits.method.as_ref().unwrap_or(&routed.request.method);
-        if let Some(share) = &mut *self.client.share.borrow_mut() {
-            share.begin_waiting();
-        }
         if let Some(limit) = &service.limit {
             self.attempt_log.begins_at = None;
             Box::pin(wait_for_turn(self.client, limit, service.timeouts.connect)).await?;

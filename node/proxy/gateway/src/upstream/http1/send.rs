@@ -122,6 +122,9 @@ impl Future for Http1Exchange<'_> {
                 WaitingFor::UpstreamResponding => self.timeouts.read,
             };
             self.timer.wait(ConnectionState::Exchange, timeout);
+            self.timer
+                .request
+                .set_awaits_client(self.waiting == WaitingFor::Client);
         } else if self.timer.is_overdue() {
             return Poll::Ready(Err(match self.waiting {
                 WaitingFor::Client => RequestBodyError::TooSlow.into(),

@@ -106,6 +106,7 @@ impl SharedRequestBody {
     /// data right now.
     fn wait_for_client(&self, waits: bool) {
         self.timer.set_client_quiet(waits && self.is_client_pinged);
+        self.timer.request.set_awaits_client(waits);
         if !waits && self.timer.state() == ConnectionState::Exchange {
             self.timer.extend(self.idle_timeout);
         }
