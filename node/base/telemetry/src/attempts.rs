@@ -1,18 +1,19 @@
 //! Tracks the attempts to use one dependency, such as a server or a file, so that the node's status names a failure that
 //! lasts. Calls that hang count too, before their timeout has passed.
 //!
-//! Nothing here blocks after [`Attempts::of`], so a worker may record attempts. Neither a clause nor a cause may contain a
-//! secret.
+//! Nothing here blocks once the [`Attempts`] exist, so a worker may record attempts. Neither a clause nor a cause may contain
+//! a secret.
 
 use crate::{
     failure::{REPORT_DELAY, shortened},
     incident::HOLD,
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt::Display,
+    hash::{BuildHasher, Hash, RandomState},
     sync::{
-        Arc, Mutex, PoisonError, Weak,
+        Arc, LazyLock, Mutex, PoisonError, Weak,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
@@ -21,8 +22,16 @@ use troop_stdx::clock::monotonic_ms;
 const REPORT_DELAY_MS: u64 = REPORT_DELAY.as_millis() as u64;
 const HOLD_MS: u64 = HOLD.as_millis() as u64;
 
-/// The dependencies in use, by their clause. The configuration bounds their number.
-static ALL: Mutex<BTreeMap<String, Weak<State>>> = Mutex::new(BTreeMap::new());
+/// The dependencies in use, by their clause and their identity. The configuration bounds their number.
+static ALL: Mutex<BTreeMap<(String, Identity), Weak<State>>> = Mutex::new(BTreeMap::new());
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Identity {
+    /// A keyed hash of the connection settings, which may hold secrets.
+    Settings(u64),
+    /// The number of a dependency that has one owner.
+    Owner(u64),
+}
 
 #[derive(Clone, Debug)]
 pub struct Attempts(Arc<State>);
@@ -44,15 +53,25 @@ struct State {
 pub struct Attempt<'a>(&'a State);
 
 impl Attempts {
-    /// `clause` says what fails, as in `Redis at cache:6379 fails`. All callers with the same clause share their attempts.
-    /// A failure ends when the last of them is dropped.
+    /// Tracks a dependency that has one owner, such as a client that is itself shared by its settings. `clause` says what
+    /// fails, as in `Redis at cache:6379 fails`. A failure ends when the owner is dropped.
     pub fn of(clause: String) -> Self {
+        static OWNERS: AtomicU64 = AtomicU64::new(0);
+        Attempts::register(clause, Identity::Owner(OWNERS.fetch_add(1, Relaxed)))
+    }
+
+    /// Like [`Attempts::of`], but all callers with equal `settings` share their attempts. The settings must hold whatever
+    /// can make the calls of one caller fail while those of another succeed, credentials included.
+    pub fn for_settings(settings: impl Hash, clause: String) -> Self {
+        static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+        Attempts::register(clause, Identity::Settings(HASHER.hash_one(settings)))
+    }
+
+    fn register(clause: String, identity: Identity) -> Self {
         let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(state) = all.get(&clause).and_then(Weak::upgrade) {
-            return Attempts(state);
-        }
-        let state = Arc::default();
-        all.insert(clause, Arc::downgrade(&state));
+        let known = all.entry((clause, identity)).or_default();
+        let state = known.upgrade().unwrap_or_default();
+        *known = Arc::downgrade(&state);
         Attempts(state)
     }
 
@@ -101,12 +120,12 @@ pub(crate) fn lasting_failures() -> Vec<(String, String)> {
     let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
     all.retain(|_, state| state.strong_count() > 0);
     let now_ms = monotonic_ms();
-    all.iter()
-        .filter_map(|(clause, state)| {
-            let cause = state.upgrade()?.lasting_failure(now_ms)?;
-            Some((clause.clone(), cause))
-        })
-        .collect()
+    let lasting = all.iter().filter_map(|((clause, _), state)| {
+        let cause = state.upgrade()?.lasting_failure(now_ms)?;
+        Some((clause.clone(), cause))
+    });
+    // A server that is down fails for all its users, who need only one line.
+    BTreeSet::from_iter(lasting).into_iter().collect()
 }
 
 impl State {
@@ -165,6 +184,22 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_successes_of_one_login_do_not_hide_the_failures_of_another() {
+        let clause = || "the server fails".to_owned();
+        let of_user = |user: &str| Attempts::for_settings(("server", user), clause());
+        for (refused, other, is_named) in [
+            (of_user("ann"), of_user("bob"), true),
+            (of_user("eve"), of_user("eve"), false),
+            (Attempts::of(clause()), Attempts::of(clause()), true),
+        ] {
+            refused.0.fail(&"wrong password", 1_000);
+            other.succeeded();
+            refused.0.fail(&"wrong password", 6_000);
+            assert_eq!(refused.0.lasting_failure(6_000).is_some(), is_named);
+        }
+    }
 
     #[test]
     fn only_a_failure_that_lasts_is_named() {

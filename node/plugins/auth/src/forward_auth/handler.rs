@@ -107,8 +107,11 @@ impl Authorizer {
             .signin_url
             .map(|url| Signin::configure(&url, config.signin_redirect_param));
         Ok(Authorizer {
+            attempts: Attempts::for_settings(
+                (&config.url, Vec::from_iter(&extra_headers), client.settings()),
+                format!("the authorizer at {} fails", masked_url(&config.url)),
+            ),
             client,
-            attempts: Attempts::of(format!("the authorizer at {} fails", masked_url(&config.url))),
             url: UrlTemplate::of_authorizer(&config.url).map_err(|reason| wrong("url", &reason))?,
             method: (!config.preserve_method).then_some(method),
             trusts_forwarded: config.trust_forward_header == Some(true),

@@ -89,6 +89,15 @@ impl PasswordCheck {
             (false, true) => Encryption::StartTls,
             (false, false) => Encryption::None,
         };
+        let settings = (
+            (
+                &config.ldap_host,
+                config.ldap_port,
+                &config.base_dn,
+                &config.attribute,
+            ),
+            (config.ldaps, config.start_tls, config.verify_ldap_host),
+        );
         Ok(PasswordCheck {
             directory: Directory {
                 host: config.ldap_host.clone(),
@@ -100,10 +109,13 @@ impl PasswordCheck {
                 keepalive: Milliseconds::or(config.keepalive, 60_000),
                 idle: Mutex::default(),
             },
-            attempts: Attempts::of(format!(
-                "the LDAP server at {}:{} fails",
-                config.ldap_host, config.ldap_port
-            )),
+            attempts: Attempts::for_settings(
+                settings,
+                format!(
+                    "the LDAP server at {}:{} fails",
+                    config.ldap_host, config.ldap_port
+                ),
+            ),
             results: Arc::clone(results),
             ttl: Duration::try_from_secs_f64(config.cache_ttl.max(0.0))
                 .map_err(|_| wrong("cache_ttl", "out of range"))?,

@@ -45,8 +45,11 @@ impl Policy {
             config.opa_protocol, config.opa_port, config.opa_path
         );
         Ok(Policy {
+            attempts: Attempts::for_settings(
+                (&url, client.settings()),
+                format!("OPA at {} fails", masked_url(&url)),
+            ),
             client,
-            attempts: Attempts::of(format!("OPA at {} fails", masked_url(&url))),
             url: url.parse().map_err(|_| wrong("opa_path", "makes no URL"))?,
             contents,
             headers: AuthorizerHeaders::new(parse_names("identity_headers", &config.identity_headers)?, &[]),

@@ -113,9 +113,11 @@ impl Engine {
     pub fn start(options: Options, resources: Resources<'_>) -> Arc<Self> {
         let Resources { tasks, .. } = resources;
         let http = Arc::new(resources.http);
+        let clients = options.clients.iter();
+        let logins = Vec::from_iter(clients.map(|client| (client.id.as_str(), client.secret.as_deref())));
         let configured = options.providers.iter();
         let providers: Vec<_> = configured
-            .map(|options| resources.providers.provider(options, &http, tasks))
+            .map(|options| resources.providers.provider(options, &logins, &http, tasks))
             .collect();
         providers.iter().for_each(|provider| provider.prepare());
         Arc::new(Engine {

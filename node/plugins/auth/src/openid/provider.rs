@@ -136,14 +136,17 @@ pub(crate) struct Provider {
     interval: Duration,
     /// A separate provider for each additional JWK set, so that the failure of one set does not affect the others.
     more_keys: Vec<Arc<Provider>>,
+    /// The calls to the endpoints for tokens, introspection and user info. A provider may refuse only one of its clients.
+    calls: Attempts,
 }
+
+/// The id and the secret of an OAuth client.
+pub(crate) type ClientLogin<'a> = (&'a str, Option<&'a str>);
 
 /// The cached metadata of a provider, which all plugin instances with the same settings share.
 pub(crate) struct ProviderSource {
     metadata: OutsideCopy<Discovery>,
     more_keys: Vec<Arc<ProviderSource>>,
-    /// The calls to the endpoints for tokens, introspection and user info.
-    calls: Attempts,
     wants_issuer: [AtomicBool; 3],
 }
 
@@ -223,7 +226,6 @@ impl ProviderSource {
                 tasks,
             ),
             more_keys: Vec::new(),
-            calls: Attempts::of(format!("calls to the identity provider {issuer} fail")),
             // Keycloak accepts the endpoint URL as the audience for the token and introspection endpoints, so only
             // revocation starts with the issuer.
             wants_issuer: [false, false, true].map(AtomicBool::new),
@@ -381,12 +383,23 @@ impl Discovery {
 }
 
 impl Provider {
-    pub fn new(source: Arc<ProviderSource>, options: &ProviderOptions) -> Arc<Self> {
+    pub fn new(
+        source: Arc<ProviderSource>,
+        options: &ProviderOptions,
+        clients: &[ClientLogin<'_>],
+    ) -> Arc<Self> {
         let more_keys = source.more_keys.iter();
         Arc::new(Provider {
             more_keys: more_keys
-                .map(|keys| Provider::new(Arc::clone(keys), options))
+                .map(|keys| Provider::new(Arc::clone(keys), options, &[]))
                 .collect(),
+            calls: Attempts::for_settings(
+                (Arc::as_ptr(&source), clients),
+                format!(
+                    "calls to the identity provider {} fail",
+                    masked_url(&options.issuer)
+                ),
+            ),
             source,
             lifetime: options.lifetime,
             interval: options.interval,
@@ -448,7 +461,7 @@ impl Provider {
     }
 
     pub fn calls(&self) -> &Attempts {
-        &self.source.calls
+        &self.calls
     }
 
     /// Starts fetching the provider's metadata in the background, so that the first request does not have to wait for

@@ -1,7 +1,7 @@
 //! The registry of identity providers on a node. Plugin instances with the same provider settings share that provider's
 //! cached metadata.
 
-use super::provider::{Provider, ProviderOptions, ProviderSource};
+use super::provider::{ClientLogin, Provider, ProviderOptions, ProviderSource};
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex, PoisonError, Weak},
@@ -24,6 +24,7 @@ impl Providers {
     pub(crate) fn provider(
         &self,
         options: &ProviderOptions,
+        clients: &[ClientLogin<'_>],
         http: &Arc<HttpClient>,
         tasks: &Arc<dyn BackgroundTasks>,
     ) -> Arc<Provider> {
@@ -40,7 +41,7 @@ impl Providers {
             known.insert(key, Arc::downgrade(&source));
             source
         });
-        Provider::new(source, options)
+        Provider::new(source, options, clients)
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<ProviderSource>> {

@@ -40,7 +40,7 @@ impl TokenIssuer {
         let http = HttpClient::new(trust, TIMEOUT, RESPONSE_MAX_BYTES)?.for_provider();
         let options = ProviderOptions::new(issuer);
         let source = ProviderSource::new(options.clone(), Arc::new(http), tasks);
-        let provider = Provider::new(source, &options);
+        let provider = Provider::new(source, &options, &[]);
         provider.prepare();
         Ok(TokenIssuer {
             provider,

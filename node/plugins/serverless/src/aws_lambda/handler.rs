@@ -107,12 +107,29 @@ impl Function {
         };
         let client = HttpClient::new(trust, access.timeout.0, RESPONSE_MAX_BYTES);
         let client = client.map(|client| keeping_idle(client, access.keepalive));
+        let settings = (
+            (
+                &region,
+                access.port,
+                access.disable_https,
+                &access.qualifier,
+                &access.proxy_url,
+            ),
+            (
+                static_keys,
+                &access.aws_assume_role_arn,
+                client.as_ref().ok().map(HttpClient::settings),
+            ),
+        );
         Ok(Function {
             url: url(&access, &host)?,
-            attempts: Attempts::of(format!(
-                "the Lambda function {} at {host} cannot be called",
-                access.function_name
-            )),
+            attempts: Attempts::for_settings(
+                settings,
+                format!(
+                    "the Lambda function {} at {host} cannot be called",
+                    access.function_name
+                ),
+            ),
             credentials: CredentialProvider::new(static_keys, role, sources, setup.background_tasks),
             region,
             options: setup.read(plugin)?,

@@ -76,11 +76,18 @@ impl Function {
         let trust = Trust::from_switch(options.https_verify);
         let client = HttpClient::new(trust, options.timeout.0, RESPONSE_MAX_BYTES);
         let client = client.map(|client| keeping_idle(client, options.keepalive));
+        let settings = (
+            scheme,
+            &prefix,
+            &keys,
+            client.as_ref().ok().map(HttpClient::settings),
+        );
         Ok(Function {
             url: format!("{scheme}://{app}.{domain}{prefix}/{function}"),
-            attempts: Attempts::of(format!(
-                "the Azure function {function} at {app}.{domain} cannot be called"
-            )),
+            attempts: Attempts::for_settings(
+                settings,
+                format!("the Azure function {function} at {app}.{domain} cannot be called"),
+            ),
             keys,
             client: client
                 .map_err(|reason| wrong("https_verify", reason))?
