@@ -1,5 +1,6 @@
 //! What all calls to AWS need: credentials, the region, and signatures.
 
+pub mod credentials;
 mod environment;
 mod signature;
 pub mod sources;

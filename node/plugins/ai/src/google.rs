@@ -11,9 +11,9 @@ use std::{
 };
 use thiserror::Error;
 use troop_client::{HttpClient, Trust};
+use troop_dependency::{Expiring, OutsideCopy, RETRY_INTERVAL, Source};
 use troop_jose::SigningKey;
 use troop_plugin_api::BackgroundTasks;
-use troop_plugins_shared::outside_copy::{Expiring, OutsideCopy, RETRY_INTERVAL, Source};
 
 const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
 const TOKEN_PATH: &str = "/computeMetadata/v1/instance/service-accounts/default/token";

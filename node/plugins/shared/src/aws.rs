@@ -1,5 +1,3 @@
 //! Signed requests to AWS.
 
-pub mod credentials;
-
-pub use troop_aws::{Environment, default_region, host, sign, sources, xml};
+pub use troop_aws::{Environment, credentials, default_region, host, sign, sources, xml};

@@ -52,13 +52,6 @@ pub struct Entry<T> {
     pub value: T,
 }
 
-impl SecretHash {
-    /// Returns a key that stands for no secret.
-    pub fn random() -> Self {
-        SecretHash(rand::random())
-    }
-}
-
 impl<T: Send + Sync + 'static> SecretTable<T> {
     /// Declares a table with room for `max` entries, rounded down to a power of two.
     pub const fn new(max: usize) -> Self {

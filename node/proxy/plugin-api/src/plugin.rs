@@ -228,3 +228,13 @@ pub trait BackgroundTasks: Send + Sync {
         Arc::new(NoRecords)
     }
 }
+
+impl troop_dependency::Tasks for dyn BackgroundTasks {
+    fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) {
+        BackgroundTasks::spawn(self, name, task);
+    }
+
+    fn closing(&self) -> BoxFuture<'static, ()> {
+        BackgroundTasks::closing(self)
+    }
+}

@@ -16,11 +16,11 @@ use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
 use tokio::task::spawn_blocking;
 use troop_client::{HttpClient, HttpProxy, Proxies, Remedies, Reuse, Trust};
+use troop_dependency::SharedCalls;
 use troop_plugin_api::{BackgroundTasks, Misconfigured};
 use troop_plugins_shared::{
     config::wrong,
     secret_cache::{SecretCache, SecretHash},
-    shared_calls::SharedCalls,
 };
 use troop_stdx::clock::now_s;
 use x509_parser::certificate::X509Certificate;
@@ -112,8 +112,8 @@ pub(super) struct Revocation {
     ocsp_client: HttpClient,
     list_client: HttpClient,
     caches: Arc<Caches>,
-    checks: SharedCalls<CachedStatus>,
-    downloads: SharedCalls<Result<Download, String>>,
+    checks: SharedCalls<SecretHash, CachedStatus>,
+    downloads: SharedCalls<SecretHash, Result<Download, String>>,
 }
 
 impl Revocation {

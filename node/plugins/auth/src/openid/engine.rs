@@ -24,12 +24,10 @@ use std::{
     time::Duration,
 };
 use troop_client::HttpClient;
+use troop_dependency::SharedCalls;
 use troop_jose::unverified_claims;
 use troop_plugin_api::BackgroundTasks;
-use troop_plugins_shared::{
-    secret_cache::{SecretCache, SecretHash, SecretTable},
-    shared_calls::SharedCalls,
-};
+use troop_plugins_shared::secret_cache::{SecretCache, SecretHash, SecretTable};
 use troop_stdx::{clock::now_s, memory::Part};
 
 static SUBJECTS: SecretTable<Outcome> = SecretTable::in_budget(Part::OpenidResults);
@@ -51,7 +49,7 @@ pub(crate) struct Engine {
     /// Renewed tokens, keyed by the tokens that they replaced, because requests with the old session cookie may still
     /// arrive.
     pub renewed: SecretCache<Tokens>,
-    pub renewals: SharedCalls<Result<Tokens, NotRenewed>>,
+    pub renewals: SharedCalls<SecretHash, Result<Tokens, NotRenewed>>,
     /// The shared storage through which the nodes agree on which node renews a session's tokens. `None` if sessions
     /// have no tokens to renew.
     pub lease_storage: Option<ClusterStorage>,
@@ -60,7 +58,7 @@ pub(crate) struct Engine {
     pub uncoordinated_until_s: AtomicU64,
     pub used_proofs: UsedProofs,
     pub tasks: Arc<dyn BackgroundTasks>,
-    lookups: SharedCalls<Outcome>,
+    lookups: SharedCalls<SecretHash, Outcome>,
 }
 
 /// The dependencies of an engine: providers, HTTP client, cookie keys, storage and background tasks.

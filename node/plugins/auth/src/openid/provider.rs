@@ -19,9 +19,9 @@ use std::{
 };
 use thiserror::Error;
 use troop_client::HttpClient;
+use troop_dependency::{Freshness, OutsideCopy, RETRY_INTERVAL, Source};
 use troop_jose::KeySet;
 use troop_plugin_api::BackgroundTasks;
-use troop_plugins_shared::outside_copy::{Freshness, OutsideCopy, RETRY_INTERVAL, Source};
 use troop_stdx::clock::now_s;
 use troop_stdx::masked_url;
 use troop_telemetry::{Attempts, background};

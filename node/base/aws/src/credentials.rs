@@ -1,14 +1,13 @@
 //! The AWS credentials of a plugin instance. They come from its configuration or from the node's environment, and can
 //! be used to assume an IAM role.
 
-use crate::outside_copy::{Expiring, OutsideCopy, RETRY_INTERVAL, Source};
-use aws_credential_types::Credentials;
-use std::sync::Arc;
-use troop_aws::{
-    AwsError,
+use crate::{
+    signature::AwsError,
     sources::{Role, Sources},
 };
-use troop_plugin_api::BackgroundTasks;
+use aws_credential_types::Credentials;
+use std::sync::Arc;
+use troop_dependency::{Expiring, OutsideCopy, RETRY_INTERVAL, Source, Tasks};
 
 pub struct CredentialProvider(OutsideCopy<Search>);
 
@@ -25,7 +24,7 @@ impl CredentialProvider {
         configured: Option<(&str, &str)>,
         role: Option<Role>,
         sources: Sources,
-        background_tasks: &Arc<dyn BackgroundTasks>,
+        background_tasks: &Arc<impl Tasks + ?Sized>,
     ) -> Self {
         let failure = match &role {
             Some(role) => format!("a plugin cannot assume the AWS role {}", role.arn),

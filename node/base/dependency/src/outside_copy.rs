@@ -4,8 +4,8 @@
 //! background, and the node's status names a failure that lasts. A value that the other side refuses is dropped.
 
 use crate::{
-    secret_cache::SecretHash,
     shared_calls::{Call, SharedCalls},
+    tasks::Tasks,
 };
 use arc_swap::ArcSwapOption;
 use std::{
@@ -20,7 +20,6 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 use tokio::time::sleep;
-use troop_plugin_api::BackgroundTasks;
 use troop_stdx::clock::{Deadline, monotonic_ms};
 use troop_telemetry::Attempts;
 
@@ -70,14 +69,12 @@ struct Shared<S: Source> {
     refused_ms: AtomicU64,
     is_retrying: AtomicBool,
     attempts: Attempts,
-    tasks: Arc<dyn BackgroundTasks>,
-    calls: SharedCalls<Fetched<S>>,
-    call_key: SecretHash,
+    calls: SharedCalls<(), Fetched<S>>,
 }
 
 impl<S: Source> OutsideCopy<S> {
     /// `failure` is the clause with which the status names a failure, such as `no token for Vertex AI can be fetched`.
-    pub fn new(source: S, failure: String, tasks: &Arc<dyn BackgroundTasks>) -> Self {
+    pub fn new(source: S, failure: String, tasks: &Arc<impl Tasks + ?Sized>) -> Self {
         OutsideCopy(Arc::new(Shared {
             source,
             value: ArcSwapOption::empty(),
@@ -87,9 +84,7 @@ impl<S: Source> OutsideCopy<S> {
             refused_ms: AtomicU64::new(0),
             is_retrying: AtomicBool::new(false),
             attempts: Attempts::of(failure),
-            tasks: Arc::clone(tasks),
             calls: SharedCalls::new(tasks),
-            call_key: SecretHash::random(),
         }))
     }
 
@@ -163,7 +158,7 @@ impl<S: Source> OutsideCopy<S> {
 
 impl<S: Source> Shared<S> {
     fn renew(self: &Arc<Self>, interval: Duration) -> Option<Call<Fetched<S>>> {
-        self.calls.join("fetch a copy", self.call_key, || {
+        self.calls.join("fetch a copy", (), || {
             let pause = match self.failure.load().is_some() {
                 true => interval.min(RETRY_INTERVAL),
                 false => interval,
@@ -192,14 +187,14 @@ impl<S: Source> Shared<S> {
 
     fn spawn_retries(self: &Arc<Self>) {
         let retrying = retry(Arc::downgrade(self));
-        let closing = self.tasks.closing();
+        let closing = self.calls.tasks().closing();
         let task = async move {
             tokio::select! {
                 _ = retrying => {}
                 () = closing => {}
             }
         };
-        self.tasks.spawn("fetch a copy again", Box::pin(task));
+        self.calls.tasks().spawn("fetch a copy again", Box::pin(task));
     }
 }
 
@@ -252,8 +247,8 @@ impl<T> Expiring<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tasks::OwnedTasks;
     use std::sync::atomic::AtomicU32;
-    use troop_plugins_testing::TestTasks;
 
     /// A server whose values are the numbers of its calls.
     struct Numbers {
@@ -273,15 +268,14 @@ mod tests {
         }
     }
 
-    fn copy(lifetime_s: u64) -> (OutsideCopy<Numbers>, TestTasks) {
-        let tasks = TestTasks::default();
+    fn copy(lifetime_s: u64) -> (OutsideCopy<Numbers>, Arc<OwnedTasks>) {
+        let tasks = Arc::new(OwnedTasks::default());
         let source = Numbers {
             lifetime: Duration::from_secs(lifetime_s),
             calls: AtomicU32::new(0),
             is_down: AtomicBool::new(false),
         };
-        let shared: Arc<dyn BackgroundTasks> = Arc::new(tasks.clone());
-        (OutsideCopy::new(source, "no number".to_owned(), &shared), tasks)
+        (OutsideCopy::new(source, "no number".to_owned(), &tasks), tasks)
     }
 
     async fn get(copy: &OutsideCopy<Numbers>) -> Option<u32> {

@@ -1,22 +1,22 @@
 //! Request coalescing for calls to external servers: concurrent requests with the same key wait for one call. Calls run
 //! as background tasks, so a call continues if the client that started it disconnects.
 
-use super::secret_cache::SecretHash;
+use crate::tasks::Tasks;
 use std::{
     collections::HashMap,
     future::Future,
+    hash::Hash,
     sync::{Arc, Mutex, PoisonError},
 };
 use tokio::sync::watch;
-use troop_plugin_api::BackgroundTasks;
 
 /// The channel that delivers a call's result. It is closed without a result if the task is aborted.
 type CallResult<T> = watch::Receiver<Option<T>>;
 
-pub struct SharedCalls<T> {
-    tasks: Arc<dyn BackgroundTasks>,
+pub struct SharedCalls<K, T> {
+    tasks: Box<dyn Tasks>,
     /// The calls in progress, by key. The lock is held only briefly, never for the duration of a call.
-    running: Arc<Mutex<HashMap<SecretHash, CallResult<T>>>>,
+    running: Arc<Mutex<HashMap<K, CallResult<T>>>>,
 }
 
 /// A handle to a shared call, which may already have finished.
@@ -30,22 +30,21 @@ impl<T: Clone> Call<T> {
     }
 }
 
-impl<T: Clone + Send + Sync + 'static> SharedCalls<T> {
-    pub fn new(tasks: &Arc<dyn BackgroundTasks>) -> Self {
+impl<K: Copy + Eq + Hash + Send + 'static, T: Clone + Send + Sync + 'static> SharedCalls<K, T> {
+    pub fn new(tasks: &Arc<impl Tasks + ?Sized>) -> Self {
         SharedCalls {
-            tasks: Arc::clone(tasks),
+            tasks: Box::new(Arc::clone(tasks)),
             running: Arc::default(),
         }
     }
 
+    pub(crate) fn tasks(&self) -> &dyn Tasks {
+        &*self.tasks
+    }
+
     /// Joins the running call with this key, or starts the future that `begin` returns. Returns `None` if no call is
     /// running and `begin` returns `None`.
-    pub fn join<F>(
-        &self,
-        name: &'static str,
-        key: SecretHash,
-        begin: impl FnOnce() -> Option<F>,
-    ) -> Option<Call<T>>
+    pub fn join<F>(&self, name: &'static str, key: K, begin: impl FnOnce() -> Option<F>) -> Option<Call<T>>
     where
         F: Future<Output = T> + Send + 'static,
     {
@@ -76,7 +75,7 @@ impl<T: Clone + Send + Sync + 'static> SharedCalls<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::secret_cache::SecretTable;
+    use crate::tasks::OwnedTasks;
     use std::{
         future::{Ready, ready},
         pin::pin,
@@ -84,18 +83,16 @@ mod tests {
         task::{Context, Wake, Waker},
     };
     use tokio::sync::Semaphore;
-    use troop_plugins_testing::TestTasks;
 
     /// A waker that retries the call at the very moment when the result arrives, as a request on another thread could.
     struct Retry {
-        calls: SharedCalls<()>,
-        key: SecretHash,
+        calls: SharedCalls<(), ()>,
         started: AtomicUsize,
     }
 
     impl Wake for Retry {
         fn wake(self: Arc<Self>) {
-            self.calls.join("test", self.key, || {
+            self.calls.join("test", (), || {
                 self.started.fetch_add(1, Relaxed);
                 None::<Ready<()>>
             });
@@ -104,18 +101,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_request_after_the_result_starts_a_new_call() {
-        let tasks: Arc<dyn BackgroundTasks> = Arc::new(TestTasks::default());
+        let tasks = Arc::new(OwnedTasks::default());
         let retry = Arc::new(Retry {
             calls: SharedCalls::new(&tasks),
-            key: SecretHash::random(),
             started: AtomicUsize::new(0),
         });
-        let join = || {
-            retry
-                .calls
-                .join("test", retry.key, || Some(ready(())))
-                .expect("a call")
-        };
+        let join = || retry.calls.join("test", (), || Some(ready(()))).expect("a call");
         let mut first = pin!(join().result());
         let waker = Waker::from(Arc::clone(&retry));
         assert!(first.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
@@ -125,12 +116,10 @@ mod tests {
 
     #[tokio::test]
     async fn requests_with_the_same_key_share_a_call() {
-        let tasks: Arc<dyn BackgroundTasks> = Arc::new(TestTasks::default());
+        let tasks = Arc::new(OwnedTasks::default());
         let calls = SharedCalls::new(&tasks);
         let (started, gate) = (Arc::new(AtomicUsize::new(0)), Arc::new(Semaphore::new(0)));
-        static TABLE: SecretTable<()> = SecretTable::new(1);
-        let hashes = TABLE.cache();
-        let join = |secret: &str| {
+        let join = |key: &'static str| {
             let (started, gate) = (Arc::clone(&started), Arc::clone(&gate));
             let begin = || {
                 Some(async move {
@@ -139,19 +128,13 @@ mod tests {
                     number
                 })
             };
-            calls
-                .join("test", hashes.hash("x", &[secret]), begin)
-                .expect("a call")
+            calls.join("test", key, begin).expect("a call")
         };
         let both = (join("a"), join("a"));
         gate.add_permits(1);
         assert_eq!((both.0.result().await, both.1.result().await), (Some(0), Some(0)));
         gate.add_permits(1);
         assert_eq!(join("a").result().await, Some(1));
-        assert!(
-            calls
-                .join("test", hashes.hash("x", &["b"]), || None::<Ready<usize>>)
-                .is_none()
-        );
+        assert!(calls.join("test", "b", || None::<Ready<usize>>).is_none());
     }
 }
