@@ -1,7 +1,7 @@
 //! A copy of something that another server owns, such as an access token or a set of keys. Concurrent requests share one fetch.
 //!
 //! The last good value stays in use while fetches fail, until its [`Freshness`] has ended. A failed fetch is repeated in the
-//! background, and the node's status names a failure that lasts. A value that the other side refuses is dropped.
+//! background with a back-off, and the node's status names a failure that lasts. A value that the other side refuses is dropped.
 
 use crate::{
     shared_calls::{Call, SharedCalls},
@@ -10,6 +10,7 @@ use crate::{
 use arc_swap::ArcSwapOption;
 use std::{
     fmt::Display,
+    iter::repeat_n,
     sync::{
         Arc, Weak,
         atomic::{
@@ -20,12 +21,19 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 use tokio::time::sleep;
-use troop_stdx::clock::{Deadline, monotonic_ms};
+use troop_stdx::{
+    Backoff,
+    clock::{Deadline, monotonic_ms},
+};
 use troop_telemetry::Attempts;
 
 /// The pause after a failed fetch, and the shortest time between two refusals that drop a value. It bounds the calls to a
 /// server that fails, or whose new values are refused too.
 pub const RETRY_INTERVAL: Duration = Duration::from_secs(3);
+/// So many fetches in the background follow a failure at [`RETRY_INTERVAL`], by when the status names it. Further ones back off.
+const STEADY_RETRIES: usize = 2;
+/// The longest pause between fetches in the background. A server that works again is thus found within ten seconds.
+const BACKOFF_MAX: Duration = Duration::from_secs(9);
 /// The renewal begins this long before credentials expire. The metadata services of clouds have their successor by then.
 const RENEWAL_MARGIN: Duration = Duration::from_secs(180);
 /// From this long before credentials expire, requests wait for the renewal, because they might otherwise arrive too late.
@@ -200,8 +208,15 @@ impl<S: Source> Shared<S> {
 
 /// Fetches until that succeeds, or until nobody needs the copy.
 async fn retry<S: Source>(copy: Weak<Shared<S>>) -> Option<()> {
+    let mut backoff = Backoff::new(2 * RETRY_INTERVAL, BACKOFF_MAX);
+    let mut steady = repeat_n(RETRY_INTERVAL, STEADY_RETRIES);
     loop {
-        sleep(RETRY_INTERVAL).await;
+        sleep(
+            steady
+                .next()
+                .unwrap_or_else(|| backoff.next_delay(rand::random())),
+        )
+        .await;
         let copy = copy.upgrade()?;
         if copy.failure.load().is_none() {
             copy.is_retrying.store(false, Relaxed);
@@ -317,6 +332,19 @@ mod tests {
         copy.source().is_down.store(false, Relaxed);
         tasks.finish().await;
         assert_eq!(copy.last().map(|found| found.value), Some(4));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lasting_failure_is_fetched_less_often_and_its_end_is_found_within_ten_seconds() {
+        let (copy, _) = copy(3_600);
+        copy.source().is_down.store(true, Relaxed);
+        assert_eq!(get(&copy).await, None);
+        sleep(RETRY_INTERVAL * 200).await;
+        let calls = copy.source().calls.load(Relaxed);
+        assert!((60..140).contains(&calls), "{calls}");
+        copy.source().is_down.store(false, Relaxed);
+        sleep(Duration::from_secs(10)).await;
+        assert!(copy.last().is_some());
     }
 
     #[tokio::test]
