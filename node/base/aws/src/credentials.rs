@@ -1,5 +1,5 @@
-//! The AWS credentials of a plugin instance. They come from its configuration or from the node's environment, and can
-//! be used to assume an IAM role.
+//! The AWS credentials of a plugin instance, a vault or the bucket of the backups. They come from a plugin's configuration or
+//! from the node's environment, and can be used to assume an IAM role.
 
 use crate::{
     signature::AwsError,
@@ -7,7 +7,7 @@ use crate::{
 };
 use aws_credential_types::Credentials;
 use std::sync::Arc;
-use troop_dependency::{Expiring, OutsideCopy, RETRY_INTERVAL, Source, Tasks};
+use troop_dependency::{Expiring, OutsideCopy, OwnedTasks, RETRY_INTERVAL, Source, Tasks};
 
 pub struct CredentialProvider(OutsideCopy<Search>);
 
@@ -19,24 +19,36 @@ struct Search {
 }
 
 impl CredentialProvider {
-    /// Creates the provider. The first argument is the id and the secret of a configured access key.
+    /// Creates the provider for a plugin. The first argument is the id and the secret of a configured access key.
     pub fn new(
         configured: Option<(&str, &str)>,
         role: Option<Role>,
         sources: Sources,
         background_tasks: &Arc<impl Tasks + ?Sized>,
     ) -> Self {
-        let failure = match &role {
-            Some(role) => format!("a plugin cannot assume the AWS role {}", role.arn),
-            None => "a plugin gets no AWS credentials".to_owned(),
-        };
         let search = Search {
             configured: configured
                 .map(|(key, secret)| Credentials::new(key, secret, None, None, "configuration")),
             role,
             sources,
         };
+        let failure = search.failure("a plugin");
         CredentialProvider(OutsideCopy::new(search, failure, background_tasks))
+    }
+
+    /// Creates a provider of the node's own credentials. `user` names their user in the status, as in `a vault`.
+    pub fn for_node(user: &str, role: Option<Role>, sources: Sources) -> Self {
+        let search = Search {
+            configured: None,
+            role,
+            sources,
+        };
+        let failure = search.failure(user);
+        CredentialProvider(OutsideCopy::new(
+            search,
+            failure,
+            &Arc::new(OwnedTasks::default()),
+        ))
     }
 
     pub async fn get(&self) -> Result<Credentials, Arc<AwsError>> {
@@ -53,7 +65,21 @@ impl CredentialProvider {
     /// expired or were revoked.
     pub fn note_status(&self, status: u16) {
         if status == 403 {
-            self.0.note_refusal();
+            self.note_refusal();
+        }
+    }
+
+    /// Drops the credentials because AWS has refused them, so that the next call gets new ones.
+    pub fn note_refusal(&self) {
+        self.0.note_refusal();
+    }
+}
+
+impl Search {
+    fn failure(&self, user: &str) -> String {
+        match &self.role {
+            Some(role) => format!("{user} cannot assume the AWS role {}", role.arn),
+            None => format!("{user} gets no AWS credentials"),
         }
     }
 }

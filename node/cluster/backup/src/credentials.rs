@@ -1,52 +1,31 @@
 //! Finds the credentials for the bucket when the settings have none. They are looked up in the same places as the AWS
-//! tools use, and are cached until shortly before they expire.
+//! tools use, and are renewed shortly before they expire.
 
 use async_trait::async_trait;
-use object_store::{CredentialProvider, aws::AwsCredential};
-use std::{
-    fmt,
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
-use tokio::sync::Mutex;
-use troop_aws::{Environment, sources::Sources};
+use object_store::aws::AwsCredential;
+use std::{fmt, sync::Arc};
+use troop_aws::{Environment, credentials::CredentialProvider, sources::Sources};
 
-/// Credentials are renewed this long before they expire, because that is the longest that a request may take.
-const MARGIN: Duration = Duration::from_secs(300);
-
-pub(crate) struct FoundCredentials {
-    sources: Sources,
-    /// The cached credentials. The lock is held during a lookup, so that the requests of one backup share a single
-    /// lookup.
-    known: Mutex<Option<CachedCredentials>>,
-}
-
-struct CachedCredentials {
-    credential: Arc<AwsCredential>,
-    ends: Option<SystemTime>,
-}
+pub(crate) struct FoundCredentials(CredentialProvider);
 
 impl FoundCredentials {
     pub(crate) fn new(sources: Sources) -> Self {
-        FoundCredentials {
+        FoundCredentials(CredentialProvider::for_node(
+            "the bucket of the backups",
+            None,
             sources,
-            known: Mutex::default(),
-        }
+        ))
     }
 
-    async fn find(&self) -> Result<CachedCredentials, String> {
+    async fn find(&self) -> Result<AwsCredential, String> {
         if let Some(reason) = Environment::of_process().contradiction() {
             return Err(reason);
         }
-        let found = self.sources.find().await.map_err(|error| error.to_string())?;
-        let credential = AwsCredential {
+        let found = self.0.get().await.map_err(|error| error.to_string())?;
+        Ok(AwsCredential {
             key_id: found.access_key_id().to_owned(),
             secret_key: found.secret_access_key().to_owned(),
             token: found.session_token().map(str::to_owned),
-        };
-        Ok(CachedCredentials {
-            credential: Arc::new(credential),
-            ends: found.expiry(),
         })
     }
 }
@@ -58,19 +37,10 @@ impl fmt::Debug for FoundCredentials {
 }
 
 #[async_trait]
-impl CredentialProvider for FoundCredentials {
+impl object_store::CredentialProvider for FoundCredentials {
     type Credential = AwsCredential;
 
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
-        let mut known = self.known.lock().await;
-        let lasts = |known: &&CachedCredentials| {
-            known
-                .ends
-                .is_none_or(|ends| ends > troop_stdx::clock::now() + MARGIN)
-        };
-        if let Some(known) = known.as_ref().filter(lasts) {
-            return Ok(Arc::clone(&known.credential));
-        }
         let found = self.find().await.map_err(|reason| object_store::Error::Generic {
             store: "S3",
             source: format!(
@@ -79,6 +49,6 @@ impl CredentialProvider for FoundCredentials {
             )
             .into(),
         })?;
-        Ok(Arc::clone(&known.insert(found).credential))
+        Ok(Arc::new(found))
     }
 }

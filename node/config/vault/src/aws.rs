@@ -5,24 +5,16 @@ use crate::{
     fields::Fields,
     reference::Resource,
 };
-use aws_credential_types::Credentials;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use http::Request;
 use serde_json::{Value, json};
-use std::time::{Duration, SystemTime};
-use tokio::sync::Mutex;
+use std::sync::OnceLock;
 use troop_aws::{
     Environment,
+    credentials::CredentialProvider,
     sources::{Role, Sources},
 };
 use troop_client::{HttpClient, Trust};
-
-/// Credentials are renewed this long before they expire, as the AWS tools do.
-const RENEWAL_MARGIN: Duration = Duration::from_secs(5 * 60);
-
-/// The minimum time for which the result of a credential lookup is reused. Reads that waited for the lookup thus share
-/// its result, even if it is a failure or the credentials expire soon.
-const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// The AWS error types that are quoted in failure messages. No other text from a response is quoted.
 const REFUSALS: [&str; 5] = [
@@ -47,11 +39,9 @@ pub(crate) struct Aws {
     endpoint: Option<String>,
     role: Option<Role>,
     client: HttpClient,
-    credentials: Mutex<Option<LastSearch>>,
+    /// The first read creates the provider, because only a reference may name the region.
+    credentials: OnceLock<CredentialProvider>,
 }
-
-/// The result of the last credential lookup, and the time until which it is reused.
-type LastSearch = (Result<Credentials, Failure>, Option<SystemTime>);
 
 impl Aws {
     pub fn new(fields: Fields<'_>) -> Result<Self, String> {
@@ -67,7 +57,7 @@ impl Aws {
                 endpoint: fields.text("sts_endpoint_url"),
             }),
             client: HttpClient::new(Trust::System, CALL_TIMEOUT, SECRET_MAX_BYTES)?.for_provider(),
-            credentials: Mutex::default(),
+            credentials: OnceLock::new(),
         })
     }
 
@@ -109,7 +99,11 @@ impl Aws {
             .header("x-amz-target", "secretsmanager.GetSecretValue")
             .body(body.to_string().into())
             .map_err(|_| Failure::unavailable("its endpoint is no URL"))?;
-        let credentials = self.credentials(region).await?;
+        let credentials = self
+            .credentials(region)
+            .get()
+            .await
+            .map_err(Failure::unavailable)?;
         troop_aws::sign(&mut request, &credentials, region, "secretsmanager")
             .map_err(Failure::unavailable)?;
         let response = self.client.send_repeatable(request).await;
@@ -124,7 +118,7 @@ impl Aws {
             .and_then(|name| name.rsplit('#').next())
             .unwrap_or_default();
         if BAD_CREDENTIALS.contains(&error) {
-            *self.credentials.lock().await = None;
+            self.credentials(region).note_refusal();
             return Err(Failure::Unavailable(format!(
                 "Secrets Manager refuses the credentials: {error}"
             )));
@@ -144,29 +138,11 @@ impl Aws {
         })
     }
 
-    async fn credentials(&self, region: &str) -> Result<Credentials, Failure> {
-        let mut cached = self.credentials.lock().await;
-        if let Some((result, until)) = &*cached
-            && until.is_none_or(|until| troop_stdx::clock::now() < until)
-        {
-            return result.clone();
-        }
-        let sources = Sources::new(self.region.as_deref().unwrap_or(region), true);
-        let found = match (sources.find().await, &self.role) {
-            (Ok(node_credentials), Some(role)) => sources.assume(role, &node_credentials).await,
-            (found, _) => found,
-        };
-        let soon = troop_stdx::clock::now() + RENEWAL_PAUSE;
-        let until = match &found {
-            Ok(found) => found
-                .expiry()
-                .map(|end| end.checked_sub(RENEWAL_MARGIN).unwrap_or(soon).max(soon)),
-            Err(_) => Some(soon),
-        };
-        cached
-            .insert((found.map_err(Failure::unavailable), until))
-            .0
-            .clone()
+    fn credentials(&self, region: &str) -> &CredentialProvider {
+        self.credentials.get_or_init(|| {
+            let sources = Sources::new(self.region.as_deref().unwrap_or(region), true);
+            CredentialProvider::for_node("a vault", self.role.clone(), sources)
+        })
     }
 }
 
