@@ -8,6 +8,7 @@ use crate::{
     custom::row::{Content, EndpointDef, Parameter, handler},
     endpoint::ApiRequest,
     error::{ApiError, ApiResult},
+    page::PageLink,
     response,
 };
 use http::StatusCode;
@@ -18,18 +19,19 @@ use troop_catalog::Conditions;
 use troop_store::{Key, Op, Row, read};
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
-    EndpointDef::get("/troop/imports", Needs::AnyRole, handler!(list))
+    EndpointDef::get(PATH, Needs::AnyRole, handler!(list))
         .summary("The entities that imports have brought")
         .parameters(&[Parameter::text(
             "offset",
             "Where the page begins, from the page before",
         )])
         .responds(200, Content::Page),
-    EndpointDef::post("/troop/imports", Needs::Write, handler!(note))
+    EndpointDef::post(PATH, Needs::Write, handler!(note))
         .summary("Note which entities an import has brought")
         .responds(204, Content::Nothing),
 ];
 
+const PATH: &str = "/troop/imports";
 const TABLE: &str = "imports";
 const PAGE_SIZE: usize = 2_000;
 
@@ -50,7 +52,9 @@ async fn list(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         )
     })?;
     let offset = data.last().filter(|_| data.len() == PAGE_SIZE).map(name);
-    Ok(response::ok(&json!({ "data": data, "offset": offset })))
+    let mut page = PageLink::to(PATH.to_owned()).wrap(Vec::new(), offset);
+    page.insert("data".to_owned(), json!(data));
+    Ok(response::ok(&page.into()))
 }
 
 async fn note(api: &ApiContext, request: &ApiRequest) -> ApiResult {
