@@ -517,7 +517,8 @@ fn a_tried_request_shows_which_plugin_responded() {
 #[test]
 fn the_configuration_of_a_kong_is_copied_after_a_look_at_it() {
     let console = Console::start(&[]);
-    let kong = Node::single(&[]);
+    // Kong's Admin API asks nobody for a token. By default, troop's does if the caller is a node.
+    let kong = Node::single(&[("admin_auth", "off")]);
     kong.admin()
         .post("/services", &json!({"name": "shop", "host": "a.test"}))
         .expecting(201);
