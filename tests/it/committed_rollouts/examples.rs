@@ -64,12 +64,14 @@ fn a_guard_does_not_pass_the_loss_of_a_cookie_and_shows_its_table() {
     let guard = with_scene(|scene| scene.guard(&removal)).expect("a guard");
     // A few seconds of traffic may be too few to rule out a scanner, and the guard is then inconclusive.
     assert_ne!(guard["state"], "passed", "{guard}");
-    // Of the seven requests of all jobs, an order is slow to begin, and a stream is slow to end.
-    let share = |time| {
-        let row = items(&guard["measures"]).find(|row| row["measure"] == format!("took over 100 ms {time}"));
-        row.and_then(|row| row["share_without"].as_f64()).expect(time)
+    // An order is slow to begin, and a stream is slow to end. Each client keeps its own pace, so the share of streams varies.
+    let share = |measure| {
+        let row = items(&guard["measures"]).find(|row| row["measure"] == measure);
+        row.and_then(|row| row["share_without"].as_f64()).expect(measure)
     };
-    assert!(share("in all") > share("to the first byte") + 0.1, "{guard}");
+    let streams = share("paused for over 100 ms");
+    let slow_to_end = share("took over 100 ms in all") - share("took over 100 ms to the first byte");
+    assert!(streams > 0.0 && slow_to_end > 0.7 * streams, "{guard}");
     assert_sentence_has_figures_of_first_row(&guard);
 }
 
