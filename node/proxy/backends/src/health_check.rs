@@ -202,8 +202,9 @@ impl HealthChecker {
             Ok(Some(report)) => (report, None, String::new()),
             Err(failed) => (failed.report(), Some(failed.fault()), failed.to_string()),
         };
-        let (peer, was_up) = (entry.backend.address, entry.stats.health.load().is_up());
-        upstream.report(peer, &entry.stats, report, &active.rules.limits, fault, &reason);
+        let (peer, health) = (entry.backend.address, entry.stats.health.load());
+        let (was_up, limits) = (health.is_up(), health.with_kinds_added(&active.rules.limits));
+        upstream.report(peer, &entry.stats, report, &limits, fault, &reason);
         if let Some((fault, count)) = fault.zip(self.count_failure.get()).filter(|_| was_up) {
             let mut signals = Signals::default();
             signals.count(Signal::FailedProbe(if let Fault::Status(status) = fault {

@@ -93,6 +93,28 @@ impl BackendHealth {
         self.change_since(was_up)
     }
 
+    /// Returns `limits`, with each limit on failures lowered by the share that the other kinds have used of theirs. A backend
+    /// that fails every active check, but each in another way, then goes down as soon as one that always fails alike.
+    pub fn with_kinds_added(&self, limits: &Limits) -> Limits {
+        let share = |count: u8, limit: u8| match limit {
+            0 => 0.0,
+            _ => f32::from(count) / f32::from(limit),
+        };
+        let http = share(self.http_failures, limits.http_failures);
+        let tcp = share(self.tcp_failures, limits.tcp_failures);
+        let timeouts = share(self.timeouts, limits.timeouts);
+        let lowered = |limit: u8, used: f32| {
+            let reached = (1..=limit).find(|count| share(*count, limit) + used > 0.999);
+            reached.unwrap_or(limit)
+        };
+        Limits {
+            successes: limits.successes,
+            http_failures: lowered(limits.http_failures, tcp + timeouts),
+            tcp_failures: lowered(limits.tcp_failures, http + timeouts),
+            timeouts: lowered(limits.timeouts, http + tcp),
+        }
+    }
+
     /// Sets the health by hand and resets the counters.
     pub fn set(&mut self, up: bool) -> Option<HealthChange> {
         let was_up = self.is_up();
