@@ -1,5 +1,6 @@
-//! The input of the YAML parser, which lets it accept four forms that YAML 1.2 forbids and Kong's libyaml loads: a comment
-//! without a space before it, an alias as a key (`*a: 1`), and within brackets a lone `-` and indentation with tabs.
+//! The input of the YAML parser, which lets it accept five forms that YAML 1.2 forbids and Kong's libyaml loads: a comment
+//! without a space before it, an alias as a key (`*a: 1`), a `|` or `>` at the indentation of its key, and within brackets a lone
+//! `-` and indentation with tabs.
 //!
 //! granit-parser 3.2 has no options for these. The methods rely on how its scanner calls them, which the tests in
 //! `yaml.rs` check after an upgrade.
@@ -15,6 +16,8 @@ pub(super) struct KongInput<'t> {
     open_brackets: usize,
     /// The offset at which the indentation of the latest line within brackets ends.
     indentation_end: usize,
+    /// The offset of the latest `|` or `>` before which a space was shown, and whether the scanner has skipped that space.
+    padding: Option<(usize, bool)>,
 }
 
 impl<'t> KongInput<'t> {
@@ -24,6 +27,7 @@ impl<'t> KongInput<'t> {
             input: StrInput::new(text),
             open_brackets: 0,
             indentation_end: 0,
+            padding: None,
         }
     }
 
@@ -37,6 +41,32 @@ impl<'t> KongInput<'t> {
         let is_in_name = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '_' | '-');
         let before = &self.text[..self.offset()];
         before.ends_with(is_in_name) && before.trim_end_matches(is_in_name).ends_with('*')
+    }
+
+    /// Returns whether to show a space before the `|` or `>` at the offset, because it begins its line and a block scalar.
+    #[cold]
+    fn pads_indicator(&mut self) -> bool {
+        let offset = self.offset();
+        if let Some((padded, is_skipped)) = self.padding
+            && padded == offset
+        {
+            return !is_skipped;
+        }
+        let Some(above) = self.text[..offset].trim_end_matches(' ').strip_suffix('\n') else {
+            return false;
+        };
+        // Behind the header of a block scalar or an escaped line end, the character is content.
+        let line = above.trim_end().rsplit('\n').next().unwrap_or_default();
+        let is_header = |word: &str| {
+            let rest = word.trim_start_matches(['|', '>']);
+            let behind = rest.trim_start_matches(|letter: char| matches!(letter, '+' | '-' | '1'..='9'));
+            rest.len() + 1 == word.len() && (behind.is_empty() || behind.starts_with('#'))
+        };
+        if line.ends_with('\\') || line.split([' ', '\t']).any(is_header) {
+            return false;
+        }
+        self.padding = Some((offset, false));
+        true
     }
 }
 
@@ -66,6 +96,10 @@ impl Input for KongInput<'_> {
 
     #[inline]
     fn skip(&mut self) {
+        if self.padding == Some((self.offset(), false)) {
+            self.padding = Some((self.offset(), true));
+            return;
+        }
         if self.open_brackets > 0 && self.input.peek() == '\n' {
             let line = self.text[self.offset() + 1..].trim_start_matches([' ', '\t']);
             self.indentation_end = self.text.len() - line.len();
@@ -80,6 +114,10 @@ impl Input for KongInput<'_> {
         match self.input.look_ch() {
             '\t' => self.peek(),
             ':' if self.is_behind_alias() => ',',
+            next @ ('|' | '>') => match self.pads_indicator() {
+                true => ' ',
+                false => next,
+            },
             next => next,
         }
     }

@@ -87,7 +87,7 @@ impl<'t> Reader<'t, '_> {
     fn next(&mut self) -> Result<(Event<'t>, Position), ReadError> {
         match self.parser.next_event() {
             Some(Ok((event, span))) => {
-                self.position = position_of(&span.start);
+                self.position = position_of(&span.tag_start().unwrap_or(span.start));
                 Ok((event, self.position))
             }
             Some(Err(error)) => Err(self.explain(&error)),
@@ -439,6 +439,18 @@ mod tests {
             json!({"a": {"b": {"c": [1]}}}),
         );
         check("a: &a b\n*a: 1\n", json!({"a": "b", "b": 1}));
+        check(
+            "a:\n|\n  x\nb: # c\n\n>-\n y\n z\n",
+            json!({"a": "x\n", "b": "y z"}),
+        );
+        check(
+            "a:\n  b:\n  |\n    | x |\n  c:\n  -\n  |-\n    > y\n",
+            json!({"a": {"b": "| x |\n", "c": ["> y"]}}),
+        );
+        check(
+            "a: | # b:\n\n  |\n  >\nc: \"x\\\n|\"\n",
+            json!({"a": "\n|\n>\n", "c": "x|"}),
+        );
         check("a: [!tag, b]\n", json!({"a": [null, "b"]}));
         check(
             "a: 'x'#\nb: &b {c: !!str 1}\nd: {<<: *b}\ne: &b on\nf: *b\ng: {vault://env/x}\n",
@@ -456,7 +468,12 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn the_forms_of_libyaml_change_no_string(inner in r"(\*a:|\*a: |-\]|-,|\[|\]|\{|x#|\t|é){0,8}") {
+        fn the_forms_of_libyaml_change_no_string(inner in r"(\*a:|\*a: |-\]|-,|\[|\]|\{|x#|\t|é|\||>){0,8}") {
+            for first in ["|", ">"] {
+                let text = format!("{first}{inner}x");
+                check(&format!("a:\n|-\n  {text}\n  {text}\n"), json!({"a": format!("{text}\n{text}")}));
+                check(&format!("a: 'x\n  {text}'\n"), json!({"a": format!("x {text}")}));
+            }
             let word = format!("x{inner}x");
             check(&format!("a: ['{word}', \"{word}\"]\n"), json!({"a": [word, word]}));
             check(&format!("a: |-\n  {word}\n  \t{word}\n"), json!({"a": format!("{word}\n\t{word}")}));
