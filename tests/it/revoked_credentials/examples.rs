@@ -149,8 +149,14 @@ fn tokens_outlast_every_change_of_hash_secret_and_end_with_a_new_secret() {
             issued.push(issue());
             assert!(issued.iter().all(|tokens| status(tokens) == 200), "{way}");
         }
+        let export = tempfile::NamedTempFile::new().expect("a file");
+        let export = export.path().to_str().expect("a path");
+        node.run_command(&["config", "export", "-o", export]).expecting(0);
         write(application("other", is_hashed_at_first));
         assert!(issued.iter().all(|tokens| status(tokens) == 401), "{way}");
+        node.run_command(&["config", "apply", export, "--yes"])
+            .expecting(0);
+        assert!(issued.iter().all(|tokens| status(tokens) == 200), "{way}");
     }
 }
 

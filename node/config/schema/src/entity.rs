@@ -602,24 +602,6 @@ impl Entity {
         keep.is_some_and(|keep| keep(record, stored))
     }
 
-    /// Keeps what was obtained with the secret of `stored` valid if `sent` has the same secret: puts the stored hash back into
-    /// `record`, because another salt would change the fingerprint, and keeps the fingerprint unless `sent` removes it.
-    pub fn keep_grants_of_same_secret(&self, sent: &Record, record: &mut Record, stored: &Record) {
-        if !self.hashes() {
-            return;
-        }
-        let mut kept = sent.clone();
-        if self.keep_hash(&mut kept, stored) {
-            record.extend(
-                kept.into_iter()
-                    .filter(|(name, value)| sent.get(name) != Some(value)),
-            );
-        }
-        if sent.get(crate::fingerprint::KEPT) != Some(&Value::Null) {
-            self.keep_fingerprint(record, stored);
-        }
-    }
-
     pub(crate) fn transformation(&self) -> Option<&Transform> {
         self.transform.as_ref()
     }

@@ -2,27 +2,13 @@
 //! are declared with [`Field::identifying`]. Sessions, streams and tokens record it, and end when it changes. Cookies and the
 //! ids of tokens carry it across releases, so the fingerprint of a stored credential must never change.
 
-use crate::{entities, entity::Entity, field::Field, masking_rule::Masking, record::Record};
+use crate::{entity::Entity, field::Field, masking_rule::Masking, record::Record};
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, sync::LazyLock};
-use troop_expression::Flavor;
+use std::collections::BTreeMap;
 use uuid::Uuid;
 
 /// The field that holds a fingerprint which the credential had while its secret was stored in another form.
 pub(crate) const KEPT: &str = "kept_fingerprint";
-
-static CREDENTIALS: LazyLock<Vec<Entity>> = LazyLock::new(|| {
-    let mut tables = entities::all(&BTreeMap::new(), Flavor::Traditional);
-    tables.retain(|table| table.admission().is_some());
-    tables
-});
-
-/// Returns the fingerprint of a stored record of the built-in type `entity`. It must not be shown, because it allows guessing
-/// a weak secret.
-pub fn fingerprint(entity: &str, record: &Record) -> u64 {
-    let table = CREDENTIALS.iter().find(|table| table.name() == entity);
-    table.map_or(0, |table| table.fingerprint(record))
-}
 
 pub(crate) fn kept_field() -> Field {
     Field::string().state().since(10).masked(Masking::Whole).describe(
@@ -41,6 +27,24 @@ impl Field {
 }
 
 impl Entity {
+    /// Keeps what was obtained with the secret of `stored` valid if `sent` has the same secret: puts the stored hash back into
+    /// `record`, because another salt would change the fingerprint, and keeps the fingerprint unless `sent` removes it.
+    pub fn keep_grants_of_same_secret(&self, sent: &Record, record: &mut Record, stored: &Record) {
+        if !self.hashes() {
+            return;
+        }
+        let mut kept = sent.clone();
+        if self.keep_hash(&mut kept, stored) {
+            record.extend(
+                kept.into_iter()
+                    .filter(|(name, value)| sent.get(name) != Some(value)),
+            );
+        }
+        if sent.get(KEPT) != Some(&Value::Null) {
+            self.keep_fingerprint(record, stored);
+        }
+    }
+
     /// Gives `record` the fingerprint of `stored`, which it replaces, if the two differ at most in the form of their secret.
     /// Both records are in their stored form.
     pub fn keep_fingerprint(&self, record: &mut Record, stored: &Record) {
@@ -50,8 +54,18 @@ impl Entity {
         };
         let own = self.hash_of_fields(record);
         let is_same = |one: &Record| self.hash_of_fields(one) == self.hash_of_fields(stored);
-        if !is_same(record) && !in_form_of(record, stored).is_some_and(|other| is_same(&other)) {
-            record.remove(KEPT);
+        if is_same(record) {
+            match stored.get(KEPT) {
+                Some(kept) => record.insert(KEPT.to_owned(), kept.clone()),
+                None => record.remove(KEPT),
+            };
+            return;
+        }
+        if !in_form_of(record, stored).is_some_and(|other| is_same(&other)) {
+            // A file that restores a former secret brings the fingerprint that was kept for it.
+            if self.fingerprint(record) == own {
+                record.remove(KEPT);
+            }
             return;
         }
         match self.fingerprint(stored) {
@@ -61,7 +75,7 @@ impl Entity {
     }
 
     /// A kept fingerprint names the fields for which it was kept. So it lapses with a new secret, whichever way that is written.
-    fn fingerprint(&self, record: &Record) -> u64 {
+    pub(crate) fn fingerprint(&self, record: &Record) -> u64 {
         let own = self.hash_of_fields(record);
         let kept = record.get(KEPT).and_then(Value::as_str).and_then(|text| {
             let kept = text.strip_prefix(&format!("{own:016x}:"))?;

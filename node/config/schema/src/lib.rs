@@ -18,6 +18,7 @@ mod access_values;
 mod bounds;
 mod check;
 mod conversion;
+mod credentials;
 mod customer;
 mod defaults;
 mod deprecation;
@@ -84,6 +85,7 @@ pub use access_values::AccessValues;
 pub use bounds::{Bounds, CounterKey, Limit, Rate};
 pub use check::{Branch, Check, Match};
 pub use conversion::{Conversion, Convert};
+pub use credentials::fingerprint;
 pub use customer::customer_of;
 pub use descriptor::{Category, Descriptor, Descriptors, Effect, Meaning, Privilege, Property};
 pub use entities::{
@@ -92,7 +94,6 @@ pub use entities::{
 pub use entity::{Child, Entity, Foreign, NamedChildren, Prepare};
 pub use field::{Auto, Field, Kind, OnDelete, Shape, Shorthand};
 pub use field_errors::{ENTITY, FieldError, FieldErrors};
-pub use fingerprint::fingerprint;
 pub use function::Function;
 pub use hazard::{Admission, EntityRisks, Hazard, Risk};
 pub use level_requirement::Conditions;
