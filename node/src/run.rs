@@ -219,6 +219,12 @@ async fn run_parts(
         log_level: Arc::clone(&control.log_level),
     };
     let (api_servers, status_api) = control.open(apis, &api_tls).await?;
+    // A command that waits for this node must not report a start that ends at once.
+    if prepared.args.starter != troop_cli::Starter::Foreground
+        && troop_cluster::startup::is_in_old_cluster(&replica.cluster).await
+    {
+        return Ok(serve(process, replica, proxy.gateway, api_servers, &status_api).await);
+    }
     // Flush the log first, because `--detach` prints the warnings that are in it when the node reports readiness.
     // Blocking is fine, because this thread runs no other task.
     troop_telemetry::flush_logs(troop_telemetry::LogWriter::EXIT_TIMEOUT);

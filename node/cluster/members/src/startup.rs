@@ -1,6 +1,6 @@
 //! Connects a node that has started to its cluster: a member registers, and an edge follows the log.
 
-pub use crate::joining::old_cluster::until_in_old_cluster;
+pub use crate::joining::old_cluster::{is_in_old_cluster, until_in_old_cluster};
 
 use crate::{
     credentials::authority::Authority,

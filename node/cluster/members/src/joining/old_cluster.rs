@@ -25,6 +25,17 @@ pub async fn until_in_old_cluster(cluster: &Cluster) {
     let _ = old_nodes.wait_for(is_found).await;
 }
 
+/// Asks the other voters now, and returns whether [`until_in_old_cluster`] will complete at once.
+pub async fn is_in_old_cluster(cluster: &Cluster) -> bool {
+    let others = cluster.store.members().into_iter();
+    let others = others.filter(|member| member.voter && member.id != cluster.node_id());
+    let voters = Vec::from_iter(others.map(|member| Seed {
+        id: member.id,
+        address: member.address,
+    }));
+    are_of_old_cluster(cluster, &voters).await && cluster.last_contacts.uptime() + SEED_TIMEOUT < STARTING_FOR
+}
+
 /// Asks the seeds of a joining member whether their cluster is old. The reply to a join does not say that.
 pub(crate) async fn are_of_old_cluster(cluster: &Cluster, seeds: &[Seed]) -> bool {
     let members = Members(cluster);

@@ -127,6 +127,8 @@ fn an_old_member_is_refused_in_both_directions_until_it_is_upgraded() {
         cluster: node,
         runtime,
     } = &cluster.running[&1];
+    let watched = Arc::clone(node);
+    runtime.spawn(async move { crate::health::watch::run(&watched).await });
     let (channel, metadata) = cluster.connection_from(3);
     let mut incoming = ClusterClient::with_interceptor(channel, metadata);
     let mut outgoing = node.client(3, &cluster.machines[&3].advertise.to_string());
@@ -155,6 +157,11 @@ fn a_member_that_starts_among_old_ones_exits() {
     (1..=3).for_each(|id| cluster.kill(id));
     let _old = [2, 3].map(|id| cluster.start_old(id));
     cluster.start(1);
+    let node = &cluster.running[&1];
+    assert!(
+        node.runtime
+            .block_on(crate::startup::is_in_old_cluster(&node.cluster))
+    );
     expect_exit(&cluster.running[&1]);
 }
 
