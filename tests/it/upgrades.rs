@@ -257,6 +257,26 @@ fn check_that_the_level_stays(cluster: &Cluster, n: usize) {
     }
 }
 
+/// The command of each release finds no difference to its own export, and can create the entities again from it.
+fn check_exports_apply(node: &Node) {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let path = file.path().to_str().expect("a path");
+    for run in [run_released_command, |node: &Node, words: &[&str]| {
+        node.run_command(words)
+    }] {
+        run(node, &["config", "export", "-o", path]).expecting(0);
+        run(node, &["config", "diff", path]).expecting(0);
+        let before = node.admin().get("/key-auths/c0").expecting(200).json();
+        node.admin().delete("/consumers/c0/key-auth/c0").expecting(204);
+        run(node, &["config", "apply", path, "--yes"]).expecting(0);
+        let after = node.admin().get("/key-auths/c0").expecting(200).json();
+        assert_eq!(
+            (&after["is_replaced"], &after["tags"]),
+            (&before["is_replaced"], &before["tags"])
+        );
+    }
+}
+
 #[test]
 #[ignore = "needs the latest release"]
 fn a_key_stays_replaced_for_both_releases_through_an_upgrade_and_the_way_back() {
@@ -286,12 +306,17 @@ fn a_key_stays_replaced_for_both_releases_through_an_upgrade_and_the_way_back() 
         let keys = rotate(cluster, 1);
         check(cluster.node(1), &keys, as_field.clone());
         check(cluster.node(2), &keys, as_tag.clone());
+        check_exports_apply(cluster.node(1));
+        check_exports_apply(cluster.node(2));
+        let refused = cluster.node(2).run_command(&["downgrade"]).expecting(1);
+        assert!(refused.stderr.contains("an upgraded node"), "{refused:?}");
 
         restart_with(cluster, 2, None);
         restart_with(cluster, 3, None);
         let keys = rotate(cluster, 2);
         wait_for_level(cluster.node(3), 10);
         check(cluster.node(3), &keys, as_field);
+        check_exports_apply(cluster.node(3));
 
         cluster.node(1).run_command(&["downgrade"]).expecting(0);
         let keys = rotate(cluster, 3);

@@ -31,3 +31,6 @@ pub mod usage_csv;
 
 /// The `User-Agent` of the CLI.
 pub const COMMAND_USER_AGENT: &str = "troop-cli";
+
+/// The header in which commands and nodes after release 0.6.0 tell each other the highest feature level that they know.
+pub const FEATURE_LEVEL_HEADER: &str = "x-troop-feature-level";

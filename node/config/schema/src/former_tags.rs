@@ -1,5 +1,6 @@
 //! Migrates the fields that feature level 9 stores as tags. A record is converted where it is read from the store or from a
-//! client, so all other code knows only the field. It is converted back only for a cluster that must stay at level 9.
+//! client, so all other code knows only the field. It is converted back only for a cluster that must stay at level 9,
+//! and between nodes and commands, one of which may be of release 0.6.0.
 
 use crate::record::Record;
 use memchr::memmem;
@@ -63,6 +64,16 @@ pub(crate) fn migrate(entity: &str, record: &mut Record) {
     if let Some(former) = FormerTag::of_entity(entity) {
         former.replace_tag(record);
     }
+}
+
+/// Returns a record with the tag in place of the field, for a command or node of release 0.6.0.
+pub fn with_tag<'a>(entity: &str, record: &'a Record) -> Cow<'a, Record> {
+    let Some(former) = FormerTag::of_entity(entity).filter(|former| former.is_set_in(record)) else {
+        return Cow::Borrowed(record);
+    };
+    let mut record = record.clone();
+    former.replace_field(&mut record);
+    Cow::Owned(record)
 }
 
 /// Returns the stored JSON of an entity in today's form. Bytes that are no record stay as they are, for their reader to refuse.

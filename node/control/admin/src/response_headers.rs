@@ -12,7 +12,7 @@ use crate::{
 };
 use http::{HeaderMap, HeaderName, HeaderValue, header, request};
 use std::time::Duration;
-use troop_api_types::COMMAND_USER_AGENT;
+use troop_api_types::{COMMAND_USER_AGENT, FEATURE_LEVEL_HEADER};
 use troop_store::{Revision, feature_level::KNOWN_LEVEL};
 
 /// Kong: the Kong version whose API troop implements. Clients enable features based on this version.
@@ -23,7 +23,7 @@ const LATENCY: HeaderName = HeaderName::from_static("x-kong-admin-latency");
 const REVISION: HeaderName = HeaderName::from_static("x-troop-revision");
 const WAIT: HeaderName = HeaderName::from_static("x-troop-wait");
 /// Tells troop's own command the highest feature level of this node, which saves it a request for the node's release.
-const FEATURE_LEVEL: HeaderName = HeaderName::from_static("x-troop-feature-level");
+const FEATURE_LEVEL: HeaderName = HeaderName::from_static(FEATURE_LEVEL_HEADER);
 const SERVED_BY: HeaderName = HeaderName::from_static("x-troop-served-by");
 
 /// Revision information that a handler stores in the response's extensions, from which response headers are generated.

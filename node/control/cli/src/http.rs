@@ -12,8 +12,10 @@ use hyper::body::Incoming;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use thiserror::Error;
 use tokio::runtime::Runtime;
+use troop_api_types::{COMMAND_USER_AGENT, FEATURE_LEVEL_HEADER};
 use troop_client::{HttpConnection, Protocol, SpeaksTls};
 use troop_settings::Secret;
+use troop_store::feature_level::KNOWN_LEVEL;
 
 use crate::connect::{AdminAddress, TlsArgs, open_stream, runtime, until};
 
@@ -161,7 +163,7 @@ impl Exchange {
     }
 
     pub(crate) fn names_level(&self) -> bool {
-        self.response.headers().contains_key("x-troop-feature-level")
+        self.response.headers().contains_key(FEATURE_LEVEL_HEADER)
     }
 
     pub(crate) fn is_chunked(&self) -> Result<bool, NoResponse> {
@@ -191,7 +193,8 @@ fn encode(
         .header(header::HOST, address.host())
         .header(header::CONNECTION, "close")
         .header(header::ACCEPT, "application/json")
-        .header(header::USER_AGENT, troop_api_types::COMMAND_USER_AGENT);
+        .header(header::USER_AGENT, COMMAND_USER_AGENT)
+        .header(FEATURE_LEVEL_HEADER, KNOWN_LEVEL);
     if let Some(token) = token {
         head = head.header(header::AUTHORIZATION, format!("Bearer {}", token.expose()));
         // Kong Enterprise expects the token in this header.

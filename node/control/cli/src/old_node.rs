@@ -28,17 +28,26 @@ impl Target {
         Ok(())
     }
 
+    /// Returns whether the node runs a release after 0.6.0. Fails if it runs one before.
+    pub(crate) fn is_after_0_6_0(&self) -> Result<bool, CommandError> {
+        let response = self.ask(get(SINCE_0_6_0))?;
+        Ok(response.names_level)
+    }
+
     fn is_found_old(&self) -> bool {
         let has = |path| {
-            let request = Request {
-                method: "GET",
-                path,
-                body: None,
-                comment: None,
-            };
-            let response = ask(self.admin(), &self.tls_args, request, self.timeout).ok()?;
+            let response = ask(self.admin(), &self.tls_args, get(path), self.timeout).ok()?;
             Some(response.status != 404)
         };
         has(SINCE_0_6_0) == Some(false) && has(HEALTH_PATH) == Some(true)
+    }
+}
+
+fn get(path: &str) -> Request<'_> {
+    Request {
+        method: "GET",
+        path,
+        body: None,
+        comment: None,
     }
 }

@@ -13,16 +13,20 @@ use crate::{
     error::{ApiError, ApiResult},
     json_lines::{self, JsonLines},
 };
-use http::{Method, StatusCode};
+use http::{Method, StatusCode, header::USER_AGENT};
 use serde::Deserialize as _;
 use std::{
     collections::{BTreeSet, HashSet},
     sync::Arc,
 };
-use troop_api_types::changes::{RecordsHead, RecordsQuery};
+use troop_api_types::{
+    COMMAND_USER_AGENT, FEATURE_LEVEL_HEADER,
+    changes::{RecordsHead, RecordsQuery},
+};
 use troop_catalog::{Catalog, PluginCode, parent_id};
 use troop_schema::{
     CALLER_BLOCKS, Entity, Record,
+    former_tags::{self, FormerTag},
     managed::{self, is_managed},
 };
 use troop_stdx::clock::now_ms;
@@ -63,6 +67,17 @@ struct Wanted {
     expiry: bool,
     blocks: bool,
     consumers: bool,
+    /// Whether the reader is a command of release 0.6.0, which knows [tags in place of some fields](former_tags).
+    former_tags: bool,
+}
+
+impl Wanted {
+    fn add(self, lines: &mut JsonLines, entity: &str, record: &Record) -> Result<(), ApiError> {
+        match self.former_tags {
+            true => lines.add(&(entity, former_tags::with_tag(entity, record))),
+            false => lines.add(&(entity, record)),
+        }
+    }
 }
 
 async fn records(api: &ApiContext, request: &ApiRequest) -> ApiResult {
@@ -70,6 +85,11 @@ async fn records(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         expiry: request.query.is_on("expiry"),
         blocks: request.query.is_on("blocks"),
         consumers: !request.query.is_on("skip_consumers"),
+        former_tags: request
+            .headers
+            .get(USER_AGENT)
+            .is_some_and(|agent| agent == COMMAND_USER_AGENT)
+            && !request.headers.contains_key(FEATURE_LEVEL_HEADER),
     };
     let is_head_only = request.query.is_on("head_only");
     let query = (request.method == Method::POST).then(|| RecordsQuery::deserialize(request.payload.fields()));
@@ -180,7 +200,7 @@ fn write_selected(
                 if head.omits_kubernetes && is_managed(name, &record) {
                     Ok(())
                 } else {
-                    lines.add(&(name, record))
+                    wanted.add(lines, name, &record)
                 }
             },
         )?;
@@ -225,7 +245,7 @@ fn write_all(
             return Ok(());
         }
         skipped.note_parents(entity, &record);
-        lines.add(&(entity.name(), record))
+        wanted.add(lines, entity.name(), &record)
     };
     for entity in registry
         .entities()
@@ -237,7 +257,8 @@ fn write_all(
         let may_refer_to_skipped = entity
             .foreigns()
             .any(|foreign| skipped.types.contains(foreign.reference));
-        if !entity.has_ttl() && !head.omits_kubernetes && !may_refer_to_skipped {
+        let may_get_tag = wanted.former_tags && FormerTag::of_entity(entity.name()).is_some();
+        if !entity.has_ttl() && !head.omits_kubernetes && !may_refer_to_skipped && !may_get_tag {
             Catalog::each_json(view, entity, |json| {
                 lines.add_text(&[b"[\"", entity.name().as_bytes(), b"\",", json, b"]"])
             })?;

@@ -85,6 +85,13 @@ pub(super) fn downgrade(
         let text = "the feature level rises again when all nodes know a higher one\n";
         return print(target.output, &document, |_| text.to_owned(), output);
     }
+    // A node of release 0.6.0 would lower the level below its own, and convert nothing.
+    if !target.is_after_0_6_0()? {
+        return Err(CommandError::Inapplicable(format!(
+            "the node at {} has not been upgraded: name an upgraded node in --admin",
+            target.admin()
+        )));
+    }
     let body = level.map_or_else(|| json!({}), |level| json!({"level": level}));
     let lowered = target.post("/troop/downgrade", &body)?;
     let text = |lowered: &Downgrade| {

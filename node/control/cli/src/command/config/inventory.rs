@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use troop_api_types::changes::{RecordsHead, RecordsQuery};
 use troop_declarative::{Change, ChangeSet, PackedRecord, Records};
-use troop_schema::{Flavor, Registry};
+use troop_schema::{Flavor, Registry, former_tags};
 use uuid::Uuid;
 
 use crate::args::{KnownPlugins, Tables, Target};
@@ -215,7 +215,9 @@ fn entity_in(line: &[u8]) -> Option<(&str, PackedRecord)> {
         .strip_prefix("[\"")?
         .strip_suffix(']')?;
     let (name, record) = pair.split_once("\",")?;
-    Some((name, PackedRecord::of_json(record.trim())?))
+    // A node of release 0.6.0 sends tags in place of some fields.
+    let record = former_tags::migrated(name, record.trim().as_bytes());
+    Some((name, PackedRecord::of_json(str::from_utf8(&record).ok()?)?))
 }
 
 fn flavor(word: &str) -> Result<Flavor, String> {

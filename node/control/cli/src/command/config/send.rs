@@ -2,6 +2,7 @@
 //! change set is deleted. A large commit takes time. The node is polled meanwhile; if its response is lost,
 //! any node can report the outcome.
 
+use std::borrow::Cow;
 use std::sync::mpsc;
 use std::sync::mpsc::RecvTimeoutError;
 use std::thread;
@@ -14,7 +15,7 @@ use troop_api_types::changes::{
 };
 use troop_api_types::impact::Impact;
 use troop_declarative::{Change, ChangeSet, ChangeStep};
-use troop_schema::Record;
+use troop_schema::{Record, former_tags};
 
 use crate::args::Target;
 use crate::command::impact;
@@ -331,7 +332,8 @@ fn copy(
 /// One element of `changes` in the body of `POST /troop/changes/{id}`.
 #[derive(Serialize)]
 struct Line<'a> {
-    after: Option<&'a Record>,
+    /// It has the form that nodes of release 0.6.0 understand too.
+    after: Option<Cow<'a, Record>>,
     entity: &'a str,
     id: String,
 }
@@ -345,7 +347,7 @@ impl<'a> Line<'a> {
         Line {
             entity: change.entity,
             id: change.id.to_string(),
-            after,
+            after: after.map(|record| former_tags::with_tag(change.entity, record)),
         }
     }
 }
