@@ -45,8 +45,12 @@ impl<'a> WriteContext<'a> {
         Value::from(self.unix_seconds())
     }
 
-    /// Returns the time of the write in seconds since 1970, with milliseconds as a fraction.
+    /// Returns the time of the write in seconds since 1970, with milliseconds as a fraction. A whole number is an integer, as
+    /// it is after an export and an import.
     pub(crate) fn seconds_with_fraction(&self) -> Value {
+        if self.now_ms.is_multiple_of(1000) {
+            return self.seconds();
+        }
         Number::from_f64(self.now_ms as f64 / 1000.0).map_or(Value::Null, Value::Number)
     }
 
@@ -89,5 +93,13 @@ mod tests {
         let context = WriteContext::new(1_500_000_000_123, &mut random);
         assert_eq!(context.seconds(), Value::from(1_500_000_000_u64));
         assert_eq!(context.seconds_with_fraction().to_string(), "1500000000.123");
+    }
+
+    #[test]
+    fn a_time_with_a_fraction_has_one_form() {
+        for (now_ms, text) in [(7_000, "7"), (7_250, "7.25")] {
+            let seconds = WriteContext::new(now_ms, &mut || [0; 16]).seconds_with_fraction();
+            assert_eq!(seconds.to_string(), text);
+        }
     }
 }
