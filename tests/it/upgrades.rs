@@ -257,6 +257,26 @@ fn check_that_the_level_stays(cluster: &Cluster, n: usize) {
     }
 }
 
+#[test]
+#[ignore = "needs the latest release"]
+fn the_released_command_keeps_the_fingerprint_of_a_secret_that_it_hashes() {
+    let node = Node::single(&[]);
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let path = file.path().to_str().expect("a path");
+    for is_hashed in [false, true] {
+        let application =
+            json!({"name": "a", "client_id": "a", "client_secret": "s", "hash_secret": is_hashed});
+        let consumer = json!({"username": "ann", "oauth2_credentials": [application]});
+        let document = json!({"_format_version": "3.0", "consumers": [consumer]});
+        std::fs::write(path, document.to_string()).expect("a written file");
+        run_released_command(&node, &["config", "apply", path, "--yes"]).expecting(0);
+    }
+    let export = node.run_command(&["config", "export"]).expecting(0).stdout;
+    assert!(export.contains("kept_fingerprint"), "{export}");
+    run_released_command(&node, &["config", "export", "-o", path]).expecting(0);
+    run_released_command(&node, &["config", "diff", path]).expecting(0);
+}
+
 /// The command of each release finds no difference to its own export, and can create the entities again from it.
 fn check_exports_apply(node: &Node) {
     let file = tempfile::NamedTempFile::new().expect("a file");

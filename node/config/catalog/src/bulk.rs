@@ -17,7 +17,7 @@ use crate::{
 };
 use indexmap::IndexSet;
 use std::collections::{BTreeSet, HashMap, HashSet};
-use troop_schema::{Child, Entity, Record, ttl::TTL};
+use troop_schema::{Child, Entity, KEPT_FINGERPRINT, Record, ttl::TTL};
 use troop_store::{Ensure, Guard, Key, Op, ReadView, Revision, scan_all};
 use uuid::Uuid;
 
@@ -337,6 +337,13 @@ impl BulkWrite {
         // are written again.
         let is_deleted = self.deleted.contains(&layout::record(entity.name(), id));
         let old = before.filter(|_| !is_deleted).map(|stored| stored.record);
+        // A command of release 0.6.0 sends no kept fingerprint.
+        if let Some(old) = old
+            .as_ref()
+            .filter(|_| entity.hashes() && !record.contains_key(KEPT_FINGERPRINT))
+        {
+            entity.keep_fingerprint(&mut record, old);
+        }
         self.add_new_parents(entity, old.as_ref(), &record);
         self.reserve_unique_keys(view, entity, old.as_ref(), &record)?;
         let mut prepared = PreparedWrite::new(id);

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 
 /// The field that holds a fingerprint which the credential had while its secret was stored in another form.
-pub(crate) const KEPT: &str = "kept_fingerprint";
+pub const KEPT: &str = "kept_fingerprint";
 
 pub(crate) fn kept_field() -> Field {
     Field::string().state().since(10).masked(Masking::Whole).describe(
@@ -72,6 +72,11 @@ impl Entity {
             kept if kept == own => record.remove(KEPT),
             kept => record.insert(KEPT.to_owned(), format!("{own:016x}:{kept:016x}").into()),
         };
+    }
+
+    /// Returns whether two stored records of a credential that can hash its secret admit the same client.
+    pub fn has_same_secret(&self, one: &Record, other: &Record) -> bool {
+        self.hashes() && self.admission().is_some() && self.fingerprint(one) == self.fingerprint(other)
     }
 
     /// A kept fingerprint names the fields for which it was kept. So it lapses with a new secret, whichever way that is written.

@@ -94,6 +94,7 @@ pub use entities::{
 pub use entity::{Child, Entity, Foreign, NamedChildren, Prepare};
 pub use field::{Auto, Field, Kind, OnDelete, Shape, Shorthand};
 pub use field_errors::{ENTITY, FieldError, FieldErrors};
+pub use fingerprint::KEPT as KEPT_FINGERPRINT;
 pub use function::Function;
 pub use hazard::{Admission, EntityRisks, Hazard, Risk};
 pub use level_requirement::Conditions;

@@ -25,7 +25,7 @@ use troop_api_types::{
 };
 use troop_catalog::{Catalog, PluginCode, parent_id};
 use troop_schema::{
-    CALLER_BLOCKS, Entity, Record,
+    CALLER_BLOCKS, Entity, KEPT_FINGERPRINT, Record,
     former_tags::{self, FormerTag},
     managed::{self, is_managed},
 };
@@ -67,16 +67,20 @@ struct Wanted {
     expiry: bool,
     blocks: bool,
     consumers: bool,
-    /// Whether the reader is a command of release 0.6.0, which knows [tags in place of some fields](former_tags).
-    former_tags: bool,
+    /// Whether the reader is a command of release 0.6.0, which refuses the fields that troop has since set by itself.
+    is_for_0_6_0: bool,
 }
 
 impl Wanted {
     fn add(self, lines: &mut JsonLines, entity: &str, record: &Record) -> Result<(), ApiError> {
-        match self.former_tags {
-            true => lines.add(&(entity, former_tags::with_tag(entity, record))),
-            false => lines.add(&(entity, record)),
+        if !self.is_for_0_6_0 {
+            return lines.add(&(entity, record));
         }
+        let mut record = former_tags::with_tag(entity, record);
+        if record.contains_key(KEPT_FINGERPRINT) {
+            record.to_mut().remove(KEPT_FINGERPRINT);
+        }
+        lines.add(&(entity, record))
     }
 }
 
@@ -85,7 +89,7 @@ async fn records(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         expiry: request.query.is_on("expiry"),
         blocks: request.query.is_on("blocks"),
         consumers: !request.query.is_on("skip_consumers"),
-        former_tags: request
+        is_for_0_6_0: request
             .headers
             .get(USER_AGENT)
             .is_some_and(|agent| agent == COMMAND_USER_AGENT)
@@ -257,8 +261,9 @@ fn write_all(
         let may_refer_to_skipped = entity
             .foreigns()
             .any(|foreign| skipped.types.contains(foreign.reference));
-        let may_get_tag = wanted.former_tags && FormerTag::of_entity(entity.name()).is_some();
-        if !entity.has_ttl() && !head.omits_kubernetes && !may_refer_to_skipped && !may_get_tag {
+        let may_differ =
+            wanted.is_for_0_6_0 && (entity.hashes() || FormerTag::of_entity(entity.name()).is_some());
+        if !entity.has_ttl() && !head.omits_kubernetes && !may_refer_to_skipped && !may_differ {
             Catalog::each_json(view, entity, |json| {
                 lines.add_text(&[b"[\"", entity.name().as_bytes(), b"\",", json, b"]"])
             })?;
