@@ -139,6 +139,15 @@ impl<'a, 'r> Grants<'a, 'r> {
             let known_ms = self.in_use.entry(hash).or_default();
             *known_ms = until_ms.max(*known_ms);
         }
+        // A secret that only changes its form has been in use all along.
+        if let Some((before, after)) = versions.before.as_ref().zip(versions.after.as_ref())
+            && versions.entity.has_same_secret(before, after)
+        {
+            for (hash, _) in revoked_in(after) {
+                let known_ms = self.in_use.entry(hash).or_default();
+                *known_ms = valid_until_ms(before, now_ms).max(*known_ms);
+            }
+        }
         let written = versions.after.iter().flat_map(revoked_in);
         self.returning
             .extend(written.map(|(hash, until_ms)| (hash, versions.change, until_ms)));
