@@ -1,7 +1,7 @@
 //! The commands for routes, services, targets, plugins and credentials, beyond the examples of `guides/commands.md`.
 
 mod changes;
-mod credentials;
+pub(crate) mod credentials;
 mod generated;
 mod limited_roles;
 mod named_values;

@@ -8,7 +8,7 @@ use troop_tests::{node::Node, program, wire::Request};
 
 /// Runs a command with a secret on its standard input, and checks that the command does not print the secret.
 #[track_caller]
-fn with_secret(node: &Node, line: &str, secret: &str, code: i32) {
+pub(crate) fn with_secret(node: &Node, line: &str, secret: &str, code: i32) {
     let mut input = tempfile::tempfile().expect("a temporary file");
     write!(input, "{secret}\r\n")
         .and_then(|()| input.rewind())

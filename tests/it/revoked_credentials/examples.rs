@@ -161,6 +161,31 @@ fn tokens_outlast_every_change_of_hash_secret_and_end_with_a_new_secret() {
 }
 
 #[test]
+fn commands_change_hash_secret_back_and_forth_without_a_question() {
+    let origin = Origin::start("origin");
+    let node = node_with(&origin, "oauth2", json!([KINDS[4].record("app", "sesame")]));
+    let tokens = oauth(
+        &node,
+        "token",
+        ("app", "sesame"),
+        json!({"grant_type": "password"}),
+    )
+    .json();
+    let folder = tempfile::tempdir().expect("a folder");
+    let plain = folder.path().join("plain.yaml");
+    let plain = plain.to_str().expect("a path");
+    node.run_command(&["config", "export", "-o", plain]).expecting(0);
+    let set = "credential set ann oauth2 app hash_secret=true --read-secret";
+    for _ in 0..2 {
+        crate::entity_commands::credentials::with_secret(&node, set, "sesame", 0);
+        assert_eq!(node.admin().get("/oauth2/app").json()["hash_secret"], true);
+        node.run_command(&["config", "apply", plain]).expecting(0);
+        node.proxy(&with(Request::get("/keys"), &bearer(&tokens)))
+            .expecting(200);
+    }
+}
+
+#[test]
 fn no_edit_of_its_tags_lets_a_replaced_key_rotate() {
     let origin = Origin::start("origin");
     let node = node_with(&origin, "key-auth", json!([{"key": "old", "tags": ["team"]}]));

@@ -164,7 +164,19 @@ impl<'a> Collection<'a> {
         changer.run(|changer| {
             let (stored, mut batch) = (self.stored(name)?, Batch::default());
             let is_hashed = stored.record.get("hash_secret").cloned();
+            let secret = self
+                .kind
+                .secret()
+                .map(|field| (field, stored.record[field].clone()));
             let position = self.fields.update(stored, &edits, &mut batch)?;
+            // The update leaves out a secret that equals the stored one, but hashing it needs it.
+            if let (Some(Value::Object(body)), Some((field, same))) =
+                (&mut batch.operations[position].body, secret)
+                && reads_secret
+                && body.contains_key("hash_secret")
+            {
+                body.entry(field).or_insert(same);
+            }
             // Kong: a new OAuth 2.0 secret must be sent together with the field that says whether to hash it.
             if let (Some(Value::Object(body)), Some(is_hashed)) =
                 (&mut batch.operations[position].body, is_hashed)
