@@ -219,6 +219,9 @@ impl Target {
         let mut message = message_of(&response.body);
         match response.status {
             401 => message.push_str(". Name a token with --token-file or in TROOP_ADMIN_TOKEN"),
+            400 if !response.names_level && message.contains("unknown field") => {
+                message.push_str(". If the node runs an earlier release than this command, upgrade it first");
+            }
             404 if message == UNKNOWN_PATH => message.push_str(WRONG_SERVER_HINT),
             // An HTML body comes from the web console's port or from some other web server.
             403 | 404 if message.starts_with('<') => message = format!("a web page{WRONG_SERVER_HINT}"),
