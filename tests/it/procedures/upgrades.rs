@@ -21,7 +21,7 @@ fn the_steps_to_upgrade_and_to_downgrade_work() {
         let newer = "plugin enable zipkin --route metered ssl_verify=false --yes";
         node.run_when_members_respond(&Vec::from_iter(newer.split(' ')))
             .expecting(0);
-        let downgrade = Section::of(PAGE, "Downgrade").mentioned("downgrade --level");
+        let downgrade = Section::of(PAGE, "Downgrade").mentioned("downgrade");
         let refused = downgrade.at_whole_cluster(node).expecting(1).stderr;
         assert!(refused.contains("ssl_verify"), "{refused}");
         let removal = "plugin remove zipkin --route metered --yes";
