@@ -293,3 +293,24 @@ fn settings_are_checked_as_at_a_start() {
         assert!(refused.stdout.contains("proxy_listen"), "{refused:?}");
     }
 }
+
+#[test]
+fn a_node_waits_until_its_predecessor_has_withdrawn_its_addresses() {
+    use std::os::{
+        linux::net::SocketAddrExt as _,
+        unix::net::{SocketAddr, UnixDatagram},
+    };
+    let mut node = Node::single(&[]);
+    node.stop();
+    let admin = node.addresses().admin;
+    let name = SocketAddr::from_abstract_name(format!("troop-api/{}/{}", admin.ip(), admin.port()));
+    let announcement = UnixDatagram::bind_addr(&name.expect("a name")).expect("the name is free");
+    std::thread::scope(|scope| {
+        scope.spawn(move || {
+            std::thread::sleep(std::time::Duration::from_secs(2));
+            drop(announcement);
+        });
+        node.start();
+        node.wait_healthy();
+    });
+}

@@ -7,6 +7,7 @@ use std::error::Error as StdError;
 use std::fmt::Display;
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::time::{Duration, Instant};
 use troop_cluster::advertise::{known_elsewhere, outbound_ip};
 use troop_raft_store::RaftStore;
 use troop_runtime::{BoundListener as Socket, SocketFile, bind_udp, close_unused_sockets, inherited_tcp};
@@ -93,9 +94,26 @@ fn bind_each(settings: &Settings) -> Result<BoundListeners> {
     };
     let consoles = apis.console.iter().map(|(_, listener)| listener);
     let listeners = apis.admin.iter().chain(&apis.status).chain(consoles);
-    troop_client::announce_apis(listeners.filter_map(|listener| listener.bound_address().ip()))
+    announce(listeners.filter_map(|listener| listener.bound_address().ip()))
         .context("cannot announce the addresses of the APIs to the nodes of this machine")?;
     Ok(BoundListeners { peer, apis })
+}
+
+/// Announces the addresses of the APIs. A node that is exiting frees its ports before their announcements, so this waits
+/// for those.
+fn announce(addresses: impl Iterator<Item = SocketAddr>) -> io::Result<()> {
+    let deadline = Instant::now() + Duration::from_secs(10);
+    // A node without any API must declare itself too.
+    troop_client::announce_apis([])?;
+    for address in addresses {
+        while let Err(error) = troop_client::announce_apis([address]) {
+            if error.kind() != io::ErrorKind::AddrInUse || Instant::now() > deadline {
+                return Err(error);
+            }
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+    Ok(())
 }
 
 /// Binds the console's listeners. A failure is only logged, because several nodes on one machine share the default
