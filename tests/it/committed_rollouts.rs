@@ -136,7 +136,14 @@ fn check_seed(
     {
         if decision >= Decision::Asked {
             let has_harmed_scanner = disturbance == Disturbance::Scanner && scene.fails_the_scanner(change);
-            if has_harmed_scanner || scene.effect_of(change, runs.min(10 * BASELINE_RUNS)) != Effect::None {
+            // More requests then meet the dead target. Retries hide that from the clients, but the roll-out is right to ask.
+            let meets_dead_target = configuration.has_dead_target
+                && change.owner == "targets"
+                && guard["reason"].to_string().contains("after a failed connection");
+            if has_harmed_scanner
+                || meets_dead_target
+                || scene.effect_of(change, runs.min(10 * BASELINE_RUNS)) != Effect::None
+            {
                 return;
             }
             let text = format!("harmless with the disturbance {disturbance:?}, but: {guard}");

@@ -22,7 +22,13 @@ fn a_rollout_does_not_commit_the_loss_of_a_cookie() {
 #[test]
 fn a_rollout_aborts_a_timeout_that_repeats_writes() {
     let change = Change::new("PATCH", "/services/site", json!({"read_timeout": 40}), "services");
-    let (decision, guard) = roll_out_harmful(&change);
+    // A short first stage may get too few writes for a proof, and the roll-out then only asks. A proof ends the stage at once.
+    let (decision, guard, _) = with_scene(|scene| {
+        assert_ne!(scene.effect_of(&change, 10), Effect::None, "{change}");
+        scene
+            .roll_out_with("rollout=30s", &change, Disturbance::None)
+            .expect("a roll-out")
+    });
     assert_eq!(decision, Decision::Aborted, "{guard}");
     assert_sentence_has_figures_of_first_row(&guard);
 }

@@ -97,12 +97,22 @@ impl<'a> Scene<'a> {
     /// Rolls a change out, and returns the first decision, its guard, and the number of runs that each client had.
     /// There is no result for the types of entities that cannot be rolled out, such as blocks.
     pub fn roll_out(&self, change: &Change, disturbance: Disturbance) -> Option<(Decision, Value, usize)> {
+        self.roll_out_with("rollout=5s", change, disturbance)
+    }
+
+    /// Works like [`Scene::roll_out`], with the length of the stages in `query`.
+    pub fn roll_out_with(
+        &self,
+        query: &str,
+        change: &Change,
+        disturbance: Disturbance,
+    ) -> Option<(Decision, Value, usize)> {
         let gateway = self.gateway();
         let (record, guard) = self.clients(&gateway).around(BASELINE_RUNS, || {
             self.application
                 .set_incident(disturbance == Disturbance::Incident);
             let scanner = (disturbance == Disturbance::Scanner).then(|| scanner(gateway.proxy.plain));
-            while_repeating(scanner, || decided(&gateway, change, "rollout=5s"))
+            while_repeating(scanner, || decided(&gateway, change, query))
         });
         self.application.set_incident(false);
         let guard = guard?;
