@@ -45,7 +45,7 @@ impl Entity {
         }
     }
 
-    /// Gives `record` the fingerprint of `stored`, which it replaces, if the two differ at most in the form of their secret.
+    /// Lets `record`, which replaces `stored`, keep its fingerprint if only the hashing of the secret has changed.
     /// Both records are in their stored form.
     pub fn keep_fingerprint(&self, record: &mut Record, stored: &Record) {
         let hash = self.transformation().and_then(|transform| transform.hash);
