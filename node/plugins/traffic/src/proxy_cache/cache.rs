@@ -346,7 +346,9 @@ impl ResponseCache {
         self.responses.remove(key);
     }
 
+    /// Removes all responses, and keeps those that are being fetched from being stored.
     pub fn clear(&self) {
+        self.versions.invalidate_all();
         self.responses.clear();
     }
 
@@ -411,6 +413,30 @@ mod tests {
         assert_eq!(body(&cache, "de", 110), None, "its time is over");
         cache.purge(&CacheKey::default());
         assert_eq!(body(&cache, "de", 109), None);
+    }
+
+    #[test]
+    fn a_response_is_not_stored_if_it_was_purged_during_its_fetch() {
+        let purges: [fn(&ResponseCache); 3] = [
+            ResponseCache::clear,
+            |cache| cache.purge(&CacheKey::default()),
+            |cache| cache.versions.invalidate(b"/page"),
+        ];
+        for purge in purges {
+            let cache = ResponseCache::default();
+            let fetch = |text| StoredResponse {
+                versions: [
+                    cache.versions.current(b"/page"),
+                    cache.resource_version(&CacheKey::default()),
+                ],
+                ..response(text, &[])
+            };
+            let old = fetch("old");
+            purge(&cache);
+            let new = fetch("new");
+            assert!(cache.insert(new) && !cache.insert(old));
+            assert_eq!(body(&cache, "", 100).as_deref(), Some(&b"new"[..]));
+        }
     }
 
     #[test]

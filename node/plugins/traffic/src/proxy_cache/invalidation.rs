@@ -60,6 +60,15 @@ impl Versions {
         }
     }
 
+    pub fn invalidate_all(&self) {
+        for shard in &self.shards {
+            let flags = std::mem::take(&mut *shard.lock().unwrap_or_else(PoisonError::into_inner));
+            for is_outdated in flags.values().filter_map(Weak::upgrade) {
+                is_outdated.store(true, Relaxed);
+            }
+        }
+    }
+
     fn shard(&self, url: &[u8]) -> (u64, MutexGuard<'_, Shard>) {
         let id = self.hasher.hash_one(url);
         let shard = self.shards[id as usize % SHARDS].lock();
