@@ -8,7 +8,9 @@ use crate::models::{
     route, served,
 };
 use std::io::{Read as _, Write as _};
-use troop_tests::{cluster::with_cluster, listener::Listener, origin::Origin, received::Requests};
+use troop_tests::{
+    cluster::with_cluster, deadline::lines, listener::Listener, origin::Origin, received::Requests,
+};
 
 #[test]
 fn usage_is_exact_after_graceful_stops_and_a_report_names_a_killed_node() {
@@ -116,6 +118,45 @@ fn what_an_open_websocket_has_carried_outlives_a_kill_and_a_graceful_stop_is_no_
             "{row}"
         );
     }
+}
+
+#[test]
+fn an_upload_that_outlasts_the_response_head_is_counted_and_logged_whole() {
+    const PART: usize = 100_000;
+    let node = Node::single(&[]);
+    let server = Listener::start(|mut stream, _| {
+        let mut requests = Requests::new(stream);
+        requests.read_head()?;
+        requests.read_bytes(PART)?;
+        stream.write_all(
+            b"HTTP/1.1 200 OK\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n",
+        )?;
+        requests.read_bytes(9 * PART)?;
+        stream.write_all(b"0\r\n\r\n")
+    });
+    let admin = node.admin();
+    let file = node.data_dir().join("records.log");
+    admin.publish("upload", server.address(), "/upload");
+    admin
+        .patch("/routes/upload", &json!({"request_buffering": false}))
+        .expecting(200);
+    admin.create("/plugins", &json!({"name": "file-log", "config": {"path": file}}));
+
+    let mut client = node.connect();
+    let head = format!(
+        "POST /upload HTTP/1.1\r\nHost: a\r\nContent-Length: {}\r\n\r\n",
+        10 * PART
+    );
+    client.write(head.as_bytes()).unwrap();
+    client.write(&vec![b'x'; PART]).unwrap();
+    client.receive_head().unwrap().expecting(200);
+    client.write(&vec![b'x'; 9 * PART]).unwrap();
+    while client.next_chunk().unwrap().is_some() {}
+
+    wait_for(&node, "/troop/usage", "/data/0/bytes_received", 10 * PART);
+    let record: Value = serde_json::from_str(&lines(&file, 1)[0]).unwrap();
+    let logged = record["request"]["size"].as_u64().unwrap() as usize;
+    assert!((10 * PART..10 * PART + 100).contains(&logged), "{record}");
 }
 
 #[test]

@@ -21,3 +21,4 @@ pub(crate) mod retry;
 pub(crate) mod sent_requests;
 pub(crate) mod server_names;
 mod tls_by_names;
+pub(crate) mod upload_counter;

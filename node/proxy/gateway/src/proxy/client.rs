@@ -28,10 +28,7 @@ use crate::{
         worker::Worker,
     },
     upstream::{
-        http1::request_head::ConnectionLines,
-        http2::request_body::{SharedRequestBody, UploadCounter},
-        io::UpstreamIo,
-        pool::ClientPool,
+        http1::request_head::ConnectionLines, io::UpstreamIo, pool::ClientPool, upload_counter::UploadCounter,
     },
 };
 use bytes::Bytes;
@@ -408,13 +405,21 @@ impl Client {
         }
     }
 
-    /// Counts what an upload to an HTTP/2 service carries from now on, and returns the bytes that it has carried so far.
-    pub fn count_rest_of_upload(self: &Rc<Self>, body: &SharedRequestBody) -> u64 {
+    /// Returns the counter for what an upload carries from now on. It has carried `received_bytes` so far.
+    #[inline(never)]
+    pub fn count_rest_of_upload(self: &Rc<Self>, received_bytes: u64) -> Rc<dyn UploadCounter> {
         // Until this request is counted, the subject would be that of the connection's previous request.
         self.exchange.forget_subject();
         self.exchange.uncounted_upload.set(0);
-        body.count_rest(Rc::clone(self) as _);
-        body.received()
+        self.exchange.upload.set((self.requests.get(), received_bytes));
+        Rc::clone(self) as _
+    }
+
+    /// Returns the size of the current request's body so far, if the body has outlasted the response head.
+    #[inline]
+    pub fn size_of_long_upload(&self) -> Option<u64> {
+        let (request, bytes) = self.exchange.upload.get();
+        (request == self.requests.get()).then_some(bytes)
     }
 
     pub fn tunnel_started(&self) {
@@ -508,6 +513,9 @@ impl Client {
 impl UploadCounter for Client {
     fn count_upload(&self, bytes: u64) {
         let exchange = &self.exchange;
+        exchange
+            .upload
+            .update(|(request, before)| (request, before + bytes));
         match exchange.subject.get() {
             Some(_) => exchange.add_usage(&self.worker, Column::BytesReceived, bytes),
             None => exchange.uncounted_upload.update(|before| before + bytes),

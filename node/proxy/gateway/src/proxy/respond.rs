@@ -335,7 +335,7 @@ impl RequestState<'_> {
                     send: self.client.worker.options.limits.send_timeout,
                 };
                 let timer = Rc::clone(&self.client.timer);
-                let after = self.after(request_body.as_ref().is_some_and(|body| !body.can_discard()));
+                let after = self.after(request_body.as_ref().is_some_and(|rest| !rest.body.can_discard()));
                 let response_body = Http1ResponseBody::new(
                     connection,
                     pool_guard,

@@ -10,7 +10,7 @@ use crate::upstream::{
     forward_proxy::address_to_proxy,
     http1::{
         connection::{LivenessCheck, UpstreamConnection},
-        request_body::Http1RequestBody,
+        request_body::{Http1RequestBody, RestOfRequest},
         response_body::BodyTimeouts,
         response_head::ResponseHead,
         send::{FailedAttempt, Http1Exchange, UpstreamError},
@@ -64,7 +64,7 @@ pub(crate) enum UpstreamBody {
         connection: Box<UpstreamConnection>,
         pool_guard: PoolGuard,
         /// The unsent rest of the request body, if the upstream responded early.
-        request_body: Option<Box<Http1RequestBody>>,
+        request_body: Option<Box<RestOfRequest>>,
     },
     Http2(Box<Http2ResponseBody>),
 }

@@ -47,6 +47,8 @@ pub(crate) struct OpenExchange {
     pub succeeded_at_ms: Cell<u64>,
     /// The bytes that were uploaded after the service had begun to respond, but before `subject` was known.
     pub uncounted_upload: Cell<u64>,
+    /// The number of the last request whose body could outlast the response head, and the bytes received of that body.
+    pub upload: Cell<(u64, u64)>,
     /// Whether this is a gRPC call whose status blames the client.
     pub is_client_error: Cell<bool>,
     /// Whether this is a tunnel or an event stream for `GET`, which has no end of its own.

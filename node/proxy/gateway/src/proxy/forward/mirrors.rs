@@ -329,7 +329,7 @@ impl RequestCopy {
         let mut body = Http1RequestBody::new_announced(body.take(), head.announces_empty_body);
         let response = attempt.send_http1(&mut body).await.map_err(error)?;
         let (connection, pool_guard) = response.body;
-        let rest = body.rest(&connection);
+        let rest = body.rest(&connection, |_| None);
         let timeouts = BodyTimeouts {
             read: response.read_timeout,
             send: worker.options.limits.send_timeout,

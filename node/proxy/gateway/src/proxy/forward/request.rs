@@ -106,7 +106,8 @@ impl<'c> RequestState<'c> {
             let owner = BodyOwner::new(&shared_body);
             // The future is boxed, so that HTTP/1.1 requests do not reserve the memory that HTTP/2 needs.
             let result = Box::pin(attempt.send_http2(&shared_body)).await;
-            self.received = self.received.max(client.count_rest_of_upload(&shared_body));
+            self.received = self.received.max(shared_body.received());
+            shared_body.count_rest(client.count_rest_of_upload(self.received));
             return Ok(result
                 .inspect_err(|_| body.set(shared_body.close()))?
                 .with_request_body(owner));
@@ -125,13 +126,13 @@ impl<'c> RequestState<'c> {
             }
         };
         if !upstream_body.is_done() && self.client.is_stream && *method != Method::HEAD {
-            return Ok(Box::pin(early_response(response, upstream_body)).await);
+            return Ok(Box::pin(early_response(response, upstream_body, client)).await);
         }
         if *method == Method::HEAD && routed.request.method != Method::HEAD {
             // A plugin changed the method to `HEAD`, so `Content-Length` describes a body that the client will not get.
             response.head.headers.remove_known(KnownHeader::ContentLength);
         }
-        Ok(with_rest_of_request(response, upstream_body))
+        Ok(with_rest_of_request(response, upstream_body, client))
     }
 
     #[inline(always)]
@@ -194,15 +195,25 @@ type Http1Response = UpstreamResponse<(Box<UpstreamConnection>, PoolGuard)>;
 
 /// Handles a response that an HTTP/1.1 upstream sent before the end of the request body, for a client on an HTTP/2
 /// stream.
-async fn early_response(mut response: Http1Response, request_body: Http1RequestBody) -> UpstreamResponse {
+async fn early_response(
+    mut response: Http1Response,
+    request_body: Http1RequestBody,
+    client: &Rc<Client>,
+) -> UpstreamResponse {
     early_refusal::await_body(&response.head, &mut response.body.0).await;
-    with_rest_of_request(response, request_body)
+    with_rest_of_request(response, request_body, client)
 }
 
 #[inline(always)]
-fn with_rest_of_request(response: Http1Response, request_body: Http1RequestBody) -> UpstreamResponse {
+fn with_rest_of_request(
+    response: Http1Response,
+    request_body: Http1RequestBody,
+    client: &Rc<Client>,
+) -> UpstreamResponse {
     response.with_body(|(connection, pool_guard)| UpstreamBody::Http1 {
-        request_body: request_body.rest(&connection),
+        request_body: request_body.rest(&connection, |received| {
+            Some(client.count_rest_of_upload(received))
+        }),
         connection,
         pool_guard,
     })

@@ -589,7 +589,10 @@ impl Drop for ResponseBody {
             self.unfinished()
         });
         self.client.response_ended();
-        if let Some(exchange_log) = self.exchange_log.take() {
+        if let Some(mut exchange_log) = self.exchange_log.take() {
+            if let Some(bytes) = self.client.size_of_long_upload() {
+                exchange_log.request_body_bytes = exchange_log.request_body_bytes.max(bytes);
+            }
             exchange_log.finish(&self.client.worker, self.sent, &outcome);
         }
     }

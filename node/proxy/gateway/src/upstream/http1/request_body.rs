@@ -1,8 +1,14 @@
 //! The request body as it is sent over HTTP/1.1.
 
-use crate::upstream::http1::{connection::UpstreamConnection, request_head::BodyLength};
+use crate::upstream::{
+    http1::{connection::UpstreamConnection, request_head::BodyLength},
+    upload_counter::UploadCounter,
+};
 use http::{Method, Version};
-use std::task::{Context, Poll};
+use std::{
+    rc::Rc,
+    task::{Context, Poll},
+};
 use troop_http::{
     RequestBody, RequestBodyError,
     chunked::{write_end, write_size},
@@ -15,6 +21,13 @@ pub(crate) struct Http1RequestBody {
     done: bool,
     /// Whether the request must not be retried once any part of it has been sent.
     is_sent_once: bool,
+}
+
+/// The part of a request that is sent while the response is being read.
+pub(crate) struct RestOfRequest {
+    pub body: Http1RequestBody,
+    /// `None` for the copy of a request that goes to a mirror.
+    pub counter: Option<Rc<dyn UploadCounter>>,
 }
 
 /// Whether an empty request body is sent with `Content-Length: 0`. That is the case if the client declared a body
@@ -87,9 +100,19 @@ impl Http1RequestBody {
     }
 
     /// Returns the body if some of it still has to be sent while the response is being read, and `None` otherwise.
+    /// `begin_count` gets the number of bytes that have been received so far.
     #[inline(always)]
-    pub fn rest(self, connection: &UpstreamConnection) -> Option<Box<Self>> {
-        (!self.done || !connection.is_all_sent()).then(|| Box::new(self))
+    pub fn rest(
+        self,
+        connection: &UpstreamConnection,
+        begin_count: impl FnOnce(u64) -> Option<Rc<dyn UploadCounter>>,
+    ) -> Option<Box<RestOfRequest>> {
+        (!self.done || !connection.is_all_sent()).then(|| {
+            Box::new(RestOfRequest {
+                counter: begin_count(self.received()),
+                body: self,
+            })
+        })
     }
 
     /// Marks the request as one that must not be repeated. Its body is then kept for replay only until the first byte

@@ -5,7 +5,11 @@
 //! the client's connection, because the client expects more data.
 
 use crate::upstream::{
-    http1::{connection::UpstreamConnection, request_body::Http1RequestBody, response_head::Framing},
+    http1::{
+        connection::UpstreamConnection,
+        request_body::{Http1RequestBody, RestOfRequest},
+        response_head::Framing,
+    },
     pool::PoolGuard,
 };
 use bytes::{Buf, Bytes};
@@ -78,7 +82,7 @@ pub(crate) struct Http1ResponseBody {
     /// The number of bytes at the front of the connection's read buffer that are body data.
     available: usize,
     /// The rest of the request body, if the upstream responded early.
-    request_body: Option<Box<Http1RequestBody>>,
+    request_body: Option<Box<RestOfRequest>>,
     reusable_for: Option<Duration>,
     read_timeout: Duration,
     send_timeout: Duration,
@@ -102,7 +106,7 @@ impl Http1ResponseBody {
         pool_guard: PoolGuard,
         framing: Framing,
         reusable_for: Option<Duration>,
-        request_body: Option<Box<Http1RequestBody>>,
+        request_body: Option<Box<RestOfRequest>>,
         timeouts: BodyTimeouts,
         timer: Rc<ConnectionTimer>,
     ) -> Self {
@@ -287,8 +291,8 @@ impl Http1ResponseBody {
         let Some(connection) = &mut self.connection else {
             return Poll::Ready(Ok(None));
         };
-        if let Some(request_body) = &mut self.request_body {
-            send_rest_of_request(request_body, connection, cx);
+        if let Some(rest) = &mut self.request_body {
+            count_and_send(rest, connection, cx);
         }
         loop {
             if let Some(count) = self.remaining.read(connection)? {
@@ -318,13 +322,22 @@ impl Http1ResponseBody {
             && self
                 .request_body
                 .as_ref()
-                .is_none_or(|request_body| request_body.is_done())
+                .is_none_or(|rest| rest.body.is_done())
             // Otherwise the upstream would read the next request as the rest of this one.
             && connection.is_all_sent()
             && connection.read_buffer.is_empty()
         {
             self.pool_guard.release(connection, idle_max, self.timer.now_ms());
         }
+    }
+}
+
+#[inline(never)]
+fn count_and_send(rest: &mut RestOfRequest, connection: &mut UpstreamConnection, cx: &mut Context<'_>) {
+    let before = rest.body.received();
+    send_rest_of_request(&mut rest.body, connection, cx);
+    if let Some(counter) = &rest.counter {
+        counter.count_upload(rest.body.received() - before);
     }
 }
 
@@ -422,7 +435,7 @@ mod tests {
             address: ([127, 0, 0, 1], 1).into(),
             tls: None,
         };
-        let request_body = Http1RequestBody::none().rest(&connection);
+        let request_body = Http1RequestBody::none().rest(&connection, |_| None);
         let timeouts = BodyTimeouts {
             read: Duration::MAX,
             send: Duration::MAX,

@@ -4,6 +4,7 @@
 //! pause, so the body is not buffered first and has no minimum rate. The read timeout applies once the client has
 //! finished sending, and until then PINGs check that it is alive. The body ends with the exchange at the latest.
 
+use crate::upstream::upload_counter::UploadCounter;
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use std::{
@@ -14,11 +15,6 @@ use std::{
     time::Duration,
 };
 use troop_http::{ConnectionState, ConnectionTimer, RequestBody, RequestBodyError};
-
-/// Counts the part of an upload that arrives after the response has begun.
-pub(crate) trait UploadCounter {
-    fn count_upload(&self, bytes: u64);
-}
 
 /// A request body that the gateway and the HTTP/2 codec share. It can be sent again on another connection within one
 /// attempt.
