@@ -108,6 +108,53 @@ fn a_consumer_keeps_its_count_when_its_plan_changes() {
 }
 
 #[test]
+fn a_count_stays_when_its_limit_is_changed_by_billions() {
+    // Very large limits count in units of several requests, and this cost is a multiple of each unit that occurs here.
+    const COST: u64 = 1_024;
+    let (origin, mut node) = (Origin::start("origin"), Node::single(&[]));
+    wait_for_time_left(Duration::from_secs(86_400));
+    node.admin().create("/plugins", &json!({"name": "key-auth"}));
+    consumer(&node, "anna", &[]);
+    let price = format!("kong.response.set_header('x-kong-limit', 'sms={COST}')");
+    node.admin().create(
+        "/plugins",
+        &json!({"name": "pre-function", "config": {"header_filter": [price]}}),
+    );
+    let limits: [u64; 5] = [
+        2_100_000_000,
+        3_000_000_000,
+        40_000_000_000,
+        50_000,
+        3_000_000_000,
+    ];
+    for policy in ["local", "cluster"] {
+        let (admin, path) = (node.admin(), format!("/{policy}"));
+        admin.publish(policy, origin.address(), &path);
+        let instance = |limit: u64| {
+            let config = json!({"policy": policy, "limits": {"sms": {"month": limit}}});
+            json!({"name": "response-ratelimiting", "config": config})
+        };
+        let created = admin.post(&format!("/routes/{policy}/plugins"), &instance(limits[0]));
+        let id = created.expecting(201).json()["id"].take();
+        for (limit, calls) in limits.into_iter().zip(1..) {
+            let plugin = format!("/plugins/{}?wait=all", id.as_str().unwrap());
+            admin.patch(&plugin, &instance(limit)).expecting(200);
+            let response = node.proxy(&Request::get(&path).header("apikey", "anna"));
+            assert_eq!(
+                response.expecting(200).header("X-RateLimit-Remaining-sms-month"),
+                Some(&*(limit - calls * COST).to_string()),
+                "{policy}, {limit}"
+            );
+            if policy == "cluster" {
+                wait_for_quota(&node, "anna", calls * COST);
+            }
+        }
+    }
+    restart(&mut node);
+    assert_eq!(shown(&node, &["anna"]), json!([[5 * COST, limits[4]]]));
+}
+
+#[test]
 fn a_reset_through_three_nodes_at_once_gives_the_limit_back_once() {
     let origin = Origin::start("origin");
     with_cluster_and(3, &[("audit_log", "on")], |cluster| {

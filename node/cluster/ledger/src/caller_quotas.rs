@@ -18,7 +18,11 @@ impl Ledger {
                 self.book.row(&row_key(&QuotaKey { name, ..key }))
             })?;
             // Nobody knows which plan applies to a caller that is no consumer, so its limits are those that have counted it.
-            if matches!(identifier, Identifier::Text(_)) && rows[&key.name].1.is_none() {
+            // Before a limit was changed, it may have counted in an account with another unit.
+            let has_counted = rows
+                .iter()
+                .any(|(name, (unit, row))| row.is_some() && (*name == key.name || *unit != family.unit));
+            if matches!(identifier, Identifier::Text(_)) && !has_counted {
                 continue;
             }
             for (unit, row) in rows.into_values() {

@@ -233,7 +233,8 @@ impl Quota {
                 period,
                 limit,
                 limit_value: to_header_value(limit),
-                name: counters.begin_name(|name| owner.prefix(period)(name, plan, unit)),
+                name: counters
+                    .begin_name(|name| owner.prefix(period)(name, plan, counters.unit_in_name(unit))),
                 unit,
                 tag: Tag::new(owner.plugin, owner.instance).with_limit(limit, unit),
             })
@@ -325,7 +326,7 @@ impl Owner<'_> {
     /// because nodes of all versions must compute the same name. Strings end with 0xff, which never occurs in UTF-8.
     fn prefix(&self, period: Period) -> impl Fn(&mut SipHasher13, Plan, u8) + Send + Sync + use<> {
         let (Scope { route, service, .. }, plugin, limit) = (self.scope, self.plugin, self.limit.to_owned());
-        move |name, plan, _| {
+        move |name, plan, unit| {
             // The group can take the consumer's place, because an instance is scoped to a consumer or to a group, never both.
             for id in [route, service, plan.consumer.or(plan.group)] {
                 name.write(id.unwrap_or(Uuid::nil()).as_bytes());
@@ -333,6 +334,9 @@ impl Owner<'_> {
             for text in [plugin, &limit, period.name()] {
                 name.write(text.as_bytes());
                 name.write(&[0xff]);
+            }
+            if unit > 0 {
+                name.write(&[0xff, unit]);
             }
         }
     }

@@ -138,7 +138,7 @@ struct Slot {
     count: AtomicU64,
     /// The sum of the counts of all other nodes.
     others: AtomicU64,
-    /// The [`Tag`] with the counter's plugin instance and limit, which eviction uses.
+    /// The [`Tag`] with the counter's plugin instance, unit and limit.
     tag: AtomicU64,
 }
 
@@ -202,6 +202,42 @@ impl Slot {
         is_taken
     }
 
+    /// Takes the tag of a key, because its limit may have changed, or another node's update may have created the slot.
+    #[inline(always)]
+    fn follow_tag(&self, key: Key) {
+        let held = Tag(self.tag.load(Relaxed));
+        if held != key.tag {
+            self.change_tag(held, key.tag);
+        }
+    }
+
+    /// Converts the counts to the unit of a key, if its limit has been changed to one with another unit.
+    #[inline(always)]
+    fn follow_unit(&self, key: Key) -> &Slot {
+        let held = Tag(self.tag.load(Relaxed));
+        if held.unit() != key.tag.unit() && held != Tag::REMOTE {
+            self.change_tag(held, key.tag);
+        }
+        self
+    }
+
+    /// Of the workers that find the same old tag, only one converts the counts.
+    #[cold]
+    fn change_tag(&self, old: Tag, new: Tag) {
+        let is_changed = self.tag.compare_exchange(old.0, new.0, Relaxed, Relaxed).is_ok();
+        if !is_changed || old.unit() == new.unit() || [old, new].contains(&Tag::REMOTE) {
+            return;
+        }
+        for value in [&self.count, &self.others] {
+            // The closure always returns a value, so this cannot fail.
+            let _ = value.try_update(Relaxed, Relaxed, |held| {
+                let (ends_s, count) = unpacked(held);
+                let converted = (u64::from(count) << old.unit()) >> new.unit();
+                Some(packed(ends_s, u32::try_from(converted).unwrap_or(u32::MAX)))
+            });
+        }
+    }
+
     /// Returns the sum of the local and the remote count, ignoring either if it does not belong to the window that ends
     /// at `ends_s`.
     fn total(&self, ends_s: u64) -> u32 {
@@ -249,6 +285,12 @@ impl Counters {
     /// Whether other nodes hash the same names, so that their form has to stay as it is.
     pub(super) fn is_shared(&self) -> bool {
         self.changed.is_some()
+    }
+
+    /// Returns the unit as it goes into a counter's name. Counts travel between nodes and are stored without their unit, so
+    /// in a shared table each unit has counters of its own, which the ledger adds up. Any other table converts its counts.
+    pub(super) fn unit_in_name(&self, unit: u8) -> u8 {
+        if self.is_shared() { unit } else { 0 }
     }
 
     /// Writes the table's metrics, and returns the bytes used by counters whose windows have not ended.
@@ -333,7 +375,9 @@ impl Counters {
     pub fn set_others(&self, key: Key, requests: u64) {
         let count = u32::try_from(requests >> key.unit).unwrap_or(u32::MAX);
         if let Some((_, slot)) = self.slot(key, None) {
-            slot.others.store(packed(key.ends_s, count), Relaxed);
+            slot.follow_unit(key)
+                .others
+                .store(packed(key.ends_s, count), Relaxed);
         }
     }
 
@@ -374,13 +418,17 @@ impl Counters {
         if let Some(account) = self.account(key) {
             return account.total().used << key.unit;
         }
-        self.find(key)
-            .map_or(0, |(_, slot)| key.requests(slot.total(key.ends_s)))
+        self.find(key).map_or(0, |(_, slot)| {
+            key.requests(slot.follow_unit(key).total(key.ends_s))
+        })
     }
 
     /// Returns the number of requests that this node alone has counted.
     pub fn local_count(&self, key: Key) -> u64 {
-        match self.find(key).map(|(_, slot)| unpacked(slot.count.load(Relaxed))) {
+        match self
+            .find(key)
+            .map(|(_, slot)| unpacked(slot.follow_unit(key).count.load(Relaxed)))
+        {
             Some((ends_s, count)) if ends_s == key.ends_s => key.requests(count),
             _ => 0,
         }
@@ -395,9 +443,7 @@ impl Counters {
             return by;
         };
         let by = key.units(by);
-        // The tag is refreshed, because the limit may have changed or the slot may have been created by another node's
-        // update.
-        slot.tag.store(key.tag.0, Relaxed);
+        slot.follow_tag(key);
         // The closure always returns a value, so this cannot fail.
         let _ = slot.count.try_update(Relaxed, Relaxed, |held| {
             let (ends_s, count) = unpacked(held);
@@ -419,7 +465,7 @@ impl Counters {
             account.take_back(by.into());
         } else if let Some((row, slot)) = self.find(key) {
             // If the slot belongs to another window by now, there is nothing to subtract.
-            let _ = slot.count.try_update(Relaxed, Relaxed, |held| {
+            let _ = slot.follow_unit(key).count.try_update(Relaxed, Relaxed, |held| {
                 let (ends_s, count) = unpacked(held);
                 (ends_s == key.ends_s).then(|| packed(ends_s, count.saturating_sub(by)))
             });
@@ -611,6 +657,32 @@ mod tests {
         (0..80_000).for_each(|_| _ = counters.add(key, 1));
         let added = counters.read(key) - before;
         assert!((75_000..85_000).contains(&added), "{added}");
+    }
+
+    #[test]
+    fn a_count_stays_when_its_limit_changes() {
+        const STEP: u64 = 1 << 20;
+        let limits = [5e8, 2.1e9, 3e9, 1e10, 1e13];
+        for (before, after) in limits
+            .into_iter()
+            .flat_map(|one| limits.map(|other| (one, other)))
+        {
+            let counters = Counters::with_slots(ROW, 1);
+            let under = |limit| Key {
+                unit: unit(limit),
+                tag: Tag::new("rate-limiting", uuid::Uuid::max()).with_limit(limit, unit(limit)),
+                ..key(&counters, "a", 0)
+            };
+            counters.add(under(before), 3 * STEP);
+            counters.set_others(under(before), 2 * STEP);
+            let seen = [
+                counters.read(under(after)),
+                counters.add(under(before), STEP),
+                counters.add(under(after), STEP),
+                counters.local_count(under(before)),
+            ];
+            assert_eq!(seen, [5, 6, 7, 5].map(|steps| steps * STEP), "{before} {after}");
+        }
     }
 
     #[test]

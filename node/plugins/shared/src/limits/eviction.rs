@@ -17,12 +17,17 @@ const PLUGINS: [&str; 4] = [
     "ai-rate-limiting-advanced",
 ];
 
-/// The metadata of a counter that eviction uses: the last 32 bits of the plugin instance's id, the plugin (8 bits), and
-/// the limit in units (the upper 24 bits of an `f32`).
+/// The metadata of a counter: the last 32 bits of the plugin instance's id, the plugin (3 bits), the unit of the count
+/// (6 bits), and the limit in units (the 23 bits that follow the sign of an `f32`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tag(pub u64);
 
-const LIMIT_BITS: u32 = 24;
+const LIMIT_BITS: u32 = 23;
+const UNIT_BITS: u32 = 6;
+const PLUGIN_BITS: u32 = 3;
+const INSTANCE_AT: u32 = LIMIT_BITS + UNIT_BITS;
+
+const _: () = assert!(PLUGINS.len() + 1 < 1 << PLUGIN_BITS);
 
 impl Tag {
     /// The tag of a counter that only other nodes have used. Their updates carry neither an instance nor a limit, so
@@ -32,18 +37,25 @@ impl Tag {
     pub fn new(plugin: &str, id: Uuid) -> Self {
         let plugin = PLUGINS.iter().position(|name| *name == plugin);
         let plugin = plugin.unwrap_or(PLUGINS.len()) as u64 + 1;
-        Tag(((id.as_u128() as u64) << 32) | (plugin << LIMIT_BITS))
+        Tag(((id.as_u128() as u64) << 32) | (plugin << INSTANCE_AT))
     }
 
     pub fn with_limit(self, limit: f64, unit: u8) -> Self {
         let units = ((limit as u64) >> unit).max(1) as f32;
-        Tag((self.instance() << LIMIT_BITS) | u64::from(units.to_bits() >> 8))
+        Tag((self.instance() << INSTANCE_AT)
+            | (u64::from(unit) << LIMIT_BITS)
+            | u64::from(units.to_bits() >> 8))
+    }
+
+    #[inline]
+    pub(super) fn unit(self) -> u8 {
+        (self.0 >> LIMIT_BITS) as u8 % (1 << UNIT_BITS)
     }
 
     /// Reports to the node's health status that this plugin instance has lost a counter because the table is full.
     pub fn report_full(self) {
         incident::report(IncidentKind::CountersFull, self.instance(), || {
-            let Some(plugin) = usize::from(self.instance() as u8).checked_sub(1) else {
+            let Some(plugin) = usize::from(self.instance() as u8 % (1 << PLUGIN_BITS)).checked_sub(1) else {
                 return "the counters of other nodes fill the table of the policy cluster".to_owned();
             };
             let (name, id) = (PLUGINS.get(plugin).unwrap_or(&"instance"), self.0 >> 32);
@@ -52,7 +64,7 @@ impl Tag {
     }
 
     fn instance(self) -> u64 {
-        self.0 >> LIMIT_BITS
+        self.0 >> INSTANCE_AT
     }
 }
 
@@ -71,7 +83,7 @@ pub(super) struct Candidate {
 impl Candidate {
     /// Returns the fraction of its limit that the counter has used. It is 1 or more if the counter is exhausted.
     pub fn used_share(&self) -> f32 {
-        self.count as f32 / f32::from_bits((self.tag.0 as u32) << 8)
+        self.count as f32 / f32::from_bits((self.tag.0 as u32 % (1 << LIMIT_BITS)) << 8)
     }
 }
 

@@ -4,7 +4,7 @@
 //! nor the messages between nodes need to know about sliding.
 
 use super::{
-    counters::{self, Key},
+    counters::{self, Counters, Key},
     eviction::Tag,
     naming::Lasting,
 };
@@ -64,11 +64,11 @@ pub struct Window {
 impl Window {
     /// `name` is the partial hash of the counters' namespace. Nodes of all versions must compute the same counter
     /// names, so the hashed format must not change.
-    pub fn new(rate: Rate, mut name: SipHasher13, subject: &str, tag: Tag) -> Self {
+    pub fn new(rate: Rate, counters: &Counters, mut name: SipHasher13, subject: &str, tag: Tag) -> Self {
         let kind = if rate.slides { "sliding" } else { "fixed" };
         let label = format!("{subject}:{kind}:{}", rate.size_s);
         let unit = counters::unit(rate.limit);
-        write_label(&mut name, &label, unit);
+        write_label(&mut name, &label, counters.unit_in_name(unit));
         Window {
             rate,
             unit,
@@ -176,7 +176,13 @@ mod tests {
             size_s: 60,
             slides,
         };
-        Window::new(rate, SipHasher13::new(), "a", Tag::REMOTE)
+        Window::new(
+            rate,
+            &Counters::shared(counters::ROW, 0),
+            SipHasher13::new(),
+            "a",
+            Tag::REMOTE,
+        )
     }
 
     #[test]

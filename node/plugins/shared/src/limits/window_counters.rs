@@ -118,7 +118,7 @@ impl WindowCounters {
             self.plan
         };
         let name = self.counters.begin_name(|name| self.namespace.write(name, plan));
-        let mut window = Window::new(rate, name, subject, self.tag);
+        let mut window = Window::new(rate, &self.counters, name, subject, self.tag);
         let about = QuotaCount {
             plugin: self.namespace.plugin.to_owned(),
             plugin_id: self.instance,
