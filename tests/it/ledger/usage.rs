@@ -9,7 +9,11 @@ use crate::models::{
 };
 use std::io::{Read as _, Write as _};
 use troop_tests::{
-    cluster::with_cluster, deadline::lines, listener::Listener, origin::Origin, received::Requests,
+    cluster::{with_cluster, with_cluster_and},
+    deadline::lines,
+    listener::Listener,
+    origin::Origin,
+    received::Requests,
 };
 
 #[test]
@@ -94,6 +98,39 @@ fn usage_is_exact_after_graceful_stops_and_a_report_names_a_killed_node() {
                 .ok_or(errors)
         });
         wait_for(cluster.node(1), "/troop/usage?to=2020-01", "/missing", json!([]));
+    });
+}
+
+#[test]
+fn a_removed_node_hands_over_what_it_serves_while_it_drains() {
+    let origin = Origin::start("origin");
+    with_cluster_and(3, &[("drain_timeout", "5m")], |cluster| {
+        shop(cluster.node(1), origin.address(), 1_000);
+        let edge = cluster.join("edge");
+        cluster.node_mut(edge).wait_healthy();
+        let (mut requests, mut bytes) = (0, 0);
+        for (leaving, asked) in [(edge, 1), (3, 3)] {
+            let id = cluster.node(leaving).id().to_string();
+            // The socket keeps the node from ending its drain.
+            let mut socket = websocket(cluster.node(leaving), "/shop", "anna");
+            requests += 1 + served(cluster.node(leaving), &by("anna"), 5);
+            cluster
+                .node(asked)
+                .run_when_members_respond(&["node", "remove", &id])
+                .expecting(0);
+            for n in [1, 2] {
+                cluster.wait_removed(n, id.parse().unwrap());
+            }
+            assert!((0..100).all(|_| echoes(&mut socket)));
+            bytes += 700;
+            drop(socket);
+            cluster.wait_left(leaving);
+            for n in [1, 2] {
+                let report = wait_for(cluster.node(n), "/troop/usage", "/data/0/bytes_received", bytes);
+                assert_eq!(report["data"][0]["requests"], requests);
+                wait_for(cluster.node(n), "/troop/usage", "/missing", json!([]));
+            }
+        }
     });
 }
 

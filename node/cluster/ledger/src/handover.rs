@@ -14,8 +14,8 @@ use troop_topics::{Handlers, Json, Topic};
 /// which the most advanced of the members in the call has that book.
 const HANDOVER: Topic<Json<Vec<u64>>, Json<(u64, u64)>> = Topic::new("ledger_handover");
 
-/// Asks a node that is to be removed to close its row, which it could not deliver after the removal. The reply says whether
-/// the row is closed.
+/// Asks a node that is to be removed to close its row, because a node of release 0.6.0 neither delivers nor takes rows after a
+/// removal. The reply says whether the row is closed.
 const CLOSE_RUN: Topic<(), Json<bool>> = Topic::new("ledger_close_run");
 
 /// A member that has had no request for this long counts as drained.
@@ -136,7 +136,7 @@ impl Ledger {
                     sleep(ROUND / 10).await;
                 }
             };
-            // A member that still gets requests keeps its row open, so that reports name the gap.
+            // A member that still gets requests keeps its row open until it has drained.
             let _ = timeout(HANDOVER_MAX, closing).await;
             let (since, mut goal) = (Instant::now(), None);
             while let Some((position, delivered)) = ask().await {

@@ -40,6 +40,9 @@ pub trait Host: Send + Sync {
 
     /// Returns whether a member has been shown not to run at this moment.
     fn is_down(&self, member: u64) -> BoxFuture<'_, bool>;
+
+    /// Whether this node has learnt that an operator has removed it.
+    fn is_removed(&self) -> bool;
 }
 
 pub struct Options {

@@ -1,6 +1,6 @@
 //! Every node exchanges changed rows with every member. A call carries the caller's changes and the reply carries the
 //! member's, so nobody has to reach an edge. Members pass on what they receive, so counts outlive the node that counted
-//! them. An edge receives only quotas and budgets.
+//! them. An edge receives only quotas and budgets. A removed node receives nothing, but delivers its rows until it has drained.
 
 use crate::{
     book::{Cursor, Page},
@@ -22,9 +22,14 @@ use std::{
 };
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use troop_telemetry::background;
-use troop_topics::{Failure, Handlers, Topic};
+use troop_topics::{Failure, Handlers, Reach, Topic};
 
 const ROWS: Topic<Bytes> = Topic::new("ledger").with_extra_time(Duration::from_secs(3));
+
+/// Like [`ROWS`], but the reply has no rows.
+const LAST_ROWS: Topic<Bytes> = Topic::new("ledger_last_rows")
+    .reaching(Reach::MembersAfterRemoval)
+    .with_extra_time(Duration::from_secs(3));
 
 pub(crate) const ROUND: Duration = Duration::from_secs(1);
 
@@ -49,21 +54,18 @@ struct Message {
 
 impl Ledger {
     pub(crate) fn connect_exchange(self: &Arc<Self>, handlers: &mut Handlers) {
-        // The handlers belong to the cluster, which the ledger holds.
-        let ledger = Arc::downgrade(self);
-        handlers.on_slow(ROWS, move |call| {
-            // An empty reply says that this node has a ledger, but cannot use it.
-            Some(
-                ledger
-                    .upgrade()?
-                    .respond(&call)
-                    .map(Bytes::from)
-                    .unwrap_or_default(),
-            )
-        });
+        for (topic, sends_rows) in [(ROWS, true), (LAST_ROWS, false)] {
+            // The handlers belong to the cluster, which the ledger holds.
+            let ledger = Arc::downgrade(self);
+            handlers.on_slow(topic, move |call| {
+                let reply = ledger.upgrade()?.respond(&call, sends_rows);
+                // An empty reply says that this node has a ledger, but cannot use it.
+                Some(reply.map(Bytes::from).unwrap_or_default())
+            });
+        }
     }
 
-    fn respond(&self, call: &[u8]) -> io::Result<Vec<u8>> {
+    fn respond(&self, call: &[u8], sends_rows: bool) -> io::Result<Vec<u8>> {
         let call: Message = decode(call)?;
         let (node, is_edge, is_leaving, has) = (call.node, call.is_edge, call.is_leaving, call.has.clone());
         self.receive(call)?;
@@ -72,7 +74,7 @@ impl Ledger {
         }
         Ok(encode(&self.message(
             node,
-            (!is_leaving).then_some(has),
+            (sends_rows && !is_leaving).then_some(has),
             is_edge,
         )?))
     }
@@ -155,7 +157,8 @@ impl Ledger {
                 .blocking(move |ledger| ledger.message(member, from, false))
                 .await?;
             let is_last = call.page.as_ref().is_some_and(|page| !page.has_more);
-            let reply = self.host.channel().ask(member, ROWS, encode(&call).into()).await;
+            let topic = if self.host.is_removed() { LAST_ROWS } else { ROWS };
+            let reply = self.host.channel().ask(member, topic, encode(&call).into()).await;
             if reply == Err(Failure::Refused) {
                 self.peers.update(member, |peer| {
                     (peer.standing, peer.complete_at) = (Standing::Refuses, None)

@@ -37,8 +37,8 @@ impl Ledger {
         writing.unwritten = self.intake.take(self.host.trusted_time_ms() / 1_000);
         self.check_dates(writing.unwritten.latest_s);
         let is_closed = self.is_closed.load(SeqCst);
-        // The members may have taken an idle edge off their list, and opened a row for it.
-        let may_be_open = writing.noted.is_some() || self.is_edge();
+        // The members may have taken an idle node off their list, and opened a row for it.
+        let may_be_open = writing.noted.is_some() || self.is_edge() || self.host.is_removed();
         if !writing.unwritten.is_empty() {
             writing.counted_at = Some(Instant::now());
         } else if !(is_closed && may_be_open) {

@@ -191,7 +191,10 @@ impl Ledger {
             if is_due {
                 upkeep.expire()?;
                 if let Some(names) = ledger.host.channel().network.names() {
-                    upkeep.forget_nodes(|node| names.contains_key(&node))?;
+                    // A removed node that lost its cursor while it drains would have to send all its rows again.
+                    upkeep.forget_nodes(|node| {
+                        names.contains_key(&node) || ledger.peers.get(node).is_heard()
+                    })?;
                 }
                 if done.folded.0 != today || (has_heard_all && !done.folded.1) {
                     upkeep.fold()?;

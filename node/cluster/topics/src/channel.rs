@@ -136,8 +136,15 @@ impl Channel<'_> {
                     .await
             }
             Reach::Source => self.network.call(Hop::Source, name, call, extra_time).await,
+            Reach::MembersAfterRemoval => self.network.call(Hop::Node(member), name, call, extra_time).await,
         };
         R::decode(reply?).ok_or(Failure::Lost)
+    }
+
+    /// Whether this node takes calls on a topic from nodes that were removed.
+    pub fn is_open_to_removed_nodes(self, topic: &str) -> bool {
+        let handler = self.state.handlers.get().and_then(|handlers| handlers.get(topic));
+        handler.is_some_and(|handler| handler.reach == Reach::MembersAfterRemoval)
     }
 
     /// Handles a call that has arrived on a connection from node `caller`, or relays it, and returns the reply.
@@ -172,7 +179,7 @@ impl Channel<'_> {
         let reply = handler.reply(payload).await;
         // Do not count a call to the source as contact, because it does not show that the edge's calls to members get
         // through.
-        if handler.reach != Reach::Source {
+        if matches!(handler.reach, Reach::Members | Reach::OneMember) {
             // A refused call, such as a request sample for which there is no room, counts as contact, but not for any
             // topic.
             let heard_on = if reply.is_ok() { handler.name } else { "" };

@@ -21,6 +21,8 @@ pub enum Reach {
     OneMember,
     /// The calls go from an edge to the node that it follows. Such a call arrives at most once.
     Source,
+    /// The calls go straight to a member, from a node that an operator has removed. Members refuse all its other calls.
+    MembersAfterRemoval,
 }
 
 impl<Call, Reply> Topic<Call, Reply> {

@@ -7,7 +7,7 @@ use std::{io, sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 use troop_cluster::{
     clocks::{agreed_time_ms, trusted_time_ms},
-    cluster::Cluster,
+    cluster::{Cluster, Departure},
 };
 use troop_encryption::Keys;
 use troop_ledger::{Host, Ledger, Options, accounts::Table, quotas::Quotas};
@@ -50,6 +50,10 @@ impl Host for ClusterHost {
 
     fn is_down(&self, member: u64) -> BoxFuture<'_, bool> {
         self.0.refuses_connections(member).boxed()
+    }
+
+    fn is_removed(&self) -> bool {
+        matches!(*self.0.departure().borrow(), Some(Departure::Removed))
     }
 }
 

@@ -51,11 +51,8 @@ pub fn serve(
 fn services(cluster: &Arc<Cluster>) -> Router {
     let store = Arc::clone(&cluster.store);
     let old_nodes = Arc::clone(&cluster.connector.old_nodes);
-    let cluster_check: Arc<dyn ClusterCheck> = Arc::new(RequireMember::new(
-        store,
-        Arc::clone(&cluster.identity),
-        old_nodes,
-    ));
+    let require_member = RequireMember::new(store, Arc::clone(&cluster.identity), old_nodes);
+    let cluster_check: Arc<dyn ClusterCheck> = Arc::new(require_member.clone());
     Server::builder()
         .http2_keepalive_interval(Some(listen::PINGS.interval))
         .http2_keepalive_timeout(Some(PING_REPLY_MAX))
@@ -71,6 +68,7 @@ fn services(cluster: &Arc<Cluster>) -> Router {
         .add_service(with_certificate(ClusterService::server(
             Arc::clone(cluster),
             cluster_check,
+            require_member.admitting_removed(),
         )))
         .add_service(AdmitService::server(Arc::clone(cluster)))
 }

@@ -13,6 +13,7 @@ use crate::{
     records::epoch::{self, Epoch},
     recovery::former_members::RECOVERED,
     state::{cluster::Cluster, own_report::Reporter},
+    transport::require_member::RequireMember,
 };
 use std::{sync::Arc, time::Duration};
 use tonic::{Request, Response, Status};
@@ -28,27 +29,34 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 pub struct ClusterService {
     cluster: Arc<Cluster>,
     cluster_check: Arc<dyn ClusterCheck>,
+    /// The check for the topics that are open to removed nodes.
+    check_after_removal: RequireMember,
 }
 
 impl ClusterService {
-    pub fn server(
+    pub(crate) fn server(
         cluster: Arc<Cluster>,
         cluster_check: Arc<dyn ClusterCheck>,
+        check_after_removal: RequireMember,
     ) -> cluster_server::ClusterServer<Self> {
         cluster_server::ClusterServer::new(ClusterService {
             cluster,
             cluster_check,
+            check_after_removal,
         })
     }
 
     fn admit<T>(&self, request: &Request<T>) -> Result<AuthenticatedPeer, Status> {
+        self.admit_by(&*self.cluster_check, request)
+    }
+
+    fn admit_by<T>(
+        &self,
+        check: &dyn ClusterCheck,
+        request: &Request<T>,
+    ) -> Result<AuthenticatedPeer, Status> {
         let me = self.cluster.identity.peer_identity();
-        admission::admit(
-            &*self.cluster_check,
-            &me.cluster_id.to_string(),
-            me.node_id,
-            request,
-        )
+        admission::admit(check, &me.cluster_id.to_string(), me.node_id, request)
     }
 
     /// Like [`ClusterService::admit`], but also refuses a member that may date from before the last `troop recover`.
@@ -225,7 +233,12 @@ impl cluster_server::Cluster for ClusterService {
     }
 
     async fn ask(&self, request: Request<wire::AskRequest>) -> Result<Response<wire::AskReply>, Status> {
-        let from = self.admit(&request)?.node_id;
+        let subject = &request.get_ref().subject;
+        let from = if self.cluster.channel().is_open_to_removed_nodes(subject) {
+            self.admit_by(&self.check_after_removal, &request)?.node_id
+        } else {
+            self.admit(&request)?.node_id
+        };
         let request = request.into_inner();
         let answer = self
             .cluster

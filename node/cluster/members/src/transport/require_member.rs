@@ -7,7 +7,7 @@ use crate::{
     },
     records::{
         epoch::{self, Epoch},
-        member_records,
+        member_records::{self, Tombstone},
     },
     transport::{listen::Connection, old_nodes::OldNodes},
 };
@@ -89,15 +89,31 @@ fn caller(connection: &Extensions) -> Result<(PeerIdentity, &CallerCertificate),
 ///
 /// It does not require a record of the calling node. A member that was offline has outdated records, and must accept
 /// the new leader in order to get newer ones.
+#[derive(Clone)]
 pub struct RequireMember {
     store: Arc<RaftStore>,
     me: Arc<CurrentIdentity>,
     old_nodes: Arc<OldNodes>,
+    admits_removed: bool,
 }
 
 impl RequireMember {
     pub(crate) fn new(store: Arc<RaftStore>, me: Arc<CurrentIdentity>, old_nodes: Arc<OldNodes>) -> Self {
-        RequireMember { store, me, old_nodes }
+        RequireMember {
+            store,
+            me,
+            old_nodes,
+            admits_removed: false,
+        }
+    }
+
+    /// Also accepts the nodes that an operator has removed, so that they can hand over their last counts. This gives such a
+    /// node no new power, because it holds the key of the CA. Replacing the CA locks it out.
+    pub(crate) fn admitting_removed(self) -> Self {
+        RequireMember {
+            admits_removed: true,
+            ..self
+        }
     }
 
     fn is_fenced(&self, caller: PeerIdentity) -> Result<bool, Status> {
@@ -134,7 +150,9 @@ impl ClusterCheck for RequireMember {
                 .iter()
                 .any(|member| member.id == identity.node_id && member.voter)
         };
-        match removed.map(|tombstone| tombstone.filter(|_| !votes())) {
+        let is_excused =
+            |tombstone: &Tombstone| (self.admits_removed && tombstone.exclusion.is_none()) || votes();
+        match removed.map(|tombstone| tombstone.filter(|tombstone| !is_excused(tombstone))) {
             Ok(None) if self.is_fenced(identity)? => Err(refusal(Some(Exclusion::Recovery))),
             Ok(None) if let Err(too_old) = self.old_nodes.check(identity.node_id) => Err(too_old),
             Ok(None) => Ok(AuthenticatedPeer {

@@ -51,7 +51,7 @@ pub(super) fn run(
         NodeCommand::Replace { old, new, target } => {
             let (old, new) = (old.to_id(&target)?, new.to_id(&target)?);
             let change = json!({"promote": [new], "demote": [old], "remove": true});
-            let note = "once the old node is replaced, it stops, and cannot start again with its data. The usage of its last requests may be lost";
+            let note = "once the old node is replaced, it stops, and cannot start again with its data. The usage that it cannot hand over is lost";
             writeln!(errors, "troop: note: {note}")?;
             change_voters(&change, &target, output)
         }
