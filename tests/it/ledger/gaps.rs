@@ -154,6 +154,68 @@ fn an_edge_that_restarts_while_it_is_cut_off_is_named_until_it_returns() {
 }
 
 #[test]
+fn an_edge_that_is_removed_while_it_is_cut_off_is_named_although_the_members_have_restarted() {
+    let origin = Origin::start("origin");
+    with_cluster(1, |cluster| {
+        let link = cluster.put_behind_link(1);
+        shop(cluster.node(1), origin.address(), 100);
+        let edge = cluster.join("edge");
+        cluster.node_mut(edge).wait_healthy();
+        cluster
+            .node_mut(edge)
+            .set_join_addresses(&link.address().to_string());
+        restart(cluster.node_mut(edge));
+        let id = cluster.node(edge).id();
+        wait_for_no_gap(cluster.node(1));
+
+        link.cut_from(&[cluster.node(edge).pid()]);
+        assert_eq!(served(cluster.node(edge), &by("anna"), 10), 10);
+        // A stop of the edge right before the member's start would count as its hand-over.
+        cluster.stay_idle();
+        restart(cluster.node_mut(1));
+        wait_for(cluster.node(1), "/troop/usage", "/missing/0/id", id);
+        // The ledger reads the list of nodes once a second.
+        cluster.stay_idle();
+        cluster.node(1).admin().remove_member(id);
+        let reason = "left the list of nodes without handing over its last counts";
+        let report = wait_for(cluster.node(1), "/troop/usage", "/missing/0/reason", reason);
+        assert_eq!(
+            json!([report["missing"][0]["id"], report["missing"][0]["until"]]),
+            json!([id, null])
+        );
+
+        link.cut_from(&[]);
+        cluster.wait_left(edge);
+        wait_for_usage(cluster.node(1), "anna", 10);
+        wait_for_no_gap(cluster.node(1));
+    });
+}
+
+#[test]
+fn a_stopped_edge_is_named_until_it_returns_and_fails_no_script() {
+    with_cluster(1, |cluster| {
+        let edge = cluster.join("edge");
+        cluster.node_mut(edge).wait_healthy();
+        let id = cluster.node(edge).id();
+        wait_for_no_gap(cluster.node(1));
+        cluster.node_mut(edge).stop();
+        wait_for(cluster.node(1), "/troop/usage", "/stopped_edges/0/id", id);
+        let report = cluster.node(1).run_command(&["usage", "--fail-on-gaps"]);
+        let note = format!(
+            "{}, which has stopped and not returned",
+            cluster.node(edge).name()
+        );
+        assert!(report.expecting(0).stderr.contains(&note));
+
+        cluster.start_stopped();
+        eventually(DEADLINE, "the edge has returned", || {
+            let errors = cluster.node(1).run_command(&["usage"]).expecting(0).stderr;
+            errors.is_empty().then_some(()).ok_or(errors)
+        });
+    });
+}
+
+#[test]
 fn top_names_the_members_that_have_lost_their_recent_traffic() {
     let origin = Origin::start("origin");
     with_cluster(3, |cluster| {

@@ -93,7 +93,7 @@ fn usage_is_exact_after_graceful_stops_and_a_report_names_a_killed_node() {
         );
         eventually(DEADLINE, "the report names the kill", || {
             let errors = cluster.node(1).run_command(&["usage"]).expecting(0).stderr;
-            (errors.contains(&warning) && errors.lines().count() == 1)
+            (errors.contains(&warning) && errors.matches("warning").count() == 1)
                 .then_some(())
                 .ok_or(errors)
         });
@@ -128,7 +128,8 @@ fn a_removed_node_hands_over_what_it_serves_while_it_drains() {
             for n in [1, 2] {
                 let report = wait_for(cluster.node(n), "/troop/usage", "/data/0/bytes_received", bytes);
                 assert_eq!(report["data"][0]["requests"], requests);
-                wait_for(cluster.node(n), "/troop/usage", "/missing", json!([]));
+                let report = wait_for(cluster.node(n), "/troop/usage", "/missing", json!([]));
+                assert_eq!(report["stopped_edges"], Value::Null);
             }
         }
     });

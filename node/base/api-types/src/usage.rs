@@ -14,10 +14,15 @@ pub struct UsageReport {
     pub offset: Option<String>,
     /// The first day for which any usage is stored, such as `2027-01-31`.
     pub kept_since: Option<String>,
-    /// The nodes of which some requests may be missing from the report.
+    /// The nodes of which some requests may be missing from the report. If this list or one of the next two is too long, its
+    /// last entry has the id 0 and stands for the rest.
     pub missing: Vec<MissingNode>,
     /// The gaps that an operator has acknowledged, which are not in `missing`.
     pub acknowledged: Vec<MissingNode>,
+    /// The edges that have stopped and not returned. The report lacks the requests of any that was started again where it
+    /// reaches no member.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stopped_edges: Vec<MissingNode>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

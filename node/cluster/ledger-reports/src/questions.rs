@@ -8,7 +8,7 @@ use troop_api_types::{
     traffic::{MissingNode, TrafficQuery, TrafficReport},
     usage::{LastUseReport, UsageReport},
 };
-use troop_ledger::{Gap, Ledger, calendar::Day};
+use troop_ledger::{Gap, GapKind, Ledger, calendar::Day};
 use troop_stdx::clock::now_s;
 use troop_topics::{Handlers, Json, Payload, Reach, Topic};
 use uuid::Uuid;
@@ -17,6 +17,10 @@ use uuid::Uuid;
 const QUESTIONS: Topic<Json<Question>> = Topic::new("ledger_question")
     .reaching(Reach::OneMember)
     .with_extra_time(Duration::from_secs(5));
+
+/// The most gaps of one kind that a report lists. A fleet of edges can have thousands of crashes in a year, and each page of a
+/// report has to fit into one message.
+const GAPS_MAX: usize = 100;
 
 #[derive(Serialize, Deserialize)]
 enum Question {
@@ -103,6 +107,7 @@ impl Reports {
                     Ok(UsageReport {
                         missing: gaps.missing,
                         acknowledged: gaps.acknowledged,
+                        stopped_edges: gaps.stopped_edges,
                         ..pages::usage(book, &query)?
                     })
                 }))
@@ -119,7 +124,7 @@ impl Reports {
             Question::Traffic(query) => {
                 let gaps = ledger.gaps(now_s.saturating_sub(query.window_s)..u64::MAX);
                 json(gaps.and_then(|mut gaps| {
-                    gaps.retain(|gap| !gap.is_acknowledged);
+                    gaps.retain(|gap| gap.kind == GapKind::Missing);
                     Ok(TrafficReport {
                         missing: missing(gaps),
                         ..pages::traffic(book, &query, now_s)?
@@ -133,15 +138,18 @@ impl Reports {
 /// Returns a report that has only the gaps of some days.
 fn gaps_of(ledger: &Ledger, days: &Range<Day>) -> io::Result<UsageReport> {
     let gaps = ledger.gaps(days.start.start_s()..days.end.start_s())?;
-    let (acknowledged, open) = gaps.into_iter().partition(|gap| gap.is_acknowledged);
+    let of_kind = |kind| missing(gaps.iter().filter(|gap| gap.kind == kind).cloned().collect());
     Ok(UsageReport {
-        missing: missing(open),
-        acknowledged: missing(acknowledged),
+        missing: of_kind(GapKind::Missing),
+        acknowledged: of_kind(GapKind::Acknowledged),
+        stopped_edges: of_kind(GapKind::StoppedEdge),
         ..UsageReport::default()
     })
 }
 
-fn missing(gaps: Vec<Gap>) -> Vec<MissingNode> {
+/// Lists the first [`GAPS_MAX`] gaps. If there are more, a last entry counts them, and spans all their times.
+pub(crate) fn missing(mut gaps: Vec<Gap>) -> Vec<MissingNode> {
+    let rest = gaps.split_off(gaps.len().min(GAPS_MAX));
     let node = |gap: Gap| MissingNode {
         id: gap.id,
         name: gap.name,
@@ -149,5 +157,18 @@ fn missing(gaps: Vec<Gap>) -> Vec<MissingNode> {
         from: gap.from_s,
         until: gap.until_s,
     };
-    gaps.into_iter().map(node).collect()
+    let others = (!rest.is_empty()).then(|| MissingNode {
+        id: 0,
+        name: "further nodes".to_owned(),
+        reason: format!(
+            "have {} of the {} gaps and are not listed",
+            rest.len(),
+            GAPS_MAX + rest.len()
+        ),
+        from: rest.iter().map(|gap| gap.from_s).min().flatten(),
+        until: rest
+            .iter()
+            .try_fold(0, |until_s, gap| Some(gap.until_s?.max(until_s))),
+    });
+    gaps.into_iter().map(node).chain(others).collect()
 }

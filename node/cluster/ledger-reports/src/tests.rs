@@ -1,12 +1,16 @@
 //! Reports are compared with sums over the list of all requests.
 
-use crate::pages::{self, By, Offset, UsageQuery};
+use crate::{
+    pages::{self, By, Offset, UsageQuery},
+    questions::missing,
+};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use troop_api_types::traffic::{LONG_RESOLUTIONS_S, TrafficQuery};
 use troop_ledger::{
+    Gap, GapKind,
     book::Book,
     calendar::Day,
     key::Kind,
@@ -213,4 +217,39 @@ fn traffic_is_kept_for_thirty_days() {
         assert!((16.0..25.0).contains(&report.total.p50_ms.unwrap()));
     }
     assert_eq!(book.rows(Kind::CoarseTraffic.all()).count(), 31);
+}
+
+#[test]
+fn a_list_of_gaps_covers_all_their_times_and_says_how_many_it_leaves_out() {
+    for seed in seeds(50) {
+        let mut random = StdRng::seed_from_u64(seed);
+        let count = [0, 100, 101, 150][random.random_range(0..4)];
+        let gaps = Vec::from_iter((1..=count).map(|id| {
+            let time_s = random.random_range(0..1_000_000);
+            Gap {
+                id,
+                name: "edge".to_owned(),
+                reason: "was killed".to_owned(),
+                from_s: random.random_ratio(99, 100).then_some(time_s),
+                until_s: random.random_ratio(99, 100).then_some(time_s + 2),
+                kind: GapKind::Missing,
+            }
+        }));
+        let listed = missing(gaps.clone());
+        assert_eq!(listed.len() as u64, count.min(101), "seed {seed}");
+        for gap in &gaps {
+            let is_covered = listed.iter().any(|node| {
+                [0, gap.id].contains(&node.id)
+                    && node.from <= gap.from_s
+                    && node.until.unwrap_or(u64::MAX) >= gap.until_s.unwrap_or(u64::MAX)
+            });
+            assert!(is_covered, "seed {seed}: {gap:?}");
+        }
+        if let Some(last) = listed.get(100) {
+            assert!(
+                last.reason
+                    .contains(&format!("{} of the {count} gaps", count - 100))
+            );
+        }
+    }
 }

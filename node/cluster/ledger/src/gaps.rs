@@ -4,50 +4,73 @@ use crate::{
     key::{Key, Kind},
     ledger::Ledger,
     peers::Standing,
-    runs::{self, Gap, Run},
+    runs::{self, Evidence, Gap, GapKind, LatestKnown, Run},
 };
-use std::{io, ops::Range};
+use std::{collections::BTreeSet, io, ops::Range};
 use troop_stdx::clock::now_s;
 
-/// The most gaps that a report names. A fleet of edges can have thousands of crashes in a year.
-const GAPS_MAX: usize = 100;
+/// What this node knows of the other nodes when it reads the rows of their processes.
+struct Whereabouts<'a> {
+    running_processes: BTreeSet<u64>,
+    listed: BTreeSet<u64>,
+    unheard: BTreeSet<u64>,
+    latest: &'a LatestKnown,
+}
+
+impl Evidence for Whereabouts<'_> {
+    fn may_run(&self, run: &Run) -> bool {
+        self.running_processes.contains(&run.process) || self.unheard.contains(&run.node)
+    }
+
+    fn has_returned(&self, node: u64, known_s: u64) -> bool {
+        self.listed.contains(&node) || self.latest.get(node) > known_s
+    }
+}
 
 impl Ledger {
-    /// Returns the gaps that reach into `times_s`, with the acknowledged ones last. This blocks.
+    /// Returns all gaps that reach into `times_s`, ordered by their kind and with the growing ones first. This blocks.
     pub fn gaps(&self, times_s: Range<u64>) -> io::Result<Vec<Gap>> {
+        let latest = LatestKnown::read(&self.book)?;
         let mut gaps = self.unheard(times_s.end);
         gaps.retain(|_| times_s.start <= now_s());
         // This process may never have heard the node, but the book knows since when it lacks the node's counts.
-        for pair in self.book.rows(Kind::Run.range(0..1)) {
-            let Some((node, known_s)) = runs::known_of_node(&pair?.1) else {
-                continue;
-            };
-            let is_unknown =
-                |gap: &&mut Gap| gap.id == node && self.peers.get(node).standing == Standing::Unknown;
-            for gap in gaps.iter_mut().filter(is_unknown) {
-                gap.from_s = gap.from_s.max(Some(known_s.saturating_sub(1)));
+        for gap in &mut gaps {
+            if self.peers.get(gap.id).standing == Standing::Unknown {
+                gap.from_s = gap.from_s.max(latest.get(gap.id).checked_sub(1));
             }
         }
-        gaps.extend(self.stored_gaps(&times_s)?.into_iter().map(|(_, gap)| gap));
-        gaps.sort_by_key(|gap| (gap.is_acknowledged, gap.until_s.is_some(), gap.from_s));
-        gaps.truncate(GAPS_MAX);
+        gaps.extend(
+            self.stored_gaps(&times_s, &latest)?
+                .into_iter()
+                .map(|(_, gap)| gap),
+        );
+        gaps.sort_by_key(|gap| (gap.kind, gap.until_s.is_some(), gap.from_s));
         Ok(gaps)
     }
 
     /// Acknowledges the gaps that reach into `times_s`, apart from those of nodes that are listed and unheard. This blocks.
     pub fn acknowledge(&self, times_s: &Range<u64>) -> io::Result<()> {
-        let gaps = self.stored_gaps(times_s)?;
+        let gaps = self.stored_gaps(times_s, &LatestKnown::read(&self.book)?)?;
         self.book.edit(|edit| {
-            let mut keys = gaps.iter().map(|(key, _)| key);
-            keys.try_for_each(|key| edit.update(key, runs::acknowledge))
+            gaps.iter().try_for_each(|(key, gap)| {
+                edit.update(key, |row| runs::acknowledge(row, gap, times_s.end, now_s()))
+            })
         })?;
         self.written.notify_waiters();
         self.book.sync()
     }
 
+    /// Whether a node that has left the list may still return with counts. This blocks.
+    pub(crate) fn misses_unlisted_node(&self) -> io::Result<bool> {
+        let gaps = self.stored_gaps(&(0..u64::MAX), &LatestKnown::read(&self.book)?)?;
+        Ok(gaps
+            .iter()
+            .any(|(_, gap)| gap.kind == GapKind::Missing && gap.until_s.is_none()))
+    }
+
     /// Returns the nodes of the cluster from which this node may not have all that they counted before `until_s`.
     pub fn unheard(&self, until_s: u64) -> Vec<Gap> {
-        self.all_unheard(until_s).take(GAPS_MAX).collect()
+        self.all_unheard(until_s).collect()
     }
 
     /// Returns the members that were removed since `since_s`, and took their recent traffic with them.
@@ -59,22 +82,27 @@ impl Ledger {
             reason: "was removed".to_owned(),
             from_s: Some(since_s),
             until_s: Some(now_s().saturating_sub(member.heard_at.elapsed().as_secs())),
-            is_acknowledged: false,
+            kind: GapKind::Missing,
         });
         gaps.filter(|gap| gap.until_s >= gap.from_s).collect()
     }
 
-    fn stored_gaps(&self, times_s: &Range<u64>) -> io::Result<Vec<(Key, Gap)>> {
-        let (running, now_s) = (self.peers.running_processes(), now_s());
-        let unheard = Vec::from_iter(self.all_unheard(times_s.end).map(|gap| gap.id));
-        let may_run = |run: &Run| {
-            run.process == self.book.process || running.contains(&run.process) || unheard.contains(&run.node)
+    fn stored_gaps(&self, times_s: &Range<u64>, latest: &LatestKnown) -> io::Result<Vec<(Key, Gap)>> {
+        let running = self.peers.running_processes().into_iter();
+        let names = self.host.channel().network.names().unwrap_or_default();
+        let whereabouts = Whereabouts {
+            running_processes: running.chain([self.book.process]).collect(),
+            listed: names.into_keys().collect(),
+            unheard: self.all_unheard(times_s.end).map(|gap| gap.id).collect(),
+            latest,
         };
+        let now_s = now_s();
+        let is_within =
+            |gap: &Gap| gap.from_s < Some(times_s.end) && gap.until_s.unwrap_or(now_s) >= times_s.start;
         let mut gaps = Vec::new();
         for pair in self.book.rows(Kind::Run.all()) {
             let (key, row) = pair?;
-            let is_within = |gap: &Gap| gap.from_s < Some(times_s.end) && gap.until_s >= Some(times_s.start);
-            let gap = runs::gap_of(&row, now_s, may_run)?.filter(is_within);
+            let gap = runs::gap_of(&row, times_s.end, &whereabouts)?.filter(is_within);
             gaps.extend(gap.map(|gap| (key, gap)));
         }
         Ok(gaps)
@@ -110,7 +138,7 @@ impl Ledger {
                 // A node writes its counts once a second, and only then passes them on.
                 from_s: heard_s.map(|heard_s| heard_s.saturating_sub(2)),
                 until_s: None,
-                is_acknowledged: false,
+                kind: GapKind::Missing,
             })
         })
     }

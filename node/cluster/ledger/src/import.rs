@@ -107,5 +107,5 @@ impl Ledger {
 
 /// Whether a row can be stored without making reports fail.
 fn is_sound(key: &[u8], row: &Row) -> bool {
-    row.is_ordered() && (!Kind::Run.has(key) || crate::runs::gap_of(row, 0, |_| true).is_ok())
+    row.is_ordered() && (!Kind::Run.has(key) || crate::runs::is_readable(row))
 }

@@ -43,6 +43,9 @@ pub trait Host: Send + Sync {
 
     /// Whether this node has learnt that an operator has removed it.
     fn is_removed(&self) -> bool;
+
+    /// Whether this node is the leader and has a quorum, so that its list of nodes is current.
+    fn leads(&self) -> bool;
 }
 
 pub struct Options {

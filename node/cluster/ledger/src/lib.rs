@@ -32,4 +32,4 @@ pub mod usage;
 
 pub use ledger::{Host, Ledger, Options};
 pub use marker::{mark_as_recovered, mark_as_restored};
-pub use runs::Gap;
+pub use runs::{Gap, GapKind};

@@ -33,6 +33,8 @@ pub(crate) struct Peer {
     pub may_run_again: bool,
     /// The node's name, once it has been seen in the list of nodes.
     pub name: Option<String>,
+    /// When this process first saw the node in that list.
+    pub listed_at: Option<Instant>,
     /// How far the node has read this node's changes.
     pub has: Option<Cursor>,
     /// When this node last had all that the other node had.
@@ -86,9 +88,15 @@ impl Peers {
     pub fn keep_listed(&self, names: &BTreeMap<u64, String>) -> Vec<(u64, Peer)> {
         let (mut known, mut removed) = (locked(&self.known), locked(&self.removed_members));
         removed.retain(|member| member.heard_at.elapsed() < REMOVED_KEPT);
+        for id in names.keys() {
+            known.entry(*id).or_default();
+        }
         for (&id, peer) in known.iter_mut() {
             match (names.get(&id), &peer.name, peer.complete_at) {
-                (Some(name), None, _) => peer.name = Some(name.clone()),
+                (Some(name), None, _) => {
+                    peer.name = Some(name.clone());
+                    peer.listed_at = Some(Instant::now());
+                }
                 (None, Some(name), Some(heard_at))
                     if !peer.is_edge && !removed.iter().any(|member| member.id == id) =>
                 {

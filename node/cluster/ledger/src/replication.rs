@@ -21,6 +21,7 @@ use std::{
     time::Duration,
 };
 use tokio::time::{Instant, MissedTickBehavior, interval};
+use troop_stdx::clock::now_s;
 use troop_telemetry::background;
 use troop_topics::{Failure, Handlers, Reach, Topic};
 
@@ -214,7 +215,12 @@ impl Ledger {
         let names = network.names();
         if let Some(names) = &names {
             let unlisted = self.peers.keep_listed(names).into_iter();
-            let unfinished = unlisted.filter_map(|(node, peer)| unfinished(node, peer));
+            // A member that lags behind would miss nodes that left in good order before it started.
+            let names_unheard = self.options.retention.is_some() && self.host.leads();
+            let unfinished = unlisted
+                .filter(|(node, _)| *node != network.me())
+                .filter_map(|(node, peer)| unfinished(node, peer))
+                .filter(|process| names_unheard || process.cause != Cause::Unheard);
             locked(&self.unrecorded).extend(unfinished.filter(|_| !network.is_edge()));
         }
         let nodes: BTreeSet<u64> = match network.is_edge() {
@@ -229,19 +235,29 @@ impl Ledger {
 
 /// Describes a node that has left the list, unless it has handed over all that it counted.
 fn unfinished(node: u64, peer: Peer) -> Option<Unfinished> {
-    let complete_s = peer
-        .complete_s()
-        .filter(|_| peer.counts_usage && !peer.has_stopped)?;
+    if peer.has_stopped || (peer.standing == Standing::HasLedger && !peer.counts_usage) {
+        return None;
+    }
+    let (cause, process, complete_s) = match peer.complete_s() {
+        // The known process has stopped, so whatever may have run since is another one.
+        _ if peer.may_run_again => (Cause::Unheard, node, now_s()),
+        // A node writes its counts once a second, and only then passes them on.
+        Some(complete_s) => (Cause::Unlisted, peer.process, complete_s.saturating_sub(1)),
+        None => {
+            // The list is read once in a round, and both times are cut to whole seconds.
+            let missed_for = peer.listed_at?.elapsed() + 2 * ROUND;
+            (Cause::Unheard, node, now_s().saturating_sub(missed_for.as_secs()))
+        }
+    };
     Some(Unfinished {
         run: Run {
             state: State::Open,
-            process: peer.process,
+            process,
             node,
             name: peer.name?,
         },
-        cause: Cause::Unlisted,
-        // A node writes its counts once a second, and only then passes them on.
-        complete_s: complete_s.saturating_sub(1),
+        cause,
+        complete_s,
         ended_s: None,
         dated_s: None,
     })

@@ -3,7 +3,7 @@
 use crate::{
     calendar::Day,
     ledger::{Ledger, Writing},
-    runs::{Run, State},
+    runs::{self, Run, State},
     storage::locked,
 };
 use std::{io, sync::atomic::Ordering::SeqCst, time::Duration};
@@ -95,7 +95,11 @@ impl Ledger {
         // A later note must win even if the clock was set back.
         let at_ms = now_ms().max(writing.noted.map_or(0, |(at_ms, _)| at_ms + 1));
         writing.noted = Some((at_ms, state));
-        writing.unwritten.add_note(self.run(state).row(at_ms));
+        let (key, mut row) = self.run(state).row(at_ms);
+        if state == State::Closed && self.is_edge() && !self.host.is_removed() {
+            runs::mark_as_stopped_edge(&mut row);
+        }
+        writing.unwritten.add_note((key, row));
         if self.intake.take_dropped() {
             writing.unwritten.add_note(self.run(State::Dropped).row(at_ms));
             incident::report(IncidentKind::LedgerFull, "intake", || {

@@ -181,11 +181,13 @@ impl Ledger {
             let (book, today) = (&ledger.book, Day::of(now_s));
             let is_stopping = &|| ledger.is_closed.load(SeqCst);
             // An edge cannot know whether it has all shares, so it folds as late as possible.
+            let has_all_shares =
+                is_due && has_heard_all && !ledger.is_edge() && !ledger.misses_unlisted_node()?;
             let upkeep = Upkeep {
                 book,
                 now_s,
                 retention,
-                has_heard_all: has_heard_all && !ledger.is_edge(),
+                has_heard_all: has_all_shares,
                 is_stopping,
             };
             if is_due {

@@ -1,6 +1,7 @@
 //! Tests of books and accounts, without a network. The simulation tests whole nodes.
 
 mod books;
+mod gaps;
 mod quota_accounts;
 
 use crate::{

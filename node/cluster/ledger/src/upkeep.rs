@@ -6,15 +6,15 @@ use crate::{
     calendar::{DAY_S, Day},
     key::{self, Key, Kind},
     row::Row,
-    runs,
+    runs::{self, LatestKnown},
     usage::{NAME_RENEWAL_S, TRAFFIC_KINDS, TRAFFIC_RESOLUTIONS_S},
 };
 use std::{io, ops::Range, time::Duration};
 
-/// Shares are folded after this many days. A node that is not listed any more has this long to deliver its counts.
+/// Shares are folded after this many days. An edge that has stopped, and then runs unnoticed, has this long to deliver its counts.
 const FOLD_AFTER_DAYS: u32 = 3;
 
-/// While a node is not heard, folding waits for it up to this many days.
+/// While a node is not heard, or is missing after it has left the list, folding waits for it up to this many days.
 const FOLD_AFTER_DAYS_MAX: u32 = 35;
 
 /// The index of changes is kept for at least this long. A node that was away for longer reads all rows.
@@ -108,13 +108,9 @@ impl Upkeep<'_> {
             is_before(row, kept_s.saturating_sub(NAME_RENEWAL_S))
         })?;
         self.sweep(Kind::LastUse.all(), day, &|row| is_before(row, kept_s))?;
+        let latest = LatestKnown::read(self.book)?;
         self.sweep(Kind::Run.all(), day, &|row| {
-            runs::last_s(row)
-                < if runs::is_closed(row) {
-                    day.start_s()
-                } else {
-                    kept_s
-                }
+            runs::has_expired(row, &latest, self.now_s, [day.start_s(), kept_s])
         })?;
         self.book.edit(|edit| {
             edit.head.folded_before_s = since_s.max(until_s);

@@ -1,6 +1,6 @@
 //! Connects the ledger with the cluster, the disk and encryption at rest.
 
-use crate::process::Process;
+use crate::{leadership::leads, process::Process};
 use anyhow::{Context as _, Result};
 use futures_util::{FutureExt as _, future::BoxFuture};
 use std::{io, sync::Arc, time::Duration};
@@ -54,6 +54,10 @@ impl Host for ClusterHost {
 
     fn is_removed(&self) -> bool {
         matches!(*self.0.departure().borrow(), Some(Departure::Removed))
+    }
+
+    fn leads(&self) -> bool {
+        leads(&self.0) == Some(true)
     }
 }
 

@@ -32,6 +32,9 @@ const FIGURES: [Column; 10] = [
 /// The table has the figures from this index on only if a model was called.
 const MODEL_FIGURES_AT: usize = 7;
 
+/// A fleet that scales automatically has stopped edges in every report, so they get one line.
+const STOPPED_EDGES_SHOWN: usize = 3;
+
 pub(super) fn run(
     args: &UsageArgs,
     output: &mut dyn Write,
@@ -87,18 +90,22 @@ pub(super) fn run(
     let kept_since = &page["kept_since"];
     let acknowledged: Option<Vec<MissingNode>> = target.parse(&page["acknowledged"])?;
     let acknowledged = acknowledged.unwrap_or_default();
+    let stopped_edges: Option<Vec<MissingNode>> = target.parse(&page["stopped_edges"])?;
+    let stopped_edges = stopped_edges.unwrap_or_default();
     match target.output {
         Output::Csv => {}
         Output::Json => writeln!(
             output,
-            r#"],"kept_since":{kept_since},"missing":{},"acknowledged":{}}}"#,
+            r#"],"kept_since":{kept_since},"missing":{},"acknowledged":{},"stopped_edges":{}}}"#,
             json!(missing),
-            json!(acknowledged)
+            json!(acknowledged),
+            json!(stopped_edges)
         )?,
         Output::Text => output.write_all(table(&subjects, &figures, kept).as_bytes())?,
         Output::Yaml => {
             let document = json!({
                 "data": kept, "kept_since": kept_since, "missing": missing, "acknowledged": acknowledged,
+                "stopped_edges": stopped_edges,
             });
             print(Output::Yaml, &document, |_| String::new(), output)?;
         }
@@ -111,6 +118,7 @@ pub(super) fn run(
     }
     let newly_acknowledged = if args.acknowledge { &acknowledged[..] } else { &[] };
     write_gaps(newly_acknowledged, &missing, errors)?;
+    write_stopped_edges(&stopped_edges, errors)?;
     if args.acknowledge && !missing.is_empty() {
         writeln!(
             errors,
@@ -150,6 +158,21 @@ fn write_gaps(
         )?;
     }
     Ok(())
+}
+
+fn write_stopped_edges(edges: &[MissingNode], errors: &mut dyn Write) -> io::Result<()> {
+    if edges.is_empty() {
+        return Ok(());
+    }
+    let mut named = Vec::from_iter(edges.iter().take(STOPPED_EDGES_SHOWN).map(described));
+    if edges.len() > STOPPED_EDGES_SHOWN {
+        named.push("and more, which --output json lists".to_owned());
+    }
+    writeln!(
+        errors,
+        "troop: note: this report lacks the requests of any edge that was started again where it reaches no member: {}",
+        named.join("; ")
+    )
 }
 
 /// Returns the columns that say whose usage a row is.

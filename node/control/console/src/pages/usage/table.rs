@@ -76,6 +76,7 @@ pub(super) fn by_month(report: &UsageReport) -> Html {
                 th scope="row" { (row.period) " " (link("service", row.service.as_ref())) } (cells(columns, row))
             } } }
         } } }
+        @if report.offset.is_some() { p.warn { "The report has more than these " (report.data.len()) " rows. " code { "troop usage --consumer" } " shows all of them." } }
         (notes(report))
     }
 }
@@ -106,6 +107,10 @@ fn notes(report: &UsageReport) -> Html {
     html! {
         @if report.data.is_empty() { p.empty { "No requests were counted in this period." } }
         @for node in &report.missing { p.warn { "These figures may lack requests of " (node.name) ", which " (node.reason) (gap_interval(node)) "." } }
+        @if !report.stopped_edges.is_empty() { details {
+            summary { "These figures lack the requests of any stopped edge that was started again where it reaches no member." }
+            @for edge in &report.stopped_edges { p { (edge.name) ", which " (edge.reason) (gap_interval(edge)) "." } }
+        } }
     }
 }
 
