@@ -178,6 +178,10 @@ fn a_node_is_removed_by_its_id() {
             .run_when_members_respond(&["node", "remove", &id])
             .expecting(0);
         assert_eq!(removed.stdout, format!("removed {id}\n"));
+        assert!(
+            removed.stderr.contains("has 2 voters and tolerates no failure"),
+            "{removed:?}"
+        );
         cluster.exclude(gone);
         cluster.wait_voters(here, 2);
         let again = cluster

@@ -252,12 +252,17 @@ fn nodes_are_listed_and_removed_by_id() {
         exit::OK,
         text,
     );
-    check(
-        &["node", "remove", "7"],
-        (204, ""),
-        "DELETE /troop/nodes/7",
-        exit::OK,
-        "removed 7\n",
+    let status = r#"{"verdict":{"tolerates":0},"members":[{"id":1,"role":"voter","served_revision":11}]}"#;
+    let (address, node) = node(vec![(200, status), (204, "")]);
+    let result = run_command(&["node", "remove", "7", "--admin", &address]);
+    assert_eq!(
+        node.join().unwrap(),
+        ["GET /troop/status", "DELETE /troop/nodes/7"]
+    );
+    assert_eq!((result.code, result.output.as_str()), (exit::OK, "removed 7\n"));
+    assert_eq!(
+        result.errors,
+        "troop: note: without this node, the cluster has one voter and tolerates no failure\n"
     );
 }
 
@@ -302,7 +307,10 @@ fn voters_are_changed_in_one_request() {
 
 #[test]
 fn a_refusal_shows_the_nodes_message_with_exit_code_1() {
-    let (address, node) = node(vec![(409, r#"{"message":"the last voter cannot go"}"#)]);
+    let (address, node) = node(vec![
+        (200, STATUS),
+        (409, r#"{"message":"the last voter cannot go"}"#),
+    ]);
     let result = run_command(&["node", "remove", "1", "--admin", &address]);
     node.join().unwrap();
     assert_eq!(result.code, exit::FAILED);
