@@ -45,6 +45,9 @@ pub struct RecordsHead {
     /// A hash of the `custom_id` or the name of each deleted consumer that a file may add again, by its id.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub former_consumers: BTreeMap<uuid::Uuid, uuid::Uuid>,
+    /// If there are more deleted consumers, the value of `?former_consumers_after` that continues the list.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former_consumers_next: Option<uuid::Uuid>,
 }
 
 /// The body of `POST /troop/records`. It describes a declarative file, so that the node can send only the entities that

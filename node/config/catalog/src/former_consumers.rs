@@ -5,28 +5,63 @@ use crate::layout;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use troop_schema::{Entity, Record, customer_of};
-use troop_store::{Key, Op, ReadView, ViewError, scan_all};
+use troop_store::{Key, Op, ReadView, Row, ViewError, scan_all};
 use uuid::{Uuid, Version};
-
-/// The most former consumers that are read. They are sent to each client that compares a file, at 80 bytes each.
-const FORMER_MAX: usize = 200_000;
 
 const ROWS_PER_READ: usize = 1_024;
 
-/// Returns the [`customer_of`] each deleted consumer, by its id.
-pub fn all(view: &dyn ReadView) -> Result<BTreeMap<Uuid, Uuid>, ViewError> {
-    let (prefix, mut former) = (key(&[]), BTreeMap::new());
-    for pair in scan_all(view, &prefix, ROWS_PER_READ).take(FORMER_MAX) {
+/// Returns the [`customer_of`] each deleted consumer that `is_wanted`, by its id. That function gets both values.
+pub fn matching(
+    view: &dyn ReadView,
+    is_wanted: impl Fn(Uuid, Uuid) -> bool,
+) -> Result<BTreeMap<Uuid, Uuid>, ViewError> {
+    let prefix = key(&[]);
+    let mut former = BTreeMap::new();
+    for pair in scan_all(view, &prefix, ROWS_PER_READ) {
         let (key, row) = pair?;
-        let id = key.strip_prefix(&prefix).and_then(|id| Uuid::from_slice(id).ok());
-        // A rollback may have brought the consumer back.
-        if let Some(id) = id
-            && view.get(&layout::record("consumers", id))?.is_none()
+        if let Some((id, customer)) =
+            ids_in(&prefix, &key, &row).filter(|&(id, customer)| is_wanted(id, customer))
+            && is_deleted(view, id)?
         {
-            former.extend(Uuid::from_slice(&row.value).ok().map(|customer| (id, customer)));
+            former.insert(id, customer);
         }
     }
     Ok(former)
+}
+
+/// Returns the [`customer_of`] up to `size` deleted consumers whose ids follow `after`, and the id that the next page follows.
+pub fn page(
+    view: &dyn ReadView,
+    after: Option<Uuid>,
+    size: usize,
+) -> Result<(BTreeMap<Uuid, Uuid>, Option<Uuid>), ViewError> {
+    let prefix = key(&[]);
+    let mut former = BTreeMap::new();
+    let mut last = after;
+    for read in (0..size).step_by(ROWS_PER_READ) {
+        let wanted = ROWS_PER_READ.min(size - read);
+        let rows = view.scan(&prefix, last.map(|id| key(id.as_bytes())).as_ref(), wanted)?;
+        for (id, customer) in rows.iter().filter_map(|(key, row)| ids_in(&prefix, key, row)) {
+            last = Some(id);
+            if is_deleted(view, id)? {
+                former.insert(id, customer);
+            }
+        }
+        if rows.len() < wanted {
+            return Ok((former, None));
+        }
+    }
+    Ok((former, last))
+}
+
+fn ids_in(prefix: &Key, key: &Key, row: &Row) -> Option<(Uuid, Uuid)> {
+    let id = Uuid::from_slice(key.strip_prefix(prefix)?).ok()?;
+    Some((id, Uuid::from_slice(&row.value).ok()?))
+}
+
+/// A rollback may have brought a consumer back.
+fn is_deleted(view: &dyn ReadView, id: Uuid) -> Result<bool, ViewError> {
+    Ok(view.get(&layout::record("consumers", id))?.is_none())
 }
 
 /// Returns the operation that remembers a deleted record, if it is a consumer that a file may add again. `is_by_file` says

@@ -31,6 +31,15 @@ impl Document {
         self
     }
 
+    /// Returns the id and the [`customer_of`] each consumer. Only deleted consumers with one of these affect the document.
+    pub fn consumer_identities(&self) -> HashSet<Uuid> {
+        let consumers = self.records.packed_of("consumers");
+        consumers
+            .flat_map(|(id, record)| [Some(*id), customer_of(&record.only(&["custom_id", "username"]))])
+            .flatten()
+            .collect()
+    }
+
     /// Returns the document with the ids and generated fields of the matching entities in `current`.
     ///
     /// Without this step, [`crate::diff`] would replace entities that were created through the Admin API, where ids are

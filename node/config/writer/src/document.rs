@@ -461,7 +461,13 @@ fn matched(
             records(catalog, &visible, now_ms)?
         }
     };
-    let document = document.after_consumers(troop_catalog::former_consumers::all(view)?);
+    let former_consumers = {
+        let identities = std::cell::LazyCell::new(|| document.consumer_identities());
+        troop_catalog::former_consumers::matching(view, |id, customer| {
+            identities.contains(&id) || identities.contains(&customer)
+        })?
+    };
+    let document = document.after_consumers(former_consumers);
     let mut document = document.matching_ids(registry, &current, context);
     document.forget_origins(registry);
     Ok((document, current))

@@ -2,7 +2,10 @@
 
 use crate::test_catalog::{TestCatalog, error_body, id, reference};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use troop_catalog::former_consumers;
 use troop_store::{EventBody, Operation, Revision, Store};
+use uuid::Uuid;
 
 #[test]
 fn delete_of_a_service_is_refused_while_a_route_uses_it() {
@@ -95,4 +98,42 @@ fn a_plugin_of_a_service_and_a_consumer_is_deleted_with_either() {
     catalog.insert("plugins", second).unwrap();
     catalog.delete("services", "s").unwrap();
     assert_eq!(catalog.count("plugins"), 0);
+}
+
+#[test]
+fn the_pages_of_former_consumers_have_each_of_them_once() {
+    let catalog = TestCatalog::new();
+    let mut deleted = BTreeSet::new();
+    for number in 0..12_u32 {
+        let id = Uuid::new_v5(&Uuid::nil(), &number.to_be_bytes());
+        let consumer = json!({"id": id.to_string(), "custom_id": number.to_string()});
+        catalog.insert("consumers", consumer.clone()).unwrap();
+        assert!(catalog.delete("consumers", &id.to_string()).unwrap());
+        if number % 4 == 0 {
+            catalog.insert("consumers", consumer).unwrap();
+        } else {
+            deleted.insert(id);
+        }
+    }
+    catalog.with_view(|view, _| {
+        let all = former_consumers::matching(view, |_, _| true).unwrap();
+        assert!(all.keys().eq(&deleted));
+        for size in [1, 4, 5, 12, 2_000] {
+            let mut listed = Vec::new();
+            let mut after = None;
+            loop {
+                let (page, next) = former_consumers::page(view, after, size).unwrap();
+                assert!(page.len() <= size);
+                listed.extend(page);
+                after = next;
+                if after.is_none() {
+                    break;
+                }
+            }
+            assert_eq!(listed, Vec::from_iter(all.clone()), "{size}");
+        }
+        let (&id, &customer) = all.last_key_value().unwrap();
+        let found = former_consumers::matching(view, |_, other| other == customer).unwrap();
+        assert_eq!(found, [(id, customer)].into());
+    });
 }

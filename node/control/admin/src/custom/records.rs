@@ -8,7 +8,10 @@ use self::selection::Selector;
 use crate::{
     access::Needs,
     context::ApiContext,
-    custom::row::{Content, EndpointDef, Parameter, handler},
+    custom::{
+        row::{Content, EndpointDef, Parameter, handler},
+        usage::option,
+    },
     endpoint::ApiRequest,
     error::{ApiError, ApiResult},
     json_lines::{self, JsonLines},
@@ -52,6 +55,10 @@ pub(super) const ENDPOINTS: &[EndpointDef] = &[EndpointDef::get(
     ),
     Parameter::text("head_only", "With `1`, only the first line is sent."),
     Parameter::text(
+        "former_consumers_after",
+        "The `former_consumers_next` of a first line, whose list of deleted consumers is to be continued.",
+    ),
+    Parameter::text(
         "with_rollout",
         "A pending roll-out of the first line's `rollouts`: the entities as its commit would leave them.",
     ),
@@ -62,11 +69,15 @@ EndpointDef::post("/troop/records", Needs::AnyRole, handler!(records))
 .summary("The stored entities that matter for a file with select tags").responds(200, Content::Text("application/x-ndjson")).errors(&[409]),
 ];
 
+/// The most deleted consumers in one first line, where each takes 80 bytes. Commands of release 0.6.0 read no further page.
+const FORMER_CONSUMERS_MAX: usize = 200_000;
+
 #[derive(Clone, Copy)]
 struct Wanted {
     expiry: bool,
     blocks: bool,
     consumers: bool,
+    former_consumers_after: Option<Uuid>,
     /// Whether the reader is a command of release 0.6.0, which refuses the fields that troop has since set by itself.
     is_for_0_6_0: bool,
 }
@@ -89,6 +100,9 @@ async fn records(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         expiry: request.query.is_on("expiry"),
         blocks: request.query.is_on("blocks"),
         consumers: !request.query.is_on("skip_consumers"),
+        former_consumers_after: option(request, "former_consumers_after", "an id", |text| {
+            text.parse().ok()
+        })?,
         is_for_0_6_0: request
             .headers
             .get(USER_AGENT)
@@ -145,6 +159,11 @@ fn head(api: &ApiContext, view: &dyn ReadView, wanted: Wanted) -> Result<Records
         let code = PluginCode::read(&stored.bytes)?;
         plugins.insert(code.name, code.files);
     }
+    let (former_consumers, former_consumers_next) = if wanted.consumers {
+        troop_catalog::former_consumers::page(view, wanted.former_consumers_after, FORMER_CONSUMERS_MAX)?
+    } else {
+        Default::default()
+    };
     Ok(RecordsHead {
         revision: view.revision().get(),
         router_flavor: api.registry().flavor().as_str().to_owned(),
@@ -153,10 +172,8 @@ fn head(api: &ApiContext, view: &dyn ReadView, wanted: Wanted) -> Result<Records
         is_selection: false,
         counted: None,
         omits_consumers: !wanted.consumers,
-        former_consumers: match wanted.consumers {
-            true => troop_catalog::former_consumers::all(view)?,
-            false => Default::default(),
-        },
+        former_consumers,
+        former_consumers_next,
         limited_by_role: api.role.limits().is_some_and(|rights| !rights.all),
         rollouts: StoredGuard::rollouts(view)?
             .iter()

@@ -43,6 +43,8 @@ pub(crate) struct Inventory {
     /// The ids of the staged roll-outs that are not committed yet.
     pub(crate) rollouts: Vec<u64>,
     pub(crate) former_consumers: BTreeMap<Uuid, Uuid>,
+    /// Where the node has broken off the list of deleted consumers.
+    former_consumers_next: Option<Uuid>,
 }
 
 impl Inventory {
@@ -120,6 +122,26 @@ impl Inventory {
     }
 
     fn download(
+        target: &Target,
+        tables: Tables<'_>,
+        extent: Extent,
+        arguments: &str,
+    ) -> Result<Self, CommandError> {
+        let mut inventory = Self::download_once(target, tables, extent, arguments)?;
+        while let Some(after) = inventory.former_consumers_next {
+            let extent = Extent {
+                local: inventory.extent.local,
+                ..Extent::default()
+            };
+            let arguments = format!("&head_only=1&former_consumers_after={after}");
+            let page = Self::download_once(target, tables, extent, &arguments)?;
+            inventory.former_consumers.extend(page.former_consumers);
+            inventory.former_consumers_next = page.former_consumers_next;
+        }
+        Ok(inventory)
+    }
+
+    fn download_once(
         target: &Target,
         tables: Tables<'_>,
         extent: Extent,
@@ -204,6 +226,7 @@ fn read(body: impl Read, tables: Tables<'_>, line_max_bytes: u64) -> Result<Inve
         is_partial: head.omits_kubernetes || head.limited_by_role,
         rollouts: head.rollouts,
         former_consumers: head.former_consumers,
+        former_consumers_next: head.former_consumers_next,
     })
 }
 
