@@ -70,6 +70,11 @@ parts! {
     Configuration = "configuration", Stays, 400, Unbounded;
     /// Buffered bodies of requests and responses.
     Bodies = "bodies", Stays, 300, Unbounded;
+    /// What clients have sent and no request has taken yet: unfinished handshakes and heads, and uploads that wait in the
+    /// HTTP/2 codec. The workers divide the share. While the process has plenty of free memory, the part may exceed it.
+    ClientInput = "client_input", Stays, 100, Unbounded;
+    /// The large windows of HTTP/2 and the large read buffers of uploads. The workers divide the share.
+    TransferBuffers = "transfer_buffers", Stays, 100, Unbounded;
     /// The queues of all plugins that send logs or spans.
     LogQueues = "log_queues", Stays, 100, Unbounded;
     /// The lines that wait for one access log. Standard output and standard error each get half as much.

@@ -9,4 +9,6 @@ mod request_body;
 mod response_headers;
 mod stream;
 mod targets;
+mod unfinished_head;
+mod uploads;
 mod websocket;

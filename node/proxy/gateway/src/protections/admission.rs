@@ -6,8 +6,10 @@
 //! node has only one service, that service may use the whole capacity.
 
 pub(crate) mod connections;
+pub(crate) mod held_input;
 pub(crate) mod memory;
 pub(crate) mod shares;
+pub(crate) mod transfer_memory;
 pub(crate) mod udp_sessions;
 
 use crate::{
@@ -15,8 +17,10 @@ use crate::{
     options::GatewayOptions,
     protections::admission::{
         connections::Connections,
-        memory::MemoryWatch,
+        held_input::HeldInput,
+        memory::{MemoryWatch, WorkerUsage},
         shares::{FACTOR, Load, Share, Shares},
+        transfer_memory::TransferMemory,
         udp_sessions::UdpSessions,
     },
 };
@@ -24,6 +28,7 @@ use std::{cell::Cell, rc::Rc, sync::Arc};
 use troop_compiled::Service;
 use troop_http::{Limits, Refusal};
 use troop_plugin_api::Matched;
+use troop_stdx::memory::{Part, Sizes};
 use troop_telemetry::incident::{self, IncidentKind};
 
 /// How long a shortage of file descriptors is assumed to last (ten seconds). Nothing signals when descriptors are free
@@ -34,13 +39,20 @@ const CAPACITY_MIN_FILES: u64 = 32;
 /// The minimum to which a worker's connection and request capacity shrinks when memory is short. This many take only a
 /// few megabytes, so refusing them would not help a node whose memory is used by other things.
 const CAPACITY_MIN_MEMORY: u64 = 256;
+/// How many batches of unused connections are closed per tick while memory is critically short. Together they are about
+/// an eighth of the connections.
+const CRITICAL_BATCHES: usize = 4;
 const TICKS_PER_SECOND: u64 = 10;
 
 pub(crate) struct Admission {
     pub connections: Rc<Connections>,
     pub udp_sessions: UdpSessions,
+    pub held_input: Rc<HeldInput>,
+    pub transfer_memory: Rc<TransferMemory>,
     shares: Shares,
     memory: MemoryWatch,
+    sizes: Sizes,
+    reported_usage: Cell<WorkerUsage>,
     usual: Capacity,
     room: Cell<Capacity>,
     /// While fewer requests than this are open, every request is admitted without checking its service's share.
@@ -88,7 +100,17 @@ impl Admission {
             sockets: options.limits.upstream_connections_per_worker_max,
             requests: u64::MAX,
         };
+        let sizes = Sizes {
+            workers: options.workers.get(),
+            ..Sizes::within(options.limits.memory_max_bytes)
+        };
+        let input_bytes = sizes.max_bytes(Part::ClientInput) / sizes.workers;
+        let transfer_bytes = sizes.max_bytes(Part::TransferBuffers) / sizes.workers;
         Admission {
+            held_input: HeldInput::new(input_bytes, options.limits.protects_memory),
+            transfer_memory: TransferMemory::new(transfer_bytes, options.limits.protects_memory),
+            sizes,
+            reported_usage: Cell::default(),
             connections: Connections::new(Arc::clone(metrics)),
             udp_sessions: UdpSessions::default(),
             shares: Shares::default(),
@@ -110,6 +132,8 @@ impl Admission {
     pub fn reload(&self, limits: &Limits) {
         self.protects_connections.set(limits.protects_connections);
         self.protects_memory.set(limits.protects_memory);
+        self.held_input.set_enforced(limits.protects_memory);
+        self.transfer_memory.set_enforced(limits.protects_memory);
     }
 
     #[inline(always)]
@@ -234,8 +258,26 @@ impl Admission {
         self.ticks.update(|ticks| ticks + 1);
         self.connections.tick();
         self.follow_shortage();
+        self.follow_memory();
         if self.ticks.get().is_multiple_of(TICKS_PER_SECOND) {
             self.shares.each_second();
+        }
+    }
+
+    fn follow_memory(&self) {
+        self.held_input
+            .follow_free_memory(&self.memory, self.sizes.limit_bytes, self.sizes.workers);
+        let usage = WorkerUsage {
+            input_bytes: self.held_input.bytes(),
+            transfer_bytes: self.transfer_memory.bytes(),
+        };
+        self.memory
+            .report_usage(self.reported_usage.replace(usage), usage);
+        let has_many = self.connections.open() > CAPACITY_MIN_MEMORY;
+        if has_many && self.memory.is_critical() && self.protects_memory.get() {
+            for _ in 0..CRITICAL_BATCHES {
+                self.connections.close_unused();
+            }
         }
     }
 

@@ -178,6 +178,7 @@ impl Worker {
         let logger = parts.access_loggers.requests.as_ref();
         let logs_routes = logger.is_some_and(|logger| logger.uses_entities());
         let compresses = parts.options.compression.is_some();
+        let admission = Admission::new(&parts.options, &parts.metrics, parts.memory);
         Rc::new(Worker {
             plugin_chains: PluginChains::new(parts.options.limits.chains_max, compresses),
             no_plugins: PluginChain::empty(compresses),
@@ -186,8 +187,9 @@ impl Worker {
             http2_pool: Http2Pool::new(
                 parts.options.keepalive,
                 parts.options.limits.response_head_max_bytes,
+                Rc::clone(&admission.transfer_memory),
             ),
-            admission: Admission::new(&parts.options, &parts.metrics, parts.memory),
+            admission,
             resolver: parts.resolver,
             lookup: parts.lookup,
             deletions: parts.deletions,

@@ -31,6 +31,10 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// backlog that kernels are configured with.
 const BACKLOG_MAX: usize = 65_535;
 
+/// The memory that is charged for an unfinished TLS handshake. rustls does not tell how much it holds, so this is the
+/// size of the largest message that it buffers.
+const HANDSHAKE_BYTES: usize = 64 << 10;
+
 /// The protocols that the clients of one listener use.
 #[derive(Clone)]
 pub(crate) struct ListenerProtocol {
@@ -226,9 +230,8 @@ async fn handshake(
             return Box::pin(tcp::serve(worker, stream, source, listener, inbound, number)).await;
         }
     }
-    let address = source.address.into();
     // The future is boxed, so that the connection does not keep the handshake's memory afterwards.
-    let accepting = Box::pin(accept_tls(&worker, stream, address, tls, None, number));
+    let accepting = Box::pin(accept_tls(&worker, stream, &source, tls, None, number));
     let Some((stream, tls_session)) = accepting.await else {
         return;
     };
@@ -243,16 +246,23 @@ async fn handshake(
 pub(super) async fn accept_tls(
     worker: &Worker,
     stream: Socket,
-    client: ClientAddr,
+    source: &ClientSource,
     tls: TlsAcceptor,
     listener: Option<&str>,
     number: u64,
 ) -> Option<(ClientIo, TlsInfo)> {
+    let client = ClientAddr::from(source.address);
     let time = worker.options.limits.head_timeout;
     let admit = |sni: Option<&str>| certificate_phase::run(worker, number, listener, client, sni);
     let accepting = async {
         if !wait_for_first_byte(worker, &stream).await {
             return Err(io::Error::from(io::ErrorKind::TimedOut));
+        }
+        let mut memory = worker.admission.held_input.charge(&source.slot);
+        memory.resize(HANDSHAKE_BYTES);
+        if memory.is_overrun() {
+            // Nothing has been read yet, so it is enough to let the closed connections free their memory first.
+            tokio::task::yield_now().await;
         }
         let mut is_name_hidden = false;
         if certificate_phase::has_plugins(worker, number, listener) {

@@ -198,15 +198,7 @@ impl TcpPort {
             number,
         } = connection;
         let name = Some(&*listener.record.name);
-        let (stream, tls) = Box::pin(accept_tls(
-            worker,
-            stream,
-            source.address.into(),
-            acceptor,
-            name,
-            number,
-        ))
-        .await?;
+        let (stream, tls) = Box::pin(accept_tls(worker, stream, &source, acceptor, name, number)).await?;
         let http2 = tls.http2;
         let on_port = PortConnection::new(self.number, hello.sni.as_deref(), listener.tls.clone());
         let mut client = Client::new(Rc::clone(worker), source, local, Some(tls), number);

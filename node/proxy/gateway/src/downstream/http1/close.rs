@@ -63,6 +63,8 @@ async fn shut_down(client: Rc<Client>, mut io: Http1Io, reason: CloseReason, has
         write_error(&client, &mut io, error);
     }
     let may_be_sending = error.is_some() || has_unread_body || !io.input.is_empty();
+    // The input is no longer charged, so it must not stay in memory while the connection lingers.
+    drop(std::mem::take(&mut io.input));
     // Errors are ignored: the connection ends in any case.
     let flushed = timeout(CLOSE_TIMEOUT, poll_fn(|cx| io.poll_flush(&client, cx))).await;
     if !matches!(flushed, Ok(Ok(()))) {

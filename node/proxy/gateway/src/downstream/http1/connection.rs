@@ -13,6 +13,10 @@ use crate::{
             response_head::write_interim,
         },
     },
+    protections::admission::{
+        held_input::{InputCharge, SMALL_HEAD_BYTES},
+        transfer_memory::TransferCharge,
+    },
     proxy::client::Client,
 };
 use bytes::Bytes;
@@ -37,7 +41,11 @@ pub(super) struct ReadState {
     pub io: Http1Io,
     /// The number of input bytes that have already been parsed without finding the end of the request head.
     head_seen: usize,
+    /// The charge for a request head that has partly arrived. It is boxed, because few connections have one.
+    head_memory: Option<Box<InputCharge>>,
     body: Remaining,
+    /// The reservation for the buffer of the body's latest chunk, if that buffer is large.
+    body_memory: TransferCharge,
     /// Whether the rest of the request body is read and discarded, so that the next request can be read.
     discards_body: bool,
     /// The client waits for `100 Continue`.
@@ -54,9 +62,12 @@ enum Remaining {
 
 impl Http1Connection {
     pub fn new(client: Rc<Client>, stream: ClientIo) -> Self {
+        let body_memory = client.worker.admission.transfer_memory.charge();
         Http1Connection {
             client,
             state: RefCell::new(ReadState {
+                head_memory: None,
+                body_memory,
                 io: Http1Io::new(stream),
                 head_seen: 0,
                 body: Remaining::Nothing,
@@ -92,8 +103,13 @@ impl Http1Connection {
         if request.is_ready() {
             return request;
         }
-        if !state.io.input.is_empty() && client.timer.state() == ConnectionState::Idle {
-            client.request_head_started();
+        if !state.io.input.is_empty() {
+            if client.timer.state() == ConnectionState::Idle {
+                client.request_head_started();
+            }
+            if !state.hold_head(client) {
+                return Poll::Ready(Err(CloseReason::Gone));
+            }
         }
         if (client.worker.is_draining() || client.timer.is_draining())
             && state.io.input.is_empty()
@@ -194,6 +210,7 @@ impl ReadState {
                     Ok(None) => self.head_seen = self.io.input.len(),
                     Ok(Some(request)) => {
                         self.head_seen = 0;
+                        self.head_memory = None;
                         self.io.release_input();
                         return Poll::Ready(Ok(request));
                     }
@@ -206,6 +223,18 @@ impl ReadState {
                 Ok(_) => {}
             }
         }
+    }
+
+    /// Charges the part of a head that has arrived. Returns false if the connection must end for lack of memory.
+    #[cold]
+    fn hold_head(&mut self, client: &Client) -> bool {
+        self.io.shrink_input();
+        let bytes = self.io.input.len();
+        let memory = self
+            .head_memory
+            .get_or_insert_with(|| Box::new(client.input_charge()));
+        memory.resize(bytes);
+        bytes <= SMALL_HEAD_BYTES || !memory.is_overrun()
     }
 
     /// Whether the input may contain a complete request head. The check avoids parsing again after every byte when a
@@ -250,6 +279,7 @@ impl ReadState {
                     *left -= count as u64;
                     if *left == 0 {
                         self.body = Remaining::Nothing;
+                        self.body_memory.resize(0);
                     }
                     return Poll::Ready(Some(Ok(take_bytes(input, count))));
                 }
@@ -262,13 +292,14 @@ impl ReadState {
                     Ok(Decoded::End(trailers)) => {
                         self.trailers = trailers;
                         self.body = Remaining::Nothing;
+                        self.body_memory.resize(0);
                         return Poll::Ready(None);
                     }
                     Ok(Decoded::More) => {}
                     Err(error) => return Poll::Ready(Some(Err(error.into()))),
                 },
             }
-            match ready!(self.io.poll_fill_body(cx)) {
+            match ready!(self.io.poll_fill_body(&mut self.body_memory, cx)) {
                 Ok(0) | Err(_) => return Poll::Ready(Some(Err(RequestBodyError::Broken))),
                 Ok(_) => {}
             }

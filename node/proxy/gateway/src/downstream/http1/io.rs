@@ -7,6 +7,7 @@ use crate::{
             READ_BYTES, return_read_buffer, return_write_buffer, take_read_buffer, take_write_buffer,
         },
     },
+    protections::admission::transfer_memory::TransferCharge,
     proxy::client::Client,
 };
 use bytes::BytesMut;
@@ -88,8 +89,17 @@ impl Http1Io {
     }
 
     /// Reads more of a request body, like [`poll_fill`](Self::poll_fill). The read size grows only after a large read,
-    /// because even a small body chunk keeps its whole buffer alive.
-    pub fn poll_fill_body(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+    /// because even a small body chunk keeps its whole buffer alive. A large buffer is reserved in `memory` until the
+    /// next read, because it stays in memory for as long as the upstream does not take its chunk.
+    pub fn poll_fill_body(
+        &mut self,
+        memory: &mut TransferCharge,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<usize>> {
+        if self.read_size == READ_BYTES || !memory.resize(self.read_size) {
+            self.read_size = READ_BYTES;
+            memory.resize(0);
+        }
         let size = self.read_size;
         let read = self.poll_fill(cx);
         match read {
@@ -99,9 +109,18 @@ impl Http1Io {
             Poll::Ready(_) => {}
             // The buffer is released during the wait, but the read size is kept, because the client will probably
             // continue at the same rate.
-            Poll::Pending => self.read_size = size,
+            Poll::Pending => {
+                self.read_size = size;
+                memory.resize(0);
+            }
         }
         read
+    }
+
+    /// Moves the input into a buffer of its own size, because each read leaves room for much more.
+    pub fn shrink_input(&mut self) {
+        self.input = BytesMut::from(&self.input[..]);
+        self.read_size = READ_BYTES;
     }
 
     /// Puts the read buffer back into the pool if it is empty.

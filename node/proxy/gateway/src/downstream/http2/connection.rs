@@ -6,10 +6,17 @@
 use crate::{
     downstream::{
         client_io::ClientIo,
-        http2::{goaway::GoAway, io::Http2Io, keep_alive::KeepAlive, stream},
+        http2::{
+            goaway::GoAway,
+            io::Http2Io,
+            keep_alive::KeepAlive,
+            stream,
+            uploads::{STREAM_WINDOW_BYTES, Uploads},
+        },
         lingering::{self, LastInput},
         multiplexed::{HEAD_FACTOR, MultiplexedConnection},
     },
+    protections::admission::held_input::InputCharge,
     proxy::{
         client::{Client, flush_tracker::FlushTracker},
         log::refused_head::log_unreadable_request,
@@ -22,15 +29,19 @@ use h2::{
 };
 use http::Version;
 use std::{
+    cell::Cell,
     future::poll_fn,
     pin::Pin,
     rc::Rc,
     task::{Context, Poll},
 };
 
-/// The initial flow-control window of a stream. It lets a request body of typical size arrive without waiting for a
-/// `WINDOW_UPDATE`.
-const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
+/// The memory that is charged for a connection until its first request: the codec's buffers and tables.
+const CODEC_BYTES: usize = 32 * 1024;
+
+/// The bookkeeping for small DATA frames that wait in the codec may take this many times the first window. By default the
+/// codec allows half of the current window, and would close a connection for one stream of small gRPC messages.
+const SMALL_FRAMES_FACTOR: usize = 8;
 
 /// How much of a response body the codec buffers per stream.
 const SEND_BUFFER_MAX_BYTES: usize = 64 * 1024;
@@ -43,6 +54,9 @@ struct Http2Connection {
     streams: Rc<MultiplexedConnection>,
     io: Http2Io,
     flushed: Rc<FlushTracker>,
+    uploads: Rc<Uploads>,
+    /// The charge for the codec, which is dropped when the first request has arrived.
+    unused_codec: Cell<Option<Box<InputCharge>>>,
 }
 
 /// Serves an HTTP/2 connection. This is not an `async fn`, because its future would then reserve space for the `client`
@@ -51,7 +65,11 @@ pub(crate) fn serve_connection(mut client: Client, stream: ClientIo) -> impl Fut
     let flushed = Rc::new(FlushTracker::default());
     client.flushed = Some(Rc::clone(&flushed));
     let client = Rc::new(client);
+    let mut unused_codec = client.input_charge();
+    unused_codec.resize(CODEC_BYTES);
     let connection = Http2Connection {
+        uploads: Uploads::new(Rc::clone(&client)),
+        unused_codec: Cell::new(Some(Box::new(unused_codec))),
         io: Http2Io::new(stream, Rc::clone(&client), Rc::clone(&flushed)),
         streams: MultiplexedConnection::new(client),
         flushed,
@@ -110,6 +128,9 @@ impl Http2Connection {
                 codec.abrupt_shutdown(Reason::NO_ERROR);
             }
             let polled = self.poll_streams(&mut codec, cx);
+            if polled.is_pending() && self.uploads.is_active() && !self.review_uploads(&mut codec, cx) {
+                return Poll::Ready(None);
+            }
             self.after_codec(polled, cx)
         });
         Ok(ended.await.transpose()?.map_or(Ending::Aborted, |()| ending))
@@ -132,6 +153,7 @@ impl Http2Connection {
     async fn close(self, ending: Ending) {
         // Streams that still pause must notice that their connection has ended.
         self.streams.resume();
+        self.unused_codec.set(None);
         let (client, Some(mut stream)) = (&self.streams.client, self.io.into_stream()) else {
             return;
         };
@@ -153,9 +175,19 @@ impl Http2Connection {
         cx: &mut Context<'_>,
     ) -> Poll<Result<(), h2::Error>> {
         while let Some((request, respond)) = std::task::ready!(codec.poll_accept(cx)).transpose()? {
-            stream::spawn(&self.streams, &self.io, request, respond);
+            self.unused_codec.set(None);
+            stream::spawn(&self.streams, &self.io, &self.uploads, request, respond);
         }
         Poll::Ready(Ok(()))
+    }
+
+    /// See [`Uploads::review`].
+    fn review_uploads(&self, codec: &mut Connection<Http2Io, Bytes>, cx: &Context<'_>) -> bool {
+        self.uploads.review(self.io.read_bytes(), |window| {
+            codec.set_target_window_size(window);
+            // The codec sends the `WINDOW_UPDATE` in its next poll.
+            cx.waker().wake_by_ref();
+        })
     }
 
     /// Sends what the codec has written. Returns `None` if the connection is to be dropped without waiting for the codec.
@@ -177,6 +209,8 @@ impl Http2Connection {
         // The codec gets a higher limit than the configured one. `Http2Io` rewrites the SETTINGS frame so that clients
         // see the configured limit.
         let head_max_bytes = limits.head_max_bytes.saturating_mul(HEAD_FACTOR);
+        let windows = self.uploads.windows();
+        let small_frames_bytes = windows.first_bytes.saturating_mul(SMALL_FRAMES_FACTOR);
         let mut builder = Builder::new();
         builder
             .enable_connect_protocol()
@@ -184,19 +218,10 @@ impl Http2Connection {
             .max_pending_accept_reset_streams(self.streams.resets.burst())
             .max_local_error_reset_streams(Some(STREAM_ERRORS_MAX))
             .max_header_list_size(u32::try_from(head_max_bytes).unwrap_or(u32::MAX))
-            .initial_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(connection_window_bytes(limits.http2_streams_max))
+            .initial_window_size(STREAM_WINDOW_BYTES as u32)
+            .initial_connection_window_size(windows.first_bytes as u32)
+            .data_frame_budget(small_frames_bytes.min(windows.full_bytes / 2))
             .max_send_buffer_size(SEND_BUFFER_MAX_BYTES);
         builder
     }
-}
-
-/// Returns the initial flow-control window of a connection. It covers the windows of all streams, so that stalled
-/// uploads cannot block the other streams.
-fn connection_window_bytes(streams_max: u32) -> u32 {
-    // This is the largest window that RFC 9113 §6.9.1 allows.
-    const WINDOW_MAX_BYTES: u32 = (1 << 31) - 1;
-    STREAM_WINDOW_BYTES
-        .saturating_mul(streams_max)
-        .clamp(STREAM_WINDOW_BYTES, WINDOW_MAX_BYTES)
 }

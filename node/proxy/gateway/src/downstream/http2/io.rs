@@ -5,7 +5,13 @@
 //! the codec's SETTINGS frame is replaced with the configured limit.
 
 use crate::{
-    downstream::{client_io::ClientIo, http2::targets::TargetFilter},
+    downstream::{
+        client_io::ClientIo,
+        http2::{
+            targets::TargetFilter,
+            unfinished_head::{self, UnfinishedHead},
+        },
+    },
     proxy::client::{Client, flush_tracker::FlushTracker},
 };
 use bytes::{Buf, Bytes, BytesMut};
@@ -38,6 +44,7 @@ pub(crate) struct Http2Io(Rc<RefCell<Http2Socket>>);
 struct Http2Socket {
     stream: ClientIo,
     targets: TargetFilter,
+    unfinished_head: Option<Box<UnfinishedHead>>,
     client: Rc<Client>,
     flushed: Rc<FlushTracker>,
     /// The batched bytes that were reported to the codec as written but have not reached the socket yet.
@@ -46,6 +53,8 @@ struct Http2Socket {
     needs_flush: bool,
     has_written: bool,
     last_read_ms: u64,
+    /// The number of bytes that the codec has read.
+    read_bytes: usize,
     written_bytes: Cell<u64>,
 }
 
@@ -54,12 +63,14 @@ impl Http2Io {
         Http2Io(Rc::new(RefCell::new(Http2Socket {
             stream,
             targets: TargetFilter::new(),
+            unfinished_head: None,
             last_read_ms: client.timer.now_ms(),
             client,
             flushed,
             gathered: BytesMut::new(),
             needs_flush: false,
             has_written: false,
+            read_bytes: 0,
             written_bytes: Cell::new(0),
         })))
     }
@@ -73,6 +84,11 @@ impl Http2Io {
     /// Returns the time of the last read from the client, on the clock of the connection's timer.
     pub fn last_read_ms(&self) -> u64 {
         self.0.borrow().last_read_ms
+    }
+
+    /// Returns how many bytes the codec has read.
+    pub fn read_bytes(&self) -> usize {
+        self.0.borrow().read_bytes
     }
 
     /// Returns how many bytes the socket has accepted.
@@ -180,7 +196,15 @@ impl Http2Socket {
 impl AsyncRead for Http2Io {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let socket = &mut *self.0.borrow_mut();
-        let read = ready!(socket.targets.poll_read(&mut socket.stream, cx, buf));
+        let Poll::Ready(read) = socket.targets.poll_read(&mut socket.stream, cx, buf) else {
+            let partial = socket.targets.partial_head();
+            if partial.is_some() || socket.unfinished_head.is_some() {
+                unfinished_head::follow(&mut socket.unfinished_head, partial, &socket.client, cx)?;
+            }
+            return Poll::Pending;
+        };
+        // The codec passes only the unfilled part of its buffer.
+        socket.read_bytes += buf.filled().len();
         socket.last_read_ms = socket.client.timer.now_ms();
         Poll::Ready(read)
     }

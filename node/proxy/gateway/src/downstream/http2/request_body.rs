@@ -1,23 +1,22 @@
 //! Reads the body and the trailers of an HTTP/2 request. The codec checks the body's length against `Content-Length`.
 
 use crate::downstream::{
-    http2::flow_control::poll_data,
+    http2::uploads::Upload,
     stream_request::{Chunk, StreamInput, allowed_trailers},
 };
-use h2::RecvStream;
 use std::task::{Context, Poll, ready};
 use troop_http::{RequestBodyError, Trailers};
 
 pub(super) struct Http2Body {
-    stream: RecvStream,
+    upload: Upload,
     has_data_ended: bool,
     trailers: Option<Box<Trailers>>,
 }
 
 impl Http2Body {
-    pub fn new(stream: RecvStream) -> Self {
+    pub fn new(upload: Upload) -> Self {
         Http2Body {
-            stream,
+            upload,
             has_data_ended: false,
             trailers: None,
         }
@@ -29,12 +28,14 @@ impl StreamInput for Http2Body {
     /// complete one.
     fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Chunk> {
         if !self.has_data_ended {
-            match ready!(poll_data(&mut self.stream, cx)).map_err(|_| RequestBodyError::Broken)? {
+            match ready!(self.upload.poll_data(cx)).map_err(|_| RequestBodyError::Broken)? {
                 Some(data) => return Poll::Ready(Some(Ok(data))),
                 None => self.has_data_ended = true,
             }
         }
-        if let Some(fields) = ready!(self.stream.poll_trailers(cx)).map_err(|_| RequestBodyError::Broken)? {
+        if let Some(fields) =
+            ready!(self.upload.stream.poll_trailers(cx)).map_err(|_| RequestBodyError::Broken)?
+        {
             self.trailers = allowed_trailers(fields.iter().collect())?;
         }
         Poll::Ready(None)
@@ -45,6 +46,6 @@ impl StreamInput for Http2Body {
     }
 
     fn has_ended(&self) -> bool {
-        self.stream.is_end_stream()
+        self.upload.stream.is_end_stream()
     }
 }

@@ -5,7 +5,7 @@ use crate::{
     downstream::{
         http2::{
             flow_control::poll_room, io::Http2Io, request_body::Http2Body, response_headers::response_map,
-            websocket,
+            uploads::Uploads, websocket,
         },
         multiplexed::{ConnectionHold, MultiplexedConnection, StreamFuture},
         stream_request::{HeadBuilder, request_body},
@@ -29,6 +29,7 @@ struct Gone;
 pub(super) fn spawn(
     connection: &Rc<MultiplexedConnection>,
     io: &Http2Io,
+    uploads: &Rc<Uploads>,
     request: Request<RecvStream>,
     mut respond: SendResponse<Bytes>,
 ) {
@@ -50,9 +51,11 @@ pub(super) fn spawn(
     let (mut input, mut upgrade) = (None, None);
     if websocket::is_requested(&parts) {
         websocket::make_http1_upgrade(&mut head);
-        upgrade = Some((stream, ConnectionHold::new(connection)));
+        upgrade = Some((uploads.open(stream, None), ConnectionHold::new(connection)));
     } else if !stream.is_end_stream() {
-        input = Some(Rc::new(RefCell::new(Http2Body::new(stream))));
+        input = Some(Rc::new(RefCell::new(Http2Body::new(
+            uploads.open(stream, declared),
+        ))));
     }
     let stream_client = Rc::clone(&client);
     let task = boxed(|| async move {

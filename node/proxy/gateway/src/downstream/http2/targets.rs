@@ -2,7 +2,7 @@
 //! with `<`, `>` or a backtick in the path, with `"`, `<` or `>` in the query, or with bytes that are not UTF-8. Neither
 //! crate has an option for this. Such a target is replaced with an alias in its HEADERS frame, and restored when h2
 //! returns the request. Percent-encoding the target instead would change what the upstream receives, and the size of the
-//! entry in HPACK's dynamic table.
+//! entry in HPACK's dynamic table. The filter also tells how much of an unfinished head has arrived, which h2 does not.
 
 mod aliases;
 mod path_field;
@@ -23,6 +23,9 @@ const PREFACE_BYTES: usize = 24;
 /// The size of a frame header, which holds the length, type, flags and stream id (RFC 9113 §4.1).
 const FRAME_HEAD_BYTES: usize = 9;
 const HEADERS: u8 = 1;
+const CONTINUATION: u8 = 9;
+/// The flag of the last frame of a header block.
+const END_HEADERS: u8 = 4;
 /// The largest frame payload that the filter buffers. The codec closes the connection on larger frames anyway.
 const PAYLOAD_MAX_BYTES: usize = 16 * 1024;
 
@@ -32,9 +35,24 @@ pub(super) struct TargetFilter {
     /// rest of a frame that has already been inspected.
     unchanged_bytes: usize,
     /// Input that has not been passed to the codec yet. The buffer is used only when a read ends inside a frame header
-    /// or a HEADERS frame, or when a target is replaced.
+    /// or a frame of a head, when a head has several frames, or when a target is replaced.
     held: BytesMut,
     aliases: Aliases,
+    /// The size of the frames of an unfinished head that the codec has been given.
+    passed_head_bytes: usize,
+    /// The number of heads that have ended in `held`, as every head does that was unfinished at some time.
+    ended_heads: u64,
+}
+
+/// The part of a request head, or of trailers, that has arrived.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct PartialHead {
+    /// A number that differs between the partial heads of a connection.
+    pub number: u64,
+    /// The size of the complete frames, which the codec has decoded.
+    pub decoded_bytes: usize,
+    /// The size of the incomplete frame that follows them.
+    pub held_bytes: usize,
 }
 
 /// The result of inspecting the frame at the start of the input.
@@ -42,6 +60,8 @@ enum Frame<'a> {
     Incomplete,
     /// The frame, whose size in bytes is given, is passed on unchanged.
     Unchanged(usize),
+    /// The frame, whose size in bytes is given, is one of several frames of a head, and is passed on unchanged.
+    Fragment(usize),
     /// The frame, whose size in bytes is given, has a `:path` field that may need an alias.
     Unusual(usize, PathField<'a>),
 }
@@ -52,7 +72,20 @@ impl TargetFilter {
             unchanged_bytes: PREFACE_BYTES,
             held: BytesMut::new(),
             aliases: Aliases::default(),
+            passed_head_bytes: 0,
+            ended_heads: 0,
         }
+    }
+
+    /// Returns the head within which the input has ended, if any. Call this after a read has returned `Pending`.
+    #[inline]
+    pub fn partial_head(&self) -> Option<PartialHead> {
+        let is_in_head = self.passed_head_bytes > 0 || self.held.get(3) == Some(&HEADERS);
+        is_in_head.then_some(PartialHead {
+            number: self.ended_heads,
+            decoded_bytes: self.passed_head_bytes,
+            held_bytes: self.held.len(),
+        })
     }
 
     /// Returns the target that the client originally sent, if `uri` holds an alias.
@@ -104,7 +137,7 @@ impl TargetFilter {
     ) -> Poll<io::Result<()>> {
         while self.unchanged_bytes == 0 {
             match Frame::of(&self.held) {
-                Frame::Unchanged(size) => self.unchanged_bytes = size,
+                Frame::Unchanged(size) | Frame::Fragment(size) => self.unchanged_bytes = size,
                 Frame::Unusual(size, path) => {
                     match with_alias(&self.held[..size], &path, &mut self.aliases) {
                         Some(mut frame) => {
@@ -121,9 +154,12 @@ impl TargetFilter {
                         // The connection ended in the middle of a frame. Pass the bytes on and let the codec report the
                         // error.
                         self.unchanged_bytes = self.held.len();
+                        break;
                     }
+                    continue;
                 }
             }
+            self.count_head_frame();
         }
         let count = self.unchanged_bytes.min(self.held.len()).min(buf.remaining());
         buf.put_slice(&self.held[..count]);
@@ -134,6 +170,18 @@ impl TargetFilter {
             self.held = BytesMut::new();
         }
         Poll::Ready(Ok(()))
+    }
+
+    /// Notes the frame at the start of `held`, whose size is `unchanged_bytes`, if it belongs to a head.
+    fn count_head_frame(&mut self) {
+        if let [_, _, _, HEADERS | CONTINUATION, flags, ..] = self.held[..] {
+            if flags & END_HEADERS == 0 {
+                self.passed_head_bytes += self.unchanged_bytes;
+            } else {
+                self.passed_head_bytes = 0;
+                self.ended_heads += 1;
+            }
+        }
     }
 }
 
@@ -147,12 +195,15 @@ impl<'a> Frame<'a> {
         };
         let length = u32::from_be_bytes([0, high, middle, low]) as usize;
         let size = FRAME_HEAD_BYTES + length;
-        if kind != HEADERS || length > PAYLOAD_MAX_BYTES {
+        if !matches!(kind, HEADERS | CONTINUATION) || length > PAYLOAD_MAX_BYTES {
             return Frame::Unchanged(size);
         }
         let Some(payload) = rest.get(..length) else {
             return Frame::Incomplete;
         };
+        if kind == CONTINUATION {
+            return Frame::Fragment(size);
+        }
         match path_field::find(flags, payload) {
             Some(path) if path.value.is_huffman && may_need_alias(HuffmanDecoder::new(path.value.bytes)) => {
                 Frame::Unusual(size, path)
@@ -160,6 +211,7 @@ impl<'a> Frame<'a> {
             Some(path) if !path.value.is_huffman && may_need_alias(path.value.bytes.iter().copied()) => {
                 Frame::Unusual(size, path)
             }
+            _ if flags & END_HEADERS == 0 => Frame::Fragment(size),
             _ => Frame::Unchanged(size),
         }
     }
@@ -269,6 +321,43 @@ mod tests {
                     expected,
                     "{piece_bytes}"
                 );
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_head_is_partial_from_its_first_frame_header_to_its_last_byte() {
+        use tokio::io::AsyncWriteExt as _;
+        let heads = [
+            frame(HEADERS, END_HEADERS, b"\x82\x84\x86"),
+            [
+                frame(HEADERS, 0, b"\x82\x84"),
+                frame(CONTINUATION, 0, b""),
+                frame(CONTINUATION, END_HEADERS, b"\x86"),
+            ]
+            .concat(),
+        ];
+        let (mut client, mut stream) = tokio::io::duplex(100);
+        let mut filter = TargetFilter::new();
+        let mut receive = async |bytes: &[u8]| {
+            tokio::task::yield_now().await;
+            client.write_all(bytes).await.unwrap();
+            let (mut cx, mut room) = (Context::from_waker(Waker::noop()), [0; 100]);
+            while filter
+                .poll_read(&mut stream, &mut cx, &mut ReadBuf::new(&mut room))
+                .is_ready()
+            {}
+            let head = filter.partial_head()?;
+            Some((head.number, head.decoded_bytes + head.held_bytes))
+        };
+        assert_eq!(receive(&[b'P'; PREFACE_BYTES]).await, None);
+        for (number, head) in (0..).zip(heads) {
+            for (count, byte) in (1..).zip(&head) {
+                let expected = (4..head.len()).contains(&count).then_some((number, count));
+                assert_eq!(receive(&[*byte]).await, expected);
+            }
+            for byte in frame(0, 0, b"data") {
+                assert_eq!(receive(&[byte]).await, None);
             }
         }
     }

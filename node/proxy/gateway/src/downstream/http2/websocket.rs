@@ -5,14 +5,14 @@
 
 use crate::{
     downstream::{
-        http2::flow_control::{poll_data, poll_room},
+        http2::{flow_control::poll_room, uploads::Upload},
         multiplexed::ConnectionHold,
         tunnel,
     },
     proxy::client::{Client, Tunnel},
 };
 use bytes::Bytes;
-use h2::{Reason, RecvStream, SendStream, ext::Protocol};
+use h2::{Reason, SendStream, ext::Protocol};
 use http::{Method, request::Parts};
 use std::{
     io,
@@ -46,7 +46,7 @@ pub(super) fn make_http1_upgrade(head: &mut ClientRequest) {
 pub(super) fn open(
     client: Rc<Client>,
     tunnel: Tunnel,
-    (sender, receiver): (SendStream<Bytes>, RecvStream),
+    (sender, receiver): (SendStream<Bytes>, Upload),
     hold: ConnectionHold,
 ) {
     let stream = ByteStream {
@@ -63,7 +63,7 @@ pub(super) fn open(
 /// Wraps both directions of an HTTP/2 stream so that it can be used like a socket.
 struct ByteStream {
     sender: SendStream<Bytes>,
-    receiver: RecvStream,
+    receiver: Upload,
     unread: Bytes,
 }
 
@@ -76,7 +76,7 @@ impl AsyncRead for ByteStream {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if self.unread.is_empty() {
-            match ready!(poll_data(&mut self.receiver, cx)) {
+            match ready!(self.receiver.poll_data(cx)) {
                 Ok(Some(data)) => self.unread = data,
                 Ok(None) => {}
                 // Browsers close a WebSocket by resetting the stream with one of these codes (RFC 8441 §5).

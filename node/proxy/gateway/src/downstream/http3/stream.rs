@@ -16,7 +16,7 @@ use crate::{
     },
     proxy::{
         client::Client,
-        log::refused_head::{log_unfinished_http3_request, log_unreadable_request},
+        log::refused_head::{log_unfinished_request, log_unreadable_request},
     },
 };
 use futures_util::FutureExt;
@@ -76,7 +76,7 @@ async fn exchange(client: &Rc<Client>, sender: &mut Sender, receiver: Receiver) 
     client.request_head_started();
     let reading = read_request(client, sender, receiver);
     let Some(read) = client.timer.until_deadline(reading).await else {
-        log_unfinished_http3_request(client);
+        log_unfinished_request(client, Version::HTTP_3);
         sender.queue_fields(Some(StatusCode::REQUEST_TIMEOUT), &HeaderTable::default());
         // Do not wait for a client that has already timed out. If flow control blocks the 408, the stream is reset.
         _ = sender.finish().now_or_never();

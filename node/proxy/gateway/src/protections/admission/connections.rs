@@ -102,15 +102,20 @@ impl Connections {
         let mut unused: Vec<_> = spawned.iter().filter_map(Weak::upgrade).filter(may_go).collect();
         unused.sort_by_key(|slot| (slot.had_request.get(), slot.unused_since.get()));
         unused.truncate((self.open() / BATCH_DIVISOR).max(1) as usize);
-        for task in unused.iter().filter_map(|slot| slot.task.take()) {
-            task.abort();
-            self.metrics.evicted.increment();
-        }
+        unused.iter().for_each(|slot| slot.evict());
         !unused.is_empty()
     }
 }
 
 impl ConnectionSlot {
+    /// Closes the connection as soon as the caller yields, unless it is one that is never evicted.
+    pub fn evict(&self) {
+        if let Some(task) = self.task.take() {
+            task.abort();
+            self.all.metrics.evicted.increment();
+        }
+    }
+
     /// Marks the connection as busy with one more request. A TCP or UDP session counts as a request that lasts as long
     /// as its connection.
     #[inline]

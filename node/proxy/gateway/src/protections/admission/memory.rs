@@ -1,16 +1,16 @@
-//! Tells the workers when the whole process is near its memory limit. Connections and requests have no fixed size, so
-//! they have no memory budget. They use whatever memory the other budgets leave free. A shortage begins only after
-//! caches and histories have shrunk as far as they can.
+//! Tells the workers when the whole process is near its memory limit. Apart from their input and their large buffers,
+//! connections and requests have no memory budget. They use whatever memory the other budgets leave free. A shortage
+//! begins only after caches and histories have shrunk as far as they can.
 
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
 use troop_runtime::{TaskSet, used_memory_bytes};
-use troop_stdx::memory::{self, SHORT_PERCENT};
+use troop_stdx::memory::{self, Part, SHORT_PERCENT};
 use troop_telemetry::incident::{self, IncidentKind};
 
 /// The percentage of the memory limit below which a shortage ends. It is lower than `SHORT_PERCENT`, so that the state
@@ -23,11 +23,34 @@ const ALARM_PERCENT: u64 = 90;
 const WATCH_PERCENT: u64 = 10;
 
 #[derive(Clone, Default)]
-pub(crate) struct MemoryWatch(Arc<AtomicBool>);
+pub(crate) struct MemoryWatch(Arc<Readings>);
+
+#[derive(Default)]
+struct Readings {
+    /// The memory that the process uses, or 0 before the first reading.
+    used_bytes: AtomicU64,
+    is_short: AtomicBool,
+    is_critical: AtomicBool,
+    /// What all workers together hold of [`Part::ClientInput`].
+    input_bytes: AtomicUsize,
+    /// What all workers together hold of [`Part::TransferBuffers`].
+    transfer_bytes: AtomicUsize,
+}
+
+/// What one worker holds of the parts that the workers divide.
+#[derive(Clone, Copy, Default)]
+pub(super) struct WorkerUsage {
+    pub input_bytes: usize,
+    pub transfer_bytes: usize,
+}
 
 impl MemoryWatch {
     pub fn start(limit_bytes: u64, tasks: &TaskSet) -> Self {
         let watch = MemoryWatch::default();
+        memory::track(Part::ClientInput, &watch.0, |all| all.input_bytes.load(Relaxed));
+        memory::track(Part::TransferBuffers, &watch.0, |all| {
+            all.transfer_bytes.load(Relaxed)
+        });
         tasks.spawn(
             "watch memory",
             watch.clone().follow(limit_bytes, used_memory_bytes),
@@ -72,7 +95,9 @@ impl MemoryWatch {
         } else {
             SHORT_PERCENT
         };
-        self.0.store(percent >= threshold, Relaxed);
+        self.0.used_bytes.store(used, Relaxed);
+        self.0.is_short.store(percent >= threshold, Relaxed);
+        self.0.is_critical.store(percent >= ALARM_PERCENT, Relaxed);
         if percent >= ALARM_PERCENT {
             incident::report(IncidentKind::MemoryShort, "process", || {
                 format!("the process uses {} of {} MiB", used >> 20, limit >> 20)
@@ -82,7 +107,24 @@ impl MemoryWatch {
     }
 
     pub(super) fn is_short(&self) -> bool {
-        self.0.load(Relaxed)
+        self.0.is_short.load(Relaxed)
+    }
+
+    /// Whether the process is so close to its limit that refusing new work is not enough.
+    pub(super) fn is_critical(&self) -> bool {
+        self.0.is_critical.load(Relaxed)
+    }
+
+    pub(super) fn used_bytes(&self) -> u64 {
+        self.0.used_bytes.load(Relaxed)
+    }
+
+    /// Replaces a worker's previous report with its current one.
+    pub(super) fn report_usage(&self, before: WorkerUsage, now: WorkerUsage) {
+        let input_growth = now.input_bytes.wrapping_sub(before.input_bytes);
+        let transfer_growth = now.transfer_bytes.wrapping_sub(before.transfer_bytes);
+        self.0.input_bytes.fetch_add(input_growth, Relaxed);
+        self.0.transfer_bytes.fetch_add(transfer_growth, Relaxed);
     }
 }
 

@@ -1,7 +1,10 @@
 //! The gateway's memory budget for request and response bodies. Each service gets a share of it, and so does each route
 //! without a service.
 
-use crate::proxy::{ProxyOutcome, RequestState, client::Client};
+use crate::{
+    protections::admission::held_input::InputCharge,
+    proxy::{ProxyOutcome, RequestState, client::Client},
+};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -112,6 +115,13 @@ impl MemorySource for Client {
         let (service, route) = self.body_owner.get();
         let owner = if service.is_nil() { route } else { service };
         self.worker.body_budget.charge(owner.as_u128())
+    }
+}
+
+impl Client {
+    /// Returns an empty charge for input that this connection holds before any request has taken it.
+    pub fn input_charge(&self) -> InputCharge {
+        self.worker.admission.held_input.charge(&self.slot)
     }
 }
 

@@ -28,10 +28,11 @@ pub(crate) fn log_unreadable_request(client: &Rc<Client>, version: Version) {
     log_request(client, unknown_request(version), id, StatusCode::BAD_REQUEST, 0);
 }
 
-/// Logs an HTTP/3 request whose head did not arrive in time. The method and target of such a request are unknown.
-pub(crate) fn log_unfinished_http3_request(client: &Rc<Client>) {
+/// Logs an HTTP/2 or HTTP/3 request whose head did not arrive in time. The method and target of such a request are
+/// unknown.
+pub(crate) fn log_unfinished_request(client: &Rc<Client>, version: Version) {
     let id = client.worker.request_ids.next();
-    let request = unknown_request(Version::HTTP_3);
+    let request = unknown_request(version);
     log_request(client, request, id, StatusCode::REQUEST_TIMEOUT, 0);
 }
 

@@ -7,6 +7,7 @@
 
 use crate::{
     options::KeepaliveOptions,
+    protections::admission::transfer_memory::{TransferCharge, TransferMemory},
     upstream::{
         http2::{
             liveness::{Liveness, ProbedIo},
@@ -28,8 +29,13 @@ use std::{
 };
 use troop_endpoints::RemovedAddresses;
 
-/// The initial flow-control window for a response.
+/// The flow-control window for a response. It is reserved in the worker's transfer memory, because the backend fills it
+/// if the client does not read.
 const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
+
+/// The flow-control window for a response for which there is no transfer memory. The codec gives all streams of a
+/// connection the same window, so such responses use connections of their own.
+const SMALL_WINDOW_BYTES: u32 = 32 * 1024;
 
 /// The maximum number of streams per connection, unless the backend allows fewer. It is low, because one lost packet
 /// delays all streams of a connection and one malformed response ends them all.
@@ -39,13 +45,10 @@ const STREAMS_MAX: usize = 32;
 /// enough that a backend which keeps misbehaving does hardly any harm.
 const ISOLATION_MS: u64 = 10 * 60 * 1_000;
 
-/// The initial flow-control window of a connection. It covers the windows of all streams, so that unread responses
-/// cannot block the other streams.
-const CONNECTION_WINDOW_BYTES: u32 = STREAM_WINDOW_BYTES * STREAMS_MAX as u32;
-
 pub(crate) struct Http2Pool {
     options: KeepaliveOptions,
     head_max_bytes: Cell<usize>,
+    memory: Rc<TransferMemory>,
     connections: RefCell<FxHashMap<ConnectionKey, Vec<Rc<Http2Connection>>>>,
     /// Backends that get one connection per stream, and until when.
     isolated: RefCell<FxHashMap<ConnectionKey, u64>>,
@@ -56,6 +59,7 @@ struct Http2Connection {
     sender: http2::SendRequest<Http2RequestBody>,
     /// Concurrent streams that the backend allows.
     streams_max: Rc<Cell<usize>>,
+    stream_window_bytes: u32,
     liveness: Rc<Liveness>,
     streams: Cell<usize>,
     requests: Cell<u64>,
@@ -68,11 +72,13 @@ pub(crate) struct StreamPermit {
     connection: Rc<Http2Connection>,
     pool: Rc<Http2Pool>,
     now_ms: u64,
+    _window: TransferCharge,
 }
 
 impl Http2Pool {
-    pub fn new(options: KeepaliveOptions, head_max_bytes: usize) -> Rc<Self> {
+    pub fn new(options: KeepaliveOptions, head_max_bytes: usize, memory: Rc<TransferMemory>) -> Rc<Self> {
         Rc::new(Http2Pool {
+            memory,
             options,
             head_max_bytes: Cell::new(head_max_bytes),
             connections: RefCell::default(),
@@ -95,10 +101,21 @@ impl Http2Pool {
             .get(key)
             .is_some_and(|until| now_ms < *until);
         let max = if is_isolated { 1 } else { STREAMS_MAX };
-        let connection = connections
-            .iter()
-            .find(|connection| self.has_room(connection, max))?;
-        Some(self.permit(connection, now_ms))
+        let (window_bytes, window) = self.reserve_window();
+        let connection = connections.iter().find(|connection| {
+            connection.stream_window_bytes == window_bytes && self.has_room(connection, max)
+        })?;
+        Some(self.permit(connection, window, now_ms))
+    }
+
+    /// Returns the size of the window for one more response, and the reservation for it.
+    fn reserve_window(&self) -> (u32, TransferCharge) {
+        let mut window = self.memory.charge();
+        if window.resize(STREAM_WINDOW_BYTES as usize) {
+            (STREAM_WINDOW_BYTES, window)
+        } else {
+            (SMALL_WINDOW_BYTES, window)
+        }
     }
 
     /// Performs the HTTP/2 handshake on a new connection, and reserves a stream on it.
@@ -109,9 +126,11 @@ impl Http2Pool {
         now_ms: u64,
     ) -> Result<StreamPermit, hyper::Error> {
         let liveness = Rc::<Liveness>::default();
+        let (stream_window_bytes, window) = self.reserve_window();
+        // The connection's window covers the windows of all streams, so that unread responses cannot block the others.
         let handshake = http2::Builder::new(LocalExecutor)
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .initial_stream_window_size(stream_window_bytes)
+            .initial_connection_window_size(stream_window_bytes * STREAMS_MAX as u32)
             .max_header_list_size(u32::try_from(self.head_max_bytes.get()).unwrap_or(u32::MAX))
             .handshake(TokioIo::new(ProbedIo::new(stream, Rc::clone(&liveness))))
             .await;
@@ -132,6 +151,7 @@ impl Http2Pool {
             key: key.clone(),
             sender,
             streams_max,
+            stream_window_bytes,
             liveness,
             streams: Cell::new(0),
             requests: Cell::new(0),
@@ -144,16 +164,22 @@ impl Http2Pool {
                 .or_default()
                 .push(Rc::clone(&connection));
         }
-        Ok(self.permit(&connection, now_ms))
+        Ok(self.permit(&connection, window, now_ms))
     }
 
-    fn permit(self: &Rc<Self>, connection: &Rc<Http2Connection>, now_ms: u64) -> StreamPermit {
+    fn permit(
+        self: &Rc<Self>,
+        connection: &Rc<Http2Connection>,
+        window: TransferCharge,
+        now_ms: u64,
+    ) -> StreamPermit {
         connection.streams.set(connection.streams.get() + 1);
         connection.requests.set(connection.requests.get() + 1);
         connection.liveness.request_sent(now_ms);
         StreamPermit {
             connection: Rc::clone(connection),
             pool: Rc::clone(self),
+            _window: window,
             now_ms,
         }
     }
