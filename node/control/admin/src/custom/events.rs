@@ -1,6 +1,6 @@
 //! `GET /events?since=REVISION`: streams the cluster's changes as server-sent events. Each revision ends with an `id:`,
-//! so a client that reconnects with `Last-Event-ID` misses nothing. A page of events is read only after the previous
-//! page was sent, so a slow client needs no buffer. Secrets are masked, and messages between nodes or plugins are
+//! so a client that reconnects with `Last-Event-ID` misses nothing. The next piece is read only after the previous
+//! piece was sent, and may end within a revision, so a client needs little memory. Secrets are masked, and messages between nodes or plugins are
 //! listed without their content. `POST /events/{channel}` broadcasts an event to all nodes.
 
 use crate::{
@@ -9,6 +9,7 @@ use crate::{
     custom::row::{Content, EndpointDef, Parameter, handler},
     endpoint::ApiRequest,
     error::{ApiError, ApiResult},
+    history_events::EVENTS_PER_READ,
     response,
     write::WriteResult,
 };
@@ -27,9 +28,15 @@ use troop_plugin_api::{
     cluster_event::{CHANNEL_MAX_BYTES, DATA_MAX_BYTES},
 };
 use troop_schema::{Record, Registry};
-use troop_store::{ChangeNote, Event, EventBody, EventPage, EventsError, Op, Revision, Subscription};
+use troop_store::{
+    ChangeNote, Event, EventBody, EventsError, History, Op, ReadView, Revision, Store, Subscription,
+    ViewError, read,
+};
 use troop_writer::roles;
 use uuid::Uuid;
+
+/// A piece of the stream ends with the event that takes it beyond this size.
+const PIECE_BYTES: usize = 256 << 10;
 
 pub(super) const ENDPOINTS: &[EndpointDef] = &[
     EndpointDef::get("/events", Needs::AllEntities, handler!(events))
@@ -107,7 +114,7 @@ fn seconds(milliseconds: u64) -> f64 {
 async fn events(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let since = since(request)?.unwrap_or_else(|| *api.store.applied().borrow());
     // Checked before the stream starts, so that a client gets an error status if its revision is compacted.
-    api.store.events(since, 1).map_err(ApiError::from)?;
+    read(&*api.store, |view| check_kept(view.history(), since))?;
     let limit_reached = || {
         ApiError::other(
             StatusCode::SERVICE_UNAVAILABLE,
@@ -119,6 +126,8 @@ async fn events(api: &ApiContext, request: &ApiRequest) -> ApiResult {
         .map_err(|_| limit_reached())?;
     let reader = Reader {
         subscription: Subscription::new(Arc::clone(&api.store), since),
+        store: Arc::clone(&api.store),
+        begun: None,
         catalog: Arc::clone(&api.catalog),
         closing: api.closing.subscribe(),
         heartbeat: api.options.event_heartbeat,
@@ -151,32 +160,141 @@ fn since(request: &ApiRequest) -> Result<Option<Revision>, ApiError> {
 }
 
 struct Reader {
+    /// Its position is the last revision that was sent completely.
     subscription: Subscription,
+    store: Arc<dyn Store>,
+    /// The revision whose events were sent only in part, if any.
+    begun: Option<BegunRevision>,
     catalog: Arc<Catalog>,
     closing: watch::Receiver<bool>,
     heartbeat: Duration,
     _permit: OwnedSemaphorePermit,
 }
 
+struct BegunRevision {
+    revision: Revision,
+    next_ordinal: u32,
+    /// The ordinal of the last event that is shown, which gets the `id:` line.
+    last_ordinal: u32,
+    note: Option<ChangeNote>,
+}
+
 /// Waits for the next chunk of the event stream. The reader is returned with the chunk unless the stream has ended.
 async fn next(mut reader: Reader) -> Option<(Bytes, Option<Reader>)> {
-    let page = {
+    // A fast client would otherwise keep the thread for the whole of a large revision.
+    tokio::task::yield_now().await;
+    let is_due = {
         let (subscription, closing) = (&mut reader.subscription, &mut reader.closing);
         tokio::select! {
             _ = closing.wait_for(|closing| *closing) => return None,
-            page = timeout(reader.heartbeat, subscription.next()) => page,
+            is_due = timeout(reader.heartbeat, subscription.wait()) => is_due,
         }
     };
-    match page {
+    match is_due {
         // A comment line keeps the connection open and shows that it works.
         Err(_) => Some((Bytes::from_static(b": alive\n\n"), Some(reader))),
-        Ok(Ok(Some(page))) => {
-            let text = page_text(reader.catalog.registry(), &page);
-            Some((text.into(), Some(reader)))
-        }
-        Ok(Ok(None)) => None,
-        Ok(Err(error)) => Some((end_text(&error).into(), None)),
+        Ok(false) => None,
+        Ok(true) => match reader.read_piece() {
+            Ok(text) => Some((text.into(), Some(reader))),
+            Err(error) => Some((end_text(&error).into(), None)),
+        },
     }
+}
+
+impl Reader {
+    fn read_piece(&mut self) -> Result<String, EventsError> {
+        let (store, after) = (Arc::clone(&self.store), self.subscription.position());
+        let piece = read(&*store, |view| self.piece_of(view));
+        // Check the generation after the read, because the read may already have seen a replaced state.
+        if store.generation() != self.subscription.generation() {
+            let floor = *store.applied().borrow();
+            return Err(EventsError::Compacted { after, floor });
+        }
+        piece
+    }
+
+    fn piece_of(&mut self, view: &dyn ReadView) -> Result<String, EventsError> {
+        let history = view.history();
+        check_kept(history, self.subscription.position())?;
+        let mut text = String::new();
+        loop {
+            let (revision, ordinal) = match &self.begun {
+                Some(begun) => (begun.revision, begun.next_ordinal),
+                None => (Revision::new(self.subscription.position().get() + 1), 0),
+            };
+            let mut events = history.from(revision, ordinal, EVENTS_PER_READ)?;
+            events.retain(|event| event.revision <= view.revision());
+            if events.is_empty() {
+                self.begun = None;
+                self.subscription.skip_to(view.revision());
+                if text.is_empty() {
+                    text.push_str(": no events\n\n");
+                }
+                return Ok(text);
+            }
+            for event in &events {
+                self.add_event(&mut text, history, event)?;
+                if text.len() >= PIECE_BYTES {
+                    return Ok(text);
+                }
+            }
+        }
+    }
+
+    /// Appends `event` to `text`, unless it is a change note, and advances the position.
+    fn add_event(&mut self, text: &mut String, history: History<'_>, event: &Event) -> Result<(), ViewError> {
+        if event.revision <= self.subscription.position() {
+            // This is the note after the last event that was shown.
+            return Ok(());
+        }
+        let mut begun = match self.begun.take() {
+            Some(begun) if begun.revision == event.revision => begun,
+            _ => BegunRevision::read(history, event.revision)?,
+        };
+        let is_last = event.ordinal >= begun.last_ordinal;
+        if !ChangeNote::is_in(&event.body) {
+            let (name, mut document) = event_document(self.catalog.registry(), event);
+            if let Some(note) = &begun.note {
+                add_note(&mut document, note);
+            }
+            // Writing to a string does not fail.
+            if is_last {
+                _ = writeln!(text, "id: {}", event.revision);
+            }
+            _ = write!(text, "event: {name}\ndata: {document}\n\n");
+        }
+        if is_last {
+            self.subscription.skip_to(event.revision);
+        } else {
+            begun.next_ordinal = event.ordinal + 1;
+            self.begun = Some(begun);
+        }
+        Ok(())
+    }
+}
+
+impl BegunRevision {
+    fn read(history: History<'_>, revision: Revision) -> Result<Self, ViewError> {
+        let last = history.events_of(revision)?.saturating_sub(1);
+        let note = history
+            .event(revision, last)?
+            .filter(|event| ChangeNote::is_in(&event.body));
+        Ok(BegunRevision {
+            revision,
+            next_ordinal: 0,
+            last_ordinal: last.saturating_sub(note.is_some().into()),
+            note: note.and_then(|event| ChangeNote::read(&event.body)),
+        })
+    }
+}
+
+/// Fails unless the history has all events of the revisions after `after`.
+fn check_kept(history: History<'_>, after: Revision) -> Result<(), EventsError> {
+    let floor = history.complete_floor()?;
+    if floor.get() > after.get().saturating_add(1) {
+        return Err(EventsError::Compacted { after, floor });
+    }
+    Ok(())
 }
 
 fn end_text(error: &EventsError) -> String {
@@ -188,37 +306,6 @@ fn end_text(error: &EventsError) -> String {
         "event: {name}\ndata: {}\n\n",
         json!({ "message": error.to_string() })
     )
-}
-
-fn page_text(registry: &Registry, page: &EventPage) -> String {
-    let mut text = String::new();
-    for events in page.events.chunk_by(|one, next| one.revision == next.revision) {
-        let note = events.last().and_then(|last| ChangeNote::read(&last.body));
-        let mut shown = events
-            .iter()
-            .filter(|event| !ChangeNote::is_in(&event.body))
-            .peekable();
-        while let Some(event) = shown.next() {
-            let (name, mut document) = event_document(registry, event);
-            if let Some(note) = &note {
-                add_note(&mut document, note);
-            }
-            // Writing to a string does not fail.
-            let _ = if shown.peek().is_none() {
-                write!(
-                    text,
-                    "id: {}\nevent: {name}\ndata: {document}\n\n",
-                    event.revision
-                )
-            } else {
-                write!(text, "event: {name}\ndata: {document}\n\n")
-            };
-        }
-    }
-    if text.is_empty() {
-        text.push_str(": no events\n\n");
-    }
-    text
 }
 
 /// Adds the change's author, time, request id and comment to an event's JSON. Every event of the revision gets these
