@@ -17,19 +17,38 @@ use crate::{
     vault_reference::is_vault_reference,
 };
 use serde_json::Value;
-use std::borrow::{Borrow, Cow};
+use std::{
+    borrow::{Borrow, Cow},
+    cell::Cell,
+};
 
 /// Kong: the error message for an abstract field that no subschema defines.
 const ABSTRACT_FIELD: &str = "error in schema definition: abstract field was not specialized";
 
+/// How many invalid list elements and unknown fields are reported for one record. Their number is up to the client, and
+/// each error takes far more memory than its cause.
+const REPEATED_ERRORS_MAX: usize = 100;
+
 pub(crate) struct Validator<'r> {
     registry: &'r Registry,
     updating: bool,
+    repeated_errors: Cell<usize>,
 }
 
 impl<'r> Validator<'r> {
     pub(crate) fn new(registry: &'r Registry, updating: bool) -> Self {
-        Validator { registry, updating }
+        Validator {
+            registry,
+            updating,
+            repeated_errors: Cell::new(0),
+        }
+    }
+
+    /// Counts an invalid element or an unknown field, and returns whether further ones of its list or record are
+    /// reported. The first one always is, so the limit never makes an invalid value pass.
+    fn count_repeated_error(&self) -> bool {
+        self.repeated_errors.update(|count| count + 1);
+        self.repeated_errors.get() < REPEATED_ERRORS_MAX
     }
 
     /// Validates a complete record: the fields that are present, the required fields that are missing, and the
@@ -53,6 +72,7 @@ impl<'r> Validator<'r> {
     /// Validates only the fields that are present in the record.
     fn given(&self, layers: Layers<'_>, record: &Record) -> FieldErrors {
         let mut errors = FieldErrors::new();
+        let mut reports_unknown = true;
         for (name, value) in record {
             match layers.field(name) {
                 None if layers.base.left_out.iter().any(|(known, _)| known == name) => {
@@ -61,7 +81,11 @@ impl<'r> Validator<'r> {
                         Message::own(text::UNKNOWN).words("; only its default is supported, so leave it out"),
                     );
                 }
-                None => errors.set(name, text::UNKNOWN),
+                None if reports_unknown => {
+                    errors.set(name, text::UNKNOWN);
+                    reports_unknown = self.count_repeated_error();
+                }
+                None => {}
                 Some(field) => {
                     if let Err(error) = self.field(field, value) {
                         errors.set(name, error);
@@ -131,7 +155,12 @@ impl<'r> Validator<'r> {
             }
             (Kind::Record(shape), Value::Object(map)) => Ok(self.shape(Layers::plain(shape), map)?),
             (Kind::Record(_), Value::Array(list)) if !list.is_empty() => {
-                Err(FieldError::List(vec![Some(text::UNKNOWN.into()); list.len()])) // Kong: each array index counts as an unknown field
+                // Kong: each array index counts as an unknown field.
+                let further = list[1..]
+                    .iter()
+                    .take_while(|_| self.count_repeated_error())
+                    .count();
+                Err(FieldError::List(vec![Some(text::UNKNOWN.into()); 1 + further]))
             }
             (Kind::Map(..) | Kind::Record(_), Value::Array(_)) => Ok(()),
             (Kind::Foreign(schema), _) => self.foreign(schema, value),
@@ -145,6 +174,9 @@ impl<'r> Validator<'r> {
             if let Err(error) = self.field(elements, value) {
                 errors.resize(at, None);
                 errors.push(Some(error));
+                if !self.count_repeated_error() {
+                    break;
+                }
             }
         }
         if errors.is_empty() {

@@ -1,8 +1,13 @@
 //! Requests and responses of the whole API over an in-memory store, without sockets.
 
-use crate::test_admin::{TestAdmin, TestResponse, fields};
+use crate::{
+    guarded::Guarded,
+    test_admin::{TestAdmin, TestResponse, fields},
+};
+use futures_util::StreamExt as _;
 use serde_json::{Value, json};
 use std::sync::atomic::Ordering;
+use troop_admin::Options;
 
 #[tokio::test]
 async fn a_service_is_created_read_changed_replaced_and_deleted() {
@@ -411,6 +416,71 @@ async fn the_root_looks_like_a_kong_with_a_database() {
         root["plugins"]["available_on_server"]["key-auth"]["version"],
         "3.9.1"
     );
+}
+
+#[tokio::test]
+async fn a_large_revision_is_streamed_in_pieces_and_only_its_last_event_has_an_id() {
+    let guarded = Guarded::new(Options::default());
+    let names = Vec::from_iter((0..1_000).map(|n| format!("{n:0>900}")));
+    let consumers = Vec::from_iter(names.iter().map(|name| json!({"username": name})));
+    let document = json!({"_format_version": "3.0", "consumers": consumers});
+    guarded.prepare("POST", "/config", document).await;
+    guarded
+        .prepare("POST", "/consumers", json!({"username": "last"}))
+        .await;
+
+    let mut pieces = guarded.events(&guarded.local).await;
+    let mut text = String::new();
+    while !text.contains(r#""username":"last""#) {
+        let piece = pieces.next().await.unwrap();
+        assert!(piece.len() < 300_000, "{}", piece.len());
+        text.push_str(str::from_utf8(&piece).unwrap());
+    }
+    let events = Vec::from_iter(text.split_terminator("\n\n").map(|event| {
+        let data: Value = serde_json::from_str(event.split_once("data: ").unwrap().1).unwrap();
+        (event.starts_with(&format!("id: {}\n", data["revision"])), data)
+    }));
+    for (at, (has_id, data)) in events.iter().enumerate() {
+        let is_last = events
+            .get(at + 1)
+            .is_none_or(|(_, next)| next["revision"] != data["revision"]);
+        assert_eq!(*has_id, is_last, "{data}");
+        assert!(
+            data["schema"] != "consumers" || data["actor"].is_string(),
+            "{data}"
+        );
+    }
+    let mut seen = Vec::from_iter(
+        events
+            .iter()
+            .filter_map(|(_, data)| data["entity"]["username"].as_str()),
+    );
+    assert_eq!(seen.pop(), Some("last"));
+    seen.sort_unstable();
+    assert_eq!(seen, names);
+}
+
+#[tokio::test]
+async fn only_the_first_of_many_equal_errors_are_reported() {
+    let test_admin = TestAdmin::new();
+    let unknown: Value = (0..5_000).map(|n| (format!("field{n}"), json!(1))).collect();
+    for (path, body, cause) in [
+        (
+            "/routes",
+            json!({"hosts": ["a.test"], "paths": vec![1; 5_000]}),
+            "expected a string",
+        ),
+        (
+            "/upstreams",
+            json!({"name": "a", "healthchecks": vec![1; 5_000]}),
+            "unknown field",
+        ),
+        ("/consumers", unknown, "unknown field"),
+    ] {
+        let refused = test_admin.post(path, body).await;
+        let reported = refused.body["fields"].to_string().matches(cause).count();
+        assert_eq!((refused.status, reported), (400, 100), "{path}");
+    }
 }
 
 #[tokio::test]
