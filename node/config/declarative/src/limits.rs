@@ -29,3 +29,6 @@ pub const INVALID_RECORDS_MAX: usize = 1_000;
 /// compact text. It applies to one entity with its nested entities, and to everything outside the collections. That
 /// many objects take 70 MB or more.
 pub const UNPACKED_OBJECTS_MAX: usize = 100_000;
+
+/// The same limit for the entries of lists and of large maps. A stored entity is too small to have as many.
+pub const UNPACKED_ENTRIES_MAX: usize = 500_000;

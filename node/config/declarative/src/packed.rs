@@ -115,8 +115,16 @@ pub(crate) type PackedLists = BTreeMap<String, PackedList>;
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct PackedList {
     lines: String,
-    /// The number of objects in the list at any depth. It is only counted if the list was parsed from text.
+    /// What the list contains at any depth. It is only counted if the list was parsed from text.
+    pub(crate) counts: ValueCounts,
+}
+
+/// The numbers from which the memory of a tree of values follows.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(crate) struct ValueCounts {
     pub(crate) objects: usize,
+    /// The entries of lists and of large maps.
+    pub(crate) entries: usize,
 }
 
 impl PackedList {

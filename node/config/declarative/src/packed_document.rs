@@ -3,8 +3,8 @@
 //! loaded.
 
 use crate::{
-    limits::UNPACKED_OBJECTS_MAX,
-    packed::PackedLists,
+    limits::{UNPACKED_ENTRIES_MAX, UNPACKED_OBJECTS_MAX},
+    packed::{PackedLists, ValueCounts},
     text::{self, Format, ReadError, Reading},
 };
 use serde_json::Value;
@@ -75,10 +75,13 @@ impl PackedDocument {
     /// Parses all top-level lists into values, except those for which `is_collection` returns true.
     pub(crate) fn unpack_others(&mut self, is_collection: impl Fn(&str) -> bool) -> Result<(), ReadError> {
         let others = self.lists.iter().filter(|(name, _)| !is_collection(name));
-        let (names, objects): (Vec<String>, Vec<usize>) =
-            others.map(|(name, list)| (name.clone(), list.objects)).unzip();
-        if objects.iter().sum::<usize>() > UNPACKED_OBJECTS_MAX {
+        let (names, counts): (Vec<String>, Vec<ValueCounts>) =
+            others.map(|(name, list)| (name.clone(), list.counts)).unzip();
+        if counts.iter().map(|counts| counts.objects).sum::<usize>() > UNPACKED_OBJECTS_MAX {
             return Err(ReadError::TooManyObjects);
+        }
+        if counts.iter().map(|counts| counts.entries).sum::<usize>() > UNPACKED_ENTRIES_MAX {
+            return Err(ReadError::TooManyEntries);
         }
         names.iter().for_each(|name| self.unpack(name));
         Ok(())
@@ -123,6 +126,25 @@ mod tests {
             assert_eq!(packed.unpack_others(|name| name == "routes"), Ok(()));
             assert_eq!(packed.unpack_others(|_| false), Err(ReadError::TooManyObjects));
         }
+    }
+
+    #[test]
+    fn too_many_entries_in_one_entity_or_outside_the_collections_are_refused() {
+        let entries = vec!["1"; UNPACKED_ENTRIES_MAX + 1].join(",");
+        let members =
+            Vec::from_iter((0..UNPACKED_ENTRIES_MAX + 100).map(|n| format!(r#""{n}":1"#))).join(",");
+        for text in [
+            format!(r#"{{"routes":[{{"paths":[{entries}]}}]}}"#),
+            format!(r#"{{"routes":[{{"headers":{{{members}}}}}]}}"#),
+            format!("routes:\n- paths: [{entries}]"),
+        ] {
+            assert_eq!(
+                PackedDocument::from_text(&text).err(),
+                Some(ReadError::TooManyEntries)
+            );
+        }
+        let mut packed = PackedDocument::from_text(&format!(r#"{{"other":[{entries}]}}"#)).unwrap();
+        assert_eq!(packed.unpack_others(|_| false), Err(ReadError::TooManyEntries));
     }
 
     #[test]

@@ -59,7 +59,7 @@ fn read_with(text: &str, format: Format, packs: bool) -> Result<Reading, ReadErr
         Format::Json => json(),
         Format::Yaml => yaml(),
         Format::Either => json().or_else(|error| match &error {
-            ReadError::TooManyObjects => Err(error),
+            ReadError::TooManyObjects | ReadError::TooManyEntries => Err(error),
             // Do not fall back to YAML, which would read a JSON comment as part of the next key.
             ReadError::Syntax { reason, .. } if reason == json::COMMENT => Err(error),
             _ => yaml(),

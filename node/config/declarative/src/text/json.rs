@@ -137,7 +137,7 @@ impl<'de> Visitor<'de> for &mut Reader {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Value, A::Error> {
-        let (mut list, mut count, objects) = (Vec::new(), 0, self.packer.objects());
+        let (mut list, mut count, held) = (Vec::new(), 0, self.packer.held());
         loop {
             self.enter(PathSegment::Index(count))?;
             let Some(element) = elements.next_element_seed(&mut *self)? else {
@@ -145,7 +145,11 @@ impl<'de> Visitor<'de> for &mut Reader {
                 return Ok(Value::Array(list));
             };
             self.path.leave();
-            list.extend(self.packer.pack(&self.path, element, objects));
+            if let Err(error) = self.packer.count_entry() {
+                self.exceeded = Some(error);
+                return Err(A::Error::custom("too many entries"));
+            }
+            list.extend(self.packer.pack(&self.path, element, held));
             count += 1;
         }
     }
@@ -157,6 +161,10 @@ impl<'de> Visitor<'de> for &mut Reader {
         }
         let mut map = Map::new();
         while let Some(key) = members.next_key::<String>()? {
+            if let Err(error) = self.packer.count_member(map.len()) {
+                self.exceeded = Some(error);
+                return Err(A::Error::custom("too many entries"));
+            }
             self.enter(PathSegment::Key(key.clone()))?;
             self.packer.begin_member(&self.path);
             let value = members.next_value_seed(&mut *self).map_err(A::Error::custom)?;

@@ -2,7 +2,10 @@
 
 use crate::{
     diagnostic::{self, Diagnostic},
-    limits::{DEPTH_MAX, DOCUMENT_MAX_BYTES, UNFOLDED_MAX_BYTES, UNPACKED_OBJECTS_MAX, WARNINGS_MAX},
+    limits::{
+        DEPTH_MAX, DOCUMENT_MAX_BYTES, UNFOLDED_MAX_BYTES, UNPACKED_ENTRIES_MAX, UNPACKED_OBJECTS_MAX,
+        WARNINGS_MAX,
+    },
     packed::PackedLists,
     path::{Path, Position},
 };
@@ -26,6 +29,10 @@ pub enum ReadError {
          of the document, or use `troop config apply`"
     )]
     TooManyObjects,
+    #[error(
+        "more than {UNPACKED_ENTRIES_MAX} entries of lists and maps are in one entity or outside the collections"
+    )]
+    TooManyEntries,
     #[error("{position}: {reason}")]
     Syntax {
         position: Position,

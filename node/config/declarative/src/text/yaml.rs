@@ -201,7 +201,7 @@ impl<'t> Reader<'t, '_> {
     }
 
     fn sequence(&mut self) -> Result<Value, ReadError> {
-        let (mut list, mut count, objects) = (Vec::new(), 0, self.packer.objects());
+        let (mut list, mut count, held) = (Vec::new(), 0, self.packer.held());
         // Anchored and merged lists are not converted to JSON text, because aliases and merges need their elements.
         let is_merged = matches!(self.path.segments(), [PathSegment::Key(key)] if key == MERGE);
         let stays_whole = self.is_anchored || is_merged;
@@ -213,10 +213,11 @@ impl<'t> Reader<'t, '_> {
             let element = self.at(PathSegment::Index(count), next_event.1, |reader| {
                 reader.node(next_event)
             })?;
+            self.packer.count_entry()?;
             if stays_whole {
                 list.push(element);
             } else {
-                list.extend(self.packer.pack(&self.path, element, objects));
+                list.extend(self.packer.pack(&self.path, element, held));
             }
             count += 1;
         }
@@ -231,6 +232,7 @@ impl<'t> Reader<'t, '_> {
             if matches!(event, Event::MappingEnd { .. }) {
                 return Ok(unquoted_reference(&map).unwrap_or(Value::Object(map)));
             }
+            self.packer.count_member(map.len())?;
             let (key, merges) = self.key(event, position)?;
             let value = self.at(PathSegment::Key(key.clone()), position, |reader| {
                 reader.packer.begin_member(&reader.path);
