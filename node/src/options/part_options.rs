@@ -297,8 +297,11 @@ pub fn log_format(settings: &Settings) -> troop_telemetry::LogFormat {
 pub fn admin_options(settings: &Settings, hostname: &str) -> troop_admin::Options {
     let pages = settings.admin_gui_url.iter().map(settings::WebOrigin::host);
     let api = settings.admin_gui_api_url.iter().map(settings::ApiUrl::host);
+    let body_size_max_bytes = settings.admin_client_max_body_size.limit().unwrap_or(u64::MAX);
+    let limit_bytes = troop_stdx::memory::sizes().limit_bytes;
     troop_admin::Options {
-        body_size_max_bytes: settings.admin_client_max_body_size.limit().unwrap_or(u64::MAX),
+        body_size_max_bytes,
+        body_memory: Some(troop_admin::BodyMemory::new(limit_bytes, body_size_max_bytes)),
         server_header: settings.headers.server,
         latency_header: settings.headers.admin_latency,
         database: match settings.database {

@@ -19,7 +19,7 @@ use crate::{
     options::Options,
     parsing::{
         idempotency_key,
-        payload::{Payload, check_objects},
+        payload::Payload,
         query::{self, Query},
         request_options::RequestOptions,
     },
@@ -286,7 +286,6 @@ impl Schemas {
         if is_document {
             return Payload::read_document(content_type, body, &self.api.options);
         }
-        check_objects(content_type, body)?;
         Payload::read(content_type, body, &self.api.options)
     }
 }

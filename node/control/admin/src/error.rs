@@ -6,7 +6,7 @@ use crate::{
     node::traits::{ControlError, Served},
     response::{self, Response},
 };
-use http::{Method, StatusCode};
+use http::{Method, StatusCode, header};
 use serde_json::{Value, json};
 use thiserror::Error;
 use troop_catalog::CatalogError;
@@ -35,6 +35,9 @@ pub enum ApiError {
     UnsupportedMediaType,
     #[error("Request Entity Too Large")]
     BodyTooLarge,
+    /// The bodies of other requests hold the memory that this body needs.
+    #[error("other request bodies hold the memory that this one needs; nothing was changed")]
+    NoMemoryForBody,
     /// The client stopped sending before the request body was complete.
     #[error("the request body did not arrive in time")]
     BodyTimeout,
@@ -145,6 +148,11 @@ impl ApiError {
         }
         match &self {
             ApiError::UnsupportedMediaType | ApiError::BodyTooLarge => builtin_page(status),
+            ApiError::NoMemoryForBody => {
+                let mut response = response::json(status, &self.document());
+                response.headers_mut().insert(header::RETRY_AFTER, 1.into());
+                response
+            }
             _ => response::json(status, &self.document()),
         }
     }
@@ -166,7 +174,7 @@ impl ApiError {
             ApiError::UnsupportedMediaType => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             ApiError::NotRestored { .. } => StatusCode::CONFLICT,
             ApiError::Storage(_) => StatusCode::INTERNAL_SERVER_ERROR,
-            ApiError::ReadUnavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
+            ApiError::ReadUnavailable(_) | ApiError::NoMemoryForBody => StatusCode::SERVICE_UNAVAILABLE,
             ApiError::Behind { .. } | ApiError::NotServed { .. } => StatusCode::GATEWAY_TIMEOUT,
             ApiError::Control(error) => control_status(error),
             ApiError::Change(error) => change_status(error),

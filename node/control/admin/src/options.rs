@@ -1,8 +1,9 @@
 //! Options of the Admin API and the Status API: limits, timeouts, and how the node describes itself to clients.
 
-use crate::{access::TokenUses, audit_log::AuditLog, node::logins::Logins};
+use crate::{access::TokenUses, audit_log::AuditLog, body_memory::BodyMemory, node::logins::Logins};
 use http::HeaderValue;
 use std::{sync::Arc, time::Duration};
+use troop_stdx::memory::{self, Part};
 
 /// Controls when responses carry the `X-Troop-Revision` and `ETag` headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -34,6 +35,10 @@ pub enum Database {
 pub struct Options {
     /// The maximum size of a request body. Kong: this is `nginx_admin_client_max_body_size`, which defaults to 10 MB.
     pub body_size_max_bytes: u64,
+    /// The memory for request bodies, or `None` if only the size of each body is limited.
+    pub body_memory: Option<Arc<BodyMemory>>,
+    /// The maximum number of JSON values in a body that is not a declarative configuration.
+    pub json_values_max: usize,
     /// The maximum number of arguments in a request, counted separately for the query string and the body. Kong: the
     /// limit is 1000.
     pub args_max: usize,
@@ -89,12 +94,14 @@ impl Default for Options {
     fn default() -> Self {
         Options {
             body_size_max_bytes: 10 << 20,
+            body_memory: None,
+            json_values_max: json_values_max(memory::sizes().limit_bytes),
             args_max: 1_000,
             arg_depth_max: 32,
             // Kong: this is how long nginx keeps an idle connection open, and clients rely on it.
             head_timeout: Duration::from_secs(75),
             body_timeout: Duration::from_secs(60),
-            connections_max: 4_096,
+            connections_max: memory::max_entries(Part::AdminConnections),
             head_size_max_bytes: 64 << 10,
             head_fields_max: 100,
             write_timeout: Duration::from_secs(5),
@@ -118,4 +125,12 @@ impl Default for Options {
             logins: None,
         }
     }
+}
+
+/// Returns how many JSON values a body may have. A value takes up to 512 bytes with the copies that a write makes. The
+/// minimum is more than the largest entity can have, and more than a batch of usual entities has.
+fn json_values_max(limit_bytes: u64) -> usize {
+    usize::try_from(limit_bytes / 512)
+        .unwrap_or(usize::MAX)
+        .max(500_000)
 }

@@ -15,7 +15,7 @@ use crate::{
 use bytes::Bytes;
 use futures_util::{FutureExt as _, future::BoxFuture};
 use http::{HeaderMap, HeaderValue, Request, StatusCode, Version, header, request};
-use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use http_body_util::BodyExt as _;
 use hyper::{body::Incoming, service::service_fn};
 use hyper_util::rt::TokioIo;
 pub use protocol::ListenerProtocol;
@@ -37,7 +37,11 @@ use tokio::{
     time::{sleep, timeout},
 };
 use troop_runtime::{Listener, Shutdown, Socket, TaskSet};
-use troop_stdx::ClientAddr;
+use troop_stdx::{
+    ClientAddr,
+    budget::Charged,
+    memory::{Part, Usage},
+};
 
 /// How long shutdown waits for the first request on a new connection, for which hyper would otherwise keep waiting. A
 /// request that was sent before the shutdown arrives within this time.
@@ -75,7 +79,10 @@ pub async fn serve(
 ) {
     let slots = Arc::new(Semaphore::new(service.options().connections_max));
     let mut connections = JoinSet::new();
+    let usage = Usage::new(Part::AdminConnections);
     loop {
+        let open = service.options().connections_max - slots.available_permits();
+        usage.set(open * Part::AdminConnections.entry_bytes());
         tokio::select! {
             () = shutdown.draining() => break,
             Some(ended) = connections.join_next() => log_panic(ended),
@@ -231,6 +238,10 @@ async fn respond(
     };
     let (mut response, is_read) = match read {
         Ok(bytes) => {
+            let _turn = match &service.options().body_memory {
+                Some(memory) => memory.wait_for_turn(bytes.len()).await,
+                None => None,
+            };
             let work = AssertUnwindSafe(service.respond(Request::from_parts(head, bytes))).catch_unwind();
             (work.await.unwrap_or_else(|_| after_panic()), true)
         }
@@ -267,21 +278,44 @@ fn after_panic() -> Response {
     response::message(StatusCode::INTERNAL_SERVER_ERROR, "An unexpected error occurred")
 }
 
-/// Reads the whole request body, subject to the body size limit and the body timeout.
+/// Reads the whole request body, subject to the limits on its size, its memory and its time.
 async fn read_body(body: Incoming, options: &Options) -> Result<Bytes, ApiError> {
-    let limit = match options.body_size_max_bytes {
-        // Kong: a limit of zero disables the size check.
-        0 => usize::MAX,
-        limit => usize::try_from(limit).unwrap_or(usize::MAX),
-    };
-    let announced = hyper::body::Body::size_hint(&body).lower();
-    if announced > limit as u64 {
+    let read = timeout(options.body_timeout, collect_body(body, options)).await;
+    read.unwrap_or(Err(ApiError::BodyTimeout))
+}
+
+async fn collect_body(mut body: Incoming, options: &Options) -> Result<Bytes, ApiError> {
+    let announced = hyper::body::Body::size_hint(&body).exact();
+    let announced = announced.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+    check_size(announced.unwrap_or(0), options)?;
+    let mut buffer = Vec::new();
+    let mut charge = None;
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|_| ApiError::bad("the request body is incomplete"))?;
+        let Some(data) = frame.data_ref() else { continue };
+        let needed = buffer.len() + data.len();
+        check_size(needed, options)?;
+        if needed > buffer.capacity() {
+            let doubled = (2 * buffer.capacity()).min(announced.unwrap_or(usize::MAX));
+            let capacity = doubled.max(needed);
+            if let Some(memory) = &options.body_memory {
+                memory.grow(&mut charge, capacity)?;
+            }
+            buffer.reserve_exact(capacity - buffer.len());
+        }
+        buffer.extend_from_slice(data);
+    }
+    Ok(match charge {
+        Some(charge) => Bytes::from_owner(Charged(buffer, charge)),
+        None => buffer.into(),
+    })
+}
+
+fn check_size(bytes: usize, options: &Options) -> Result<(), ApiError> {
+    // Kong: a limit of zero disables the size check.
+    if options.body_size_max_bytes != 0 && bytes as u64 > options.body_size_max_bytes {
         return Err(ApiError::BodyTooLarge);
     }
-    match timeout(options.body_timeout, Limited::new(body, limit).collect()).await {
-        Ok(Ok(collected)) => Ok(collected.to_bytes()),
-        Ok(Err(error)) if error.is::<LengthLimitError>() => Err(ApiError::BodyTooLarge),
-        Ok(Err(_)) => Err(ApiError::bad("the request body is incomplete")),
-        Err(_) => Err(ApiError::BodyTimeout),
-    }
+    let memory = options.body_memory.as_ref();
+    memory.map_or(Ok(()), |memory| memory.check_size(bytes))
 }

@@ -75,6 +75,10 @@ parts! {
     ClientInput = "client_input", Stays, 100, Unbounded;
     /// The large windows of HTTP/2 and the large read buffers of uploads. The workers divide the share.
     TransferBuffers = "transfer_buffers", Stays, 100, Unbounded;
+    /// The request bodies of the Admin API. Large bodies may take as much again once they are parsed.
+    AdminBodies = "admin_bodies", Stays, 150, Unbounded;
+    /// The connections of one listener of the Admin API, each with a request head of the maximum size.
+    AdminConnections = "admin_connections", Stays, 125, Entries(4_096, 64 * KIB);
     /// The queues of all plugins that send logs or spans.
     LogQueues = "log_queues", Stays, 100, Unbounded;
     /// The lines that wait for one access log. Standard output and standard error each get half as much.

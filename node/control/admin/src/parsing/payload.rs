@@ -64,7 +64,7 @@ impl Payload {
         let text = text.map_err(|error| ApiError::bad(format!("{}: {error}", ApiError::BadJson)))?;
         match PackedDocument::from_json(&text) {
             Ok(document) => Ok(Payload::Document(document)),
-            Err(ReadError::NotAnObject) => json(body).map(Payload::Json),
+            Err(ReadError::NotAnObject) => json(body, options).map(Payload::Json),
             Err(ReadError::Syntax { .. }) => Err(ApiError::BadJson),
             Err(limit) => Err(ApiError::bad(format!("{}: {limit}", ApiError::BadJson))),
         }
@@ -87,7 +87,7 @@ impl Payload {
         binary: BinaryParts,
     ) -> Result<Self, ApiError> {
         match kind(content_type, body.is_empty())? {
-            Kind::Json => json(body).map(Payload::Json),
+            Kind::Json => json(body, options).map(Payload::Json),
             Kind::Form => {
                 let pairs = query::parse_pairs(troop_text::body_without_bom(body), options.args_max)?;
                 let record = form::nest(pairs.into_iter().map(form::value_of), options.arg_depth_max)?;
@@ -136,26 +136,36 @@ impl Payload {
     }
 }
 
-/// Refuses JSON with more than [`OBJECTS_MAX`] objects, before it is parsed.
-pub(crate) fn check_objects(content_type: Option<&str>, body: &[u8]) -> Result<(), ApiError> {
-    if body.len() < OBJECTS_MAX || !matches!(kind(content_type, false), Ok(Kind::Json)) {
+/// Refuses JSON with more than [`OBJECTS_MAX`] objects or `values_max` values, before it is parsed.
+fn check_counts(text: &[u8], values_max: usize) -> Result<(), ApiError> {
+    if text.len() < OBJECTS_MAX.min(values_max) {
         return Ok(());
     }
-    let (mut objects, mut is_quoted, mut is_escaped) = (0, false, false);
-    for byte in body {
+    let (mut objects, mut values) = (0, 0);
+    let (mut is_quoted, mut is_escaped) = (false, false);
+    for byte in text {
         match byte {
             _ if is_escaped => is_escaped = false,
             b'\\' => is_escaped = is_quoted,
             b'"' => is_quoted = !is_quoted,
-            b'{' if !is_quoted => objects += 1,
+            _ if is_quoted => {}
+            b'{' => {
+                objects += 1;
+                values += 1;
+            }
+            // Each value inside a list or an object follows its opening bracket or a comma.
+            b'[' | b',' => values += 1,
             _ => {}
         }
     }
-    if objects > OBJECTS_MAX {
-        let text = format!("the body has {objects} JSON objects; the limit is {OBJECTS_MAX}");
-        return Err(ApiError::other(StatusCode::PAYLOAD_TOO_LARGE, text));
-    }
-    Ok(())
+    let text = if objects > OBJECTS_MAX {
+        format!("the body has {objects} JSON objects; the limit is {OBJECTS_MAX}")
+    } else if values > values_max {
+        format!("the body has {values} JSON values; with this node's memory_limit, the limit is {values_max}")
+    } else {
+        return Ok(());
+    };
+    Err(ApiError::other(StatusCode::PAYLOAD_TOO_LARGE, text))
 }
 
 /// Rejects a body that has a field which is not in `known`. Otherwise a misspelled field would be silently ignored.
@@ -219,9 +229,10 @@ fn kind(content_type: Option<&str>, is_empty: bool) -> Result<Kind, ApiError> {
 /// reads very large numbers with the precision of a double.
 ///
 /// Kong: `[]` and `{}` are the same empty table, and an array becomes an object with the keys `1`, `2`, and so on.
-fn json(body: &Bytes) -> Result<Record, ApiError> {
+fn json(body: &Bytes, options: &Options) -> Result<Record, ApiError> {
     let text = troop_text::decode(body);
     let text = text.map_err(|error| ApiError::bad(format!("{}: {error}", ApiError::BadJson)))?;
+    check_counts(text.as_bytes(), options.json_values_max)?;
     match serde_json::from_str(&text) {
         Ok(Value::Object(record)) => Ok(record),
         Ok(Value::Array(elements)) => {
@@ -249,11 +260,28 @@ mod tests {
 
     #[test]
     fn too_many_objects_are_refused_and_braces_in_strings_are_none() {
-        let check = |body: String| check_objects(Some("application/json"), body.as_bytes());
+        let check = |body: String| check_counts(body.as_bytes(), usize::MAX);
         let list = |objects: usize| format!("[{}1]", "{},".repeat(objects));
         assert!(check(list(OBJECTS_MAX)).is_ok());
         assert!(check(list(OBJECTS_MAX + 1)).is_err());
         assert!(check(json!({"a": format!("\"{}", list(OBJECTS_MAX + 1))}).to_string()).is_ok());
+    }
+
+    #[test]
+    fn too_many_values_are_refused_by_every_reader_of_json() {
+        let options = Options {
+            json_values_max: 4,
+            ..Options::default()
+        };
+        for read in [Payload::read, Payload::read_for_plugin, Payload::read_document] {
+            let status = |body: &'static str| {
+                let read = read(Some("application/json"), &body.into(), &options);
+                read.err().map(|error| error.status().as_u16())
+            };
+            assert_eq!(status(r#"[1,"a,b,[c",{"d":2}]"#), None);
+            assert_eq!(status("[1,2,3,4,5]"), Some(413));
+            assert_eq!(status("[[[[[1]]]]]"), Some(413));
+        }
     }
 
     #[track_caller]

@@ -25,6 +25,10 @@ const STREAMS_MAX: u32 = 32;
 /// An HTTP/2 client that was silent for this long gets a ping, and has the same time to respond.
 const KEEP_ALIVE: Duration = Duration::from_secs(30);
 
+/// The size up to which hyper's read and write buffers grow. A connection keeps its read buffer, and by default that
+/// grows to 400 KiB with any large body.
+const BUFFER_MAX_BYTES: usize = 64 << 10;
+
 #[derive(Clone, Default)]
 pub struct ListenerProtocol {
     tls: Option<TlsAcceptor>,
@@ -77,6 +81,7 @@ pub(super) fn http_11(options: &Options) -> http1::Builder {
     builder
         .timer(TokioTimer::new())
         .header_read_timeout(options.head_timeout)
+        .max_buf_size(BUFFER_MAX_BYTES.max(options.head_size_max_bytes))
         .max_headers(options.head_fields_max)
         .max_header_size(options.head_size_max_bytes);
     builder
