@@ -99,6 +99,7 @@ mod lost_fields;
 mod lua;
 mod mcp;
 mod membership;
+mod memory_limit;
 mod metrics;
 mod missing_secrets;
 mod models;

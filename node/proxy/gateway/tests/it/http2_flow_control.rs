@@ -1,4 +1,4 @@
-//! HTTP/2 clients that read slowly or not at all.
+//! HTTP/2 clients that read slowly or not at all, and the windows that uploads get.
 
 use crate::{
     http2::{Http2Client, get, harness},
@@ -147,6 +147,38 @@ async fn a_client_that_does_not_read_its_socket_is_disconnected_despite_a_large_
     assert!(connection.await.is_err(), "the connection is reset");
     drop((send, responses));
     harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn uploads_get_their_whole_windows_as_far_as_there_is_memory() {
+    const WINDOW_BYTES: usize = 256 << 10;
+    // A tenth of 128 MiB has room for 51 windows, and the first window holds two.
+    for (uploads, expected_windows) in [(1, 1), (20, 20), (100, 53)] {
+        let limits = Limits {
+            memory_max_bytes: 128 << 20,
+            ..Limits::default()
+        };
+        let (harness, _origin) = harness(limits).await;
+        let client = Http2Client::connect(harness.address()).await;
+        let mut streams = Vec::new();
+        for _ in 0..uploads {
+            let mut send = client.send.clone().ready().await.expect("a free stream");
+            let request = http::Request::post("http://gw.test/x")
+                .body(())
+                .expect("a request");
+            let (response, mut upload) = send.send_request(request, false).expect("a stream");
+            upload.reserve_capacity(WINDOW_BYTES);
+            streams.push((response, upload));
+        }
+        let granted = || streams.iter().map(|(_, upload)| upload.capacity()).sum::<usize>();
+        // The codec announces a larger window only once it has grown by half.
+        let at_least = (expected_windows * WINDOW_BYTES * 2 / 3).max(WINDOW_BYTES);
+        until("the windows", async || granted() >= at_least).await;
+        assert_eq!(client.get("/x").await.status, 200);
+        assert!(granted() <= expected_windows * WINDOW_BYTES, "{}", granted());
+        drop((streams, client));
+        harness.close().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,7 +4,7 @@ use crate::{
     harness::{TestGateway, any_port, options},
     raw_client::{TIMEOUT, until},
 };
-use std::path::Path;
+use std::{path::Path, time::Duration};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -26,6 +26,8 @@ async fn gateway(log: &Path) -> TestGateway {
         access_log_format: "$status $request".parse().expect("a format"),
         limits: Limits {
             head_max_bytes: 5_000,
+            head_timeout: Duration::from_secs(1),
+            first_byte_timeout: 10 * TIMEOUT,
             ..Limits::default()
         },
         ..options()
@@ -64,6 +66,30 @@ async fn clients_are_told_the_limit_for_heads_that_holds() {
         Some(&5_000_u32.to_be_bytes()[..])
     );
     drop(stream);
+    harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unfinished_head_times_out_although_more_of_it_arrives() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("access.log");
+    let harness = gateway(&path).await;
+    let incomplete_frame = &[0, 60, 0, 1, 5, 0, 0, 0, 1][..];
+    let incomplete_continuation = &[0, 0, 1, 1, 1, 0, 0, 0, 1, 0x82, 0, 60, 0, 9, 4, 0, 0, 0, 1][..];
+    for start in [incomplete_frame, incomplete_continuation] {
+        let mut stream = connect(&harness).await;
+        stream.write_all(start).await.expect("sent");
+        let sending = async {
+            while stream.write_all(&[0x84]).await.is_ok() {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        };
+        tokio::time::timeout(TIMEOUT, sending)
+            .await
+            .expect("an end in time");
+    }
+    let log = || std::fs::read_to_string(&path).unwrap_or_default();
+    until("both lines", async || log() == "408 - - HTTP/2.0\n".repeat(2)).await;
     harness.close().await;
 }
 
