@@ -28,9 +28,7 @@ use openraft::{
     OptionalSend, RaftLogReader,
     storage::{IOFlushed, LogState, RaftLogStorage},
 };
-use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, DBRecoveryMode, Direction, IteratorMode, WriteBatch,
-};
+use rocksdb::{BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, Direction, IteratorMode, WriteBatch};
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
     fmt::Debug,
@@ -86,13 +84,8 @@ impl LogStore {
         let mut memory = DatabaseMemory::with_cache(Part::RaftLogCache);
         memory.track_buffers(Part::RaftLogBuffers, &mut options);
         layout::limit_info_log(&mut options);
-        // A torn record at the very end is an append that was never acknowledged. Any other damage is an
-        // error.
-        options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
-        let db = DB::open_cf_descriptors(&options, &path, families(&memory.cache))
-            .map_err(database("open the log", &path))?;
-        let db = Arc::new(db);
-        let syncer = Arc::new(Syncer::open(Arc::clone(&db), &layout.synced_file())?);
+        let syncer = Arc::new(Syncer::open(layout, options, || families(&memory.cache))?);
+        let db = Arc::clone(syncer.db());
         // RocksDB syncs the entries of its own directory, but not the parent directory that names it.
         layout::sync(layout.root())?;
         let writer = Arc::new(LogWriter::new(Arc::clone(&db)));

@@ -1,16 +1,16 @@
-//! Records in a small file how many operations of the log were synced. RocksDB treats a damaged last record of its
-//! write-ahead log as an append cut short by a power failure, and drops it. If that record had been synced, an
+//! Records in a small file how many operations of the log were synced. A power failure can tear the records that follow,
+//! so RocksDB replays its write-ahead log only up to the first damaged record. If that record had been synced, an
 //! acknowledged entry or a vote is lost. With this file, the next start detects the loss and refuses to run.
 //!
 //! The file itself is not synced: a stale file claims less than was synced, never more.
 
-use super::layout::{self, DiskError, file};
-use rocksdb::DB;
+use super::layout::{self, DiskError, Layout, database, file};
+use rocksdb::{ColumnFamilyDescriptor, DB, DBRecoveryMode, Options};
 use std::{
     fs::{File, OpenOptions},
     io::{self, Read},
     os::unix::fs::FileExt,
-    path::{Path, PathBuf},
+    path::Path,
     sync::{Arc, Mutex, PoisonError},
 };
 use troop_store::{codec, frame::Kind};
@@ -24,26 +24,38 @@ pub struct Syncer {
 }
 
 impl Syncer {
-    /// Opens the file at `path` for the log `db`. Fails when the log has fewer operations than were synced.
-    pub fn open(db: Arc<DB>, path: &Path) -> Result<Self, DiskError> {
-        let (record_file, recorded) = open_record(path)?;
-        let found = db.latest_sequence_number();
-        if found < recorded {
-            return Err(DiskError::Damaged {
-                path: PathBuf::from(db.path()),
-                what: format!(
-                    "{recorded} operations of the log were synced and {found} are there; the disk lost its end"
-                ),
-            });
+    /// Opens the log's database. Fails without changing it if it has fewer operations than were synced.
+    pub(super) fn open(
+        layout: &Layout,
+        mut options: Options,
+        families: impl Fn() -> Vec<ColumnFamilyDescriptor>,
+    ) -> Result<Self, DiskError> {
+        let (path, record_path) = (layout.raft(), layout.synced_file());
+        let (record_file, recorded) = open_record(&record_path)?;
+        options.set_wal_recovery_mode(match recorded {
+            Some(_) => DBRecoveryMode::PointInTime,
+            // Nothing tells a torn record from a lost one then. This mode forgives only a file that ends too early.
+            None => DBRecoveryMode::TolerateCorruptedTailRecords,
+        });
+        let recorded = recorded.unwrap_or_default();
+        if recorded > 0 {
+            check_operations(&path, &options, families(), recorded)?;
         }
+        let db = DB::open_cf_descriptors(&options, &path, families());
+        let db = Arc::new(db.map_err(database("open the log", &path))?);
+        let found = db.latest_sequence_number();
         let syncer = Syncer {
             db,
             record_file,
             recorded: Mutex::new(recorded),
         };
-        syncer.record(found).map_err(file("write", path))?;
-        layout::sync(path)?;
+        syncer.record(found).map_err(file("write", &record_path))?;
+        layout::sync(&record_path)?;
         Ok(syncer)
+    }
+
+    pub(super) fn db(&self) -> &Arc<DB> {
+        &self.db
     }
 
     /// Syncs everything written so far. After an error it is not known what is on disk.
@@ -67,7 +79,34 @@ impl Syncer {
     }
 }
 
-fn open_record(path: &Path) -> Result<(File, u64), DiskError> {
+/// Fails unless the database has `synced` operations. It is opened read-only, because an ordinary open would delete the
+/// write-ahead log, with all that follows the damage.
+fn check_operations(
+    path: &Path,
+    options: &Options,
+    families: Vec<ColumnFamilyDescriptor>,
+    synced: u64,
+) -> Result<(), DiskError> {
+    let mut found = 0;
+    if path.join("CURRENT").try_exists().map_err(file("read", path))? {
+        let db = DB::open_cf_descriptors_read_only(options, path, families, false);
+        found = db
+            .map_err(database("open the log", path))?
+            .latest_sequence_number();
+    }
+    if found < synced {
+        return Err(DiskError::Damaged {
+            path: path.to_owned(),
+            what: format!(
+                "{synced} operations of the log were synced and {found} can be read; the disk lost its end"
+            ),
+        });
+    }
+    Ok(())
+}
+
+/// Opens the file. The number is `None` if the file is new or damaged.
+fn open_record(path: &Path) -> Result<(File, Option<u64>), DiskError> {
     let opened = OpenOptions::new()
         .read(true)
         .write(true)
@@ -77,7 +116,5 @@ fn open_record(path: &Path) -> Result<(File, u64), DiskError> {
     let mut record_file = opened.map_err(file("open", path))?;
     let mut bytes = Vec::new();
     record_file.read_to_end(&mut bytes).map_err(file("read", path))?;
-    // An incomplete record counts as zero.
-    let recorded = codec::decode(Kind::RaftMeta, KEY, &bytes).unwrap_or_default();
-    Ok((record_file, recorded))
+    Ok((record_file, codec::decode(Kind::RaftMeta, KEY, &bytes).ok()))
 }

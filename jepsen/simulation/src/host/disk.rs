@@ -1,6 +1,6 @@
 //! The disks. Files are real, and a sync only notes how long its file is, or which names its directory has. A crash
 //! copies the data directory. A power failure leaves a random part of what each file has gained since its last sync, and may
-//! lose the names that were not synced.
+//! lose the names that were not synced. The rest of a write-ahead log is cut off, or reads as zeros.
 //!
 //! Every sync that a node makes is a durable step, whichever code makes it. A machine can be set to crash after one.
 
@@ -22,6 +22,8 @@ use troop_raft_store::{SimulatedDisk, disk::copy_mark};
 
 /// An idle node syncs this file to test its disk, which is no step of an operation.
 const PROBE_FILE: &str = "PROBE";
+/// The unit in which a disk writes, or fails to.
+const SECTOR_BYTES: u64 = 512;
 
 /// RocksDB's background threads sync before they delete a file, so they delete nothing new while this is locked.
 static SYNCED: Mutex<Synced> = Mutex::new(Synced {
@@ -41,12 +43,15 @@ struct Survival {
     /// The share of the end of each file.
     share: f64,
     keeps_names: bool,
+    /// Whether a write-ahead log keeps its length, with zeros in the sectors that did not reach the disk.
+    is_torn: bool,
 }
 
 impl Survival {
     const ALL: Survival = Survival {
         share: 1.0,
         keeps_names: true,
+        is_torn: false,
     };
 
     fn of_power_failure() -> Survival {
@@ -57,6 +62,7 @@ impl Survival {
                 rand::random()
             },
             keeps_names: rand::random_ratio(1, 3),
+            is_torn: rand::random(),
         }
     }
 }
@@ -267,10 +273,16 @@ fn copy(from: &Path, to: &Path, survival: Survival, synced: &mut Synced) -> io::
         .bytes
         .get(&id_of(&metadata))
         .map_or(0, |bytes| metadata.len().min(*bytes));
-    let kept = durable + ((metadata.len() - durable) as f64 * survival.share) as u64;
+    let mut kept = durable + ((metadata.len() - durable) as f64 * survival.share) as u64;
+    let mut length = kept;
+    if survival.is_torn && to.extension().is_some_and(|extension| extension == "log") {
+        length = metadata.len();
+        kept = length.min((kept + 1).next_multiple_of(SECTOR_BYTES));
+    }
     let mut target = File::create(to)?;
     io::copy(&mut (&mut source).take(kept), &mut target)?;
+    target.set_len(length)?;
     target.set_permissions(metadata.permissions())?;
-    synced.bytes.insert(id_of(&target.metadata()?), kept);
+    synced.bytes.insert(id_of(&target.metadata()?), length);
     Ok(())
 }
