@@ -87,7 +87,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The disk of {{ $labels.instance }} is nearly full"
-          description: "Free some space. Below `disk_reserve` a leader accepts only deletes."
+          description: "Free some space. Below `disk_reserve` a leader accepts only deletes and blocks."
 
       # Certificates and backups
       - alert: TroopNodeCertificateExpires

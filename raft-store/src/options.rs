@@ -94,7 +94,7 @@ pub const FEED_DISK_READS: usize = 2;
 pub const FEED_PAUSE_PER_EDGE: Duration = Duration::from_micros(500);
 /// The longest pause between two messages to an edge. It adds up to this much time to a write with `?wait=all`.
 pub const FEED_PAUSE_MAX: Duration = Duration::from_millis(100);
-/// Below this much free disk space, the leader accepts only deletes.
+/// Below this much free disk space, the leader accepts only deletes and blocks.
 pub const DISK_RESERVE_BYTES: u64 = 256 << 20;
 /// How many empty entries a recovery appends after the new membership. The lost members may have acknowledged changes
 /// at those revisions, and one revision must never stand for two states, because clients compare entities by revision.
@@ -116,8 +116,10 @@ pub struct Options {
     /// How long the log is retained for a catching-up node that makes no progress. Only tests that force snapshots set
     /// it below [`LOG_HOLD_TIME`].
     pub log_hold_time: Duration,
-    /// Below this much free disk space, the leader accepts only deletes.
+    /// Below this much free disk space, the leader accepts only deletes and blocks.
     pub disk_reserve_bytes: u64,
+    /// The kinds of entities that block clients, and can therefore be written while the disk is nearly full.
+    pub urgent_entities: &'static [&'static str],
     /// The node follows the log without being a member. See [`crate::edge`].
     pub is_edge: bool,
     /// The Raft timeouts that are fixed instead of being derived from measured network delays.
@@ -138,6 +140,7 @@ impl Options {
             log_keep_bytes: LOG_KEEP_BYTES,
             log_hold_time: LOG_HOLD_TIME,
             disk_reserve_bytes: DISK_RESERVE_BYTES,
+            urgent_entities: &[],
             is_edge: false,
             pinned_timing: PinnedTiming::default(),
             recovery_skips_revisions: RECOVERY_SKIPS_REVISIONS,

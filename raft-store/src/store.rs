@@ -16,6 +16,7 @@ mod reclaiming;
 mod restart;
 mod startup;
 mod turns;
+mod urgent;
 mod vote_demand;
 
 use crate::{
@@ -86,7 +87,7 @@ pub struct DiskSpace {
 }
 
 impl DiskSpace {
-    /// Whether the free space is below the reserve. A leader then accepts only deletes.
+    /// Whether the free space is below the reserve. A leader then accepts only deletes and blocks.
     pub fn is_full(&self) -> bool {
         self.free_bytes < self.reserve_bytes
     }

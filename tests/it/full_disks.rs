@@ -1,13 +1,18 @@
 //! A node whose disk is nearly full gives up leadership and reports a warning. Without another node, records can only
-//! be deleted.
+//! be deleted and clients blocked. That also works when the disk is completely full.
 
-use crate::one_route::wait_logged;
+use crate::{
+    blocks::{publish_with_keys, run},
+    one_route::wait_logged,
+};
 use serde_json::json;
 use troop_tests::{
     admin::Admin,
     cluster::with_cluster,
     deadline::{DEADLINE, eventually},
     node::Node,
+    origin::Origin,
+    wire::Request,
 };
 
 #[test]
@@ -88,6 +93,36 @@ fn records_can_be_deleted_while_the_disk_is_nearly_full() {
     );
     node.admin().delete("/services/old").expecting(204);
     node.admin().get("/services/old").expecting(404);
+}
+
+#[test]
+fn clients_can_be_shut_out_while_the_disk_is_nearly_full() {
+    let origin = Origin::start("origin");
+    let mut node = Node::single(&[]);
+    publish_with_keys(&node, &origin, &["ann", "bob", "eve"]);
+    node.stop();
+    node.set("disk_reserve", "1000000g");
+    node.start();
+    node.wait_answering();
+    wait_for_status(&node, "ann", 200);
+    for path in ["/consumers/ann", "/consumers/ann", "/consumers/nobody"] {
+        let deletion = Request::new("DELETE", path).header("Idempotency-Key", path);
+        node.admin().send(&deletion).expecting(204);
+    }
+    wait_for_status(&node, "ann", 401);
+    run(&node, "block add --consumer bob");
+    wait_for_status(&node, "bob", 403);
+    wait_for_status(&node, "eve", 200);
+    let consumer = json!({"username": "new"});
+    node.admin().post("/consumers", &consumer).expecting(503);
+}
+
+#[track_caller]
+fn wait_for_status(node: &Node, key: &str, expected: u16) {
+    eventually(DEADLINE, &format!("{key} gets {expected}"), || {
+        let status = node.proxy(&Request::get("/shop").header("apikey", key)).status;
+        if status == expected { Ok(()) } else { Err(status) }
+    });
 }
 
 #[test]

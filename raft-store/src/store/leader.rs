@@ -4,7 +4,7 @@
 //! Every node applies each log entry, and an entry that cannot be decoded would stop them all. So the leader decodes
 //! each transaction before appending it.
 
-use super::{DiskSpace, Raft, RaftStore, attempts::LocalWrite, batches::Batches, turns::Update};
+use super::{DiskSpace, Raft, RaftStore, attempts::LocalWrite, batches::Batches, turns::Update, urgent};
 use crate::types::{ApplyResponse, Packed, Types, Vote};
 use bytes::Bytes;
 use futures_util::{
@@ -18,7 +18,7 @@ use openraft::{
 };
 use std::sync::Weak;
 use tokio::time::Instant;
-use troop_store::{ChangeNote, Op, Txn, codec, entry::ENTRY_MAX_BYTES, feature_level};
+use troop_store::{Txn, codec, entry::ENTRY_MAX_BYTES, feature_level};
 
 impl RaftStore {
     /// Proposes an encoded transaction if this node is the leader, and waits until it is applied here.
@@ -34,16 +34,19 @@ impl RaftStore {
             // Refuse before appending, so that the client gets a definite failure instead of an unknown outcome.
             return LocalWrite::NotLeader(None, "no majority of the voters answers the leader".into());
         }
-        let (update, frees_space) = match decode_txn(&packed) {
-            Ok(txn) => (Update::of(&txn), frees_space(&txn)),
+        let (update, is_urgent) = match decode_txn(&packed) {
+            Ok(txn) => (
+                Update::of(&txn),
+                urgent::is_urgent(&txn.ops, self.options.urgent_entities),
+            ),
             Err(reason) => return LocalWrite::Refused(reason),
         };
         if let Some(update) = &update {
             self.turns.wait(update).await;
         }
         let written = match self.appends.submit(packed.clone()).await {
-            // The batch was refused because the disk is nearly full. This transaction frees space, so append it anyway.
-            Some(LocalWrite::Refused(_)) if frees_space => append(self.raft(), vec![packed]).next().await,
+            // The batch was refused because the disk is nearly full. This transaction is appended anyway.
+            Some(LocalWrite::Refused(_)) if is_urgent => append(self.raft(), vec![packed]).next().await,
             written => written,
         };
         if let (Some(update), Some(LocalWrite::Done(outcome))) = (&update, &written) {
@@ -89,7 +92,7 @@ impl RaftStore {
             };
             let free_mib = disk.free_bytes >> 20;
             let reason = format!(
-                "the leader's disk is nearly full ({free_mib} MiB free): only deletes are accepted until there is space"
+                "the leader's disk is nearly full ({free_mib} MiB free): only deletes and blocks are accepted until there is space"
             );
             stream::repeat_with(move || LocalWrite::Refused(reason.clone())).boxed()
         })
@@ -125,15 +128,6 @@ fn decode_txn(packed: &Bytes) -> Result<Txn, String> {
     })?;
     feature_level::check_txn(&txn).map_err(|unknown| unknown.to_string())?;
     Ok(txn)
-}
-
-fn frees_space(txn: &Txn) -> bool {
-    txn.ops.iter().all(|op| match op {
-        Op::Delete { .. } | Op::CompactEvents { .. } => true,
-        // Every delete of an entity comes with a change note that names its author.
-        Op::Emit { channel, .. } => channel == ChangeNote::CHANNEL,
-        Op::Put { .. } | Op::Unstage { .. } | Op::Rewrite { .. } => false,
-    })
 }
 
 fn not_leader(to: &ForwardToLeader<Types>) -> (Option<u64>, String) {

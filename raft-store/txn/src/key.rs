@@ -18,6 +18,10 @@ pub const TOGETHER_INDEX: &str = "together";
 /// The system table with the stored responses to idempotent writes, which clients may repeat. The responses contain the
 /// written entities, so an encrypted cluster encrypts them.
 pub const RESPONSES_TABLE: &str = "idempotency";
+/// The system table that indexes those responses by time, so that the oldest can be found first.
+pub const RESPONSE_AGES_TABLE: &str = "idempotency-age";
+/// The system table with the guards of changes that are not confirmed yet.
+pub const GUARDS_TABLE: &str = "guard";
 /// The system table with the change of a roll-out. Its rows contain entities, so they need the same protection.
 pub const ROLLOUT_TABLE: &str = "rollout";
 

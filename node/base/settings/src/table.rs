@@ -730,7 +730,7 @@ settings! {
         /// measured round-trip time between the voters, up to 7 s. Use the same value on all members.
         raft_election_timeout: Option<ElectionTimeout> = "";
         /// Amount of disk space to keep free. A Raft leader with less free space refuses all changes except
-        /// deletions. With less than twice this amount free, a node logs a warning, and a leader transfers
+        /// deletions and blocks. With less than twice this amount free, a node logs a warning, and a leader transfers
         /// leadership to a voter with enough space.
         disk_reserve: ByteSize = "256m";
         /// How many entity changes the history keeps for `troop config history` and `rollback`. Values below 1000

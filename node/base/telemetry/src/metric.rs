@@ -146,7 +146,8 @@ metrics! {
     /// Free space in bytes on the file system of the data directory.
     DISK_FREE_BYTES: Gauge = "troop_disk_free_bytes";
     /// 1 if the free disk space is less than twice `disk_reserve`, else 0. This is an early warning: if the free
-    /// space on the leader falls further, below `disk_reserve`, the leader refuses all changes except deletions.
+    /// space on the leader falls further, below `disk_reserve`, the leader refuses all changes except deletions
+    /// and blocks.
     DISK_SHORT: Gauge = "troop_disk_short";
     /// Time of the last verified backup of the cluster, in seconds since 1970. The metric is absent before the
     /// first backup, and on nodes without `backup_target`.

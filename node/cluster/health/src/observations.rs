@@ -306,7 +306,7 @@ pub struct DiskSpace {
     pub reserve_bytes: u64,
     /// Whether free space is so low that the node gives up leadership.
     pub is_short: bool,
-    /// Whether free space is below the reserve, so that the node would accept only deletes as the leader.
+    /// Whether free space is below the reserve, so that the node would accept only deletes and blocks as the leader.
     pub is_full: bool,
 }
 

@@ -159,7 +159,7 @@ fn disk_space(state: &LocalState) -> Option<Reason> {
             Code::DiskShort
         },
         format!(
-            "the disk is nearly full: {free} MiB free; below {reserve} MiB (disk_reserve) a leader accepts only deletes"
+            "the disk is nearly full: {free} MiB free; below {reserve} MiB (disk_reserve) a leader accepts only deletes and blocks"
         ),
         "Free some space",
     ))

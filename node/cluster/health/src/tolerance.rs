@@ -124,7 +124,8 @@ pub(crate) fn not_writable(seen: &Observations, tolerance: Option<Tolerance>) ->
         None => is_cut.then(|| "it does not answer".to_owned()),
     };
     let found = if leading.is_some_and(|node| node.says(Code::DiskFull)) {
-        let message = format!("the leader's disk ({name}) is nearly full: only deletes are accepted");
+        let message =
+            format!("the leader's disk ({name}) is nearly full: only deletes and blocks are accepted");
         reason(Code::DiskFull, message, "Free some space").about(leader)
     } else if seen.commits_stalled_for >= STALL_MAX {
         let seconds = seen.commits_stalled_for.as_secs();

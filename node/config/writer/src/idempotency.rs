@@ -7,11 +7,12 @@ use crate::{error::ChangeError, roles::Role};
 use serde_json::{Value, json};
 use troop_schema::Record;
 use troop_stdx::clock::now_ms;
-use troop_store::{Guard, Key, Op, ReadView, Revision, Row, ViewError, key::RESPONSES_TABLE};
+use troop_store::{
+    Guard, Key, Op, ReadView, Revision, Row, ViewError,
+    key::{RESPONSE_AGES_TABLE, RESPONSES_TABLE},
+};
 use uuid::Uuid;
 
-/// The system table that indexes stored responses by time, so that the oldest can be found first.
-const AGES_TABLE: &str = "idempotency-age";
 /// How long a response is kept for retries. One hour covers any automatic retry and most manual ones. At 300 such
 /// writes a second and 500 bytes per response, this takes half a gigabyte of disk.
 pub const KEPT_MS: u64 = 60 * 60 * 1_000;
@@ -152,7 +153,7 @@ pub fn applied_at(view: &dyn ReadView, change_set: &str) -> Result<Option<Revisi
 /// Returns whether `op` writes one of the rows by which a retried request is recognized.
 pub(crate) fn stores_response(op: &Op) -> bool {
     let is_in = |key: &Key, table: &str| key.strip_prefix(&Key::system(table, &[])).is_some();
-    matches!(op, Op::Put { key, .. } if is_in(key, RESPONSES_TABLE) || is_in(key, AGES_TABLE))
+    matches!(op, Op::Put { key, .. } if is_in(key, RESPONSES_TABLE) || is_in(key, RESPONSE_AGES_TABLE))
 }
 
 fn row_of(key: Uuid) -> Key {
@@ -161,12 +162,12 @@ fn row_of(key: Uuid) -> Key {
 
 fn age_row(at_ms: u64, key: Uuid) -> Key {
     let tail = [&at_ms.to_be_bytes()[..], key.as_bytes()].concat();
-    Key::system(AGES_TABLE, &tail)
+    Key::system(RESPONSE_AGES_TABLE, &tail)
 }
 
 /// Returns the keys of the rows that belong to expired responses, for at most `limit` responses.
 pub fn stale_rows(view: &dyn ReadView, now_ms: u64, limit: usize) -> Result<Vec<Key>, ViewError> {
-    let ages = Key::system(AGES_TABLE, &[]);
+    let ages = Key::system(RESPONSE_AGES_TABLE, &[]);
     let mut rows = Vec::new();
     for (age, _) in view.scan(&ages, None, limit)? {
         let tail = age.strip_prefix(&ages).unwrap_or_default();

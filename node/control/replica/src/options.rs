@@ -10,6 +10,7 @@ pub(crate) fn store_options(settings: &Settings, data_dir: PathBuf, node_id: u64
         snapshot_every_entries: settings.raft_snapshot_every,
         log_keep_entries: settings.raft_log_keep,
         disk_reserve_bytes: settings.disk_reserve.limit().unwrap_or_default(),
+        urgent_entities: &[troop_schema::CALLER_BLOCKS],
         pinned_timing: raft_store::PinnedTiming {
             heartbeat: settings.raft_heartbeat.map(settings::Heartbeat::get),
             election_timeout: settings.raft_election_timeout.map(settings::ElectionTimeout::get),

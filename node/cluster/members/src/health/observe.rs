@@ -112,7 +112,9 @@ impl ClusterHealth<'_> {
             self.edge_finds_leader_full()
         );
         let reply = match reply {
-            Ok(_) if is_full => Err("its disk is nearly full, and only deletes are accepted".to_owned()),
+            Ok(_) if is_full => {
+                Err("its disk is nearly full, and only deletes and blocks are accepted".to_owned())
+            }
             reply => reply.map(drop).map_err(|error| error.to_string()),
         };
         self.0.last_contacts.record_leader_reply(&reply);

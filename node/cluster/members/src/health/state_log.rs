@@ -58,7 +58,7 @@ fn check_disk(cluster: &Cluster) -> Duration {
     tracing::warn!(
         free_mib = disk.free_bytes >> 20,
         disk_reserve_mib = disk.reserve_bytes >> 20,
-        "the disk is nearly full: free some space. Below disk_reserve a leader accepts only deletes"
+        "the disk is nearly full: free some space. Below disk_reserve a leader accepts only deletes and blocks"
     );
     DISK_WARNING_INTERVAL
 }

@@ -6,12 +6,13 @@ use serde::{Deserialize, Serialize};
 use troop_api_types::guards::{GuardMeasure, GuardState, GuardTraffic, Rollout};
 use troop_stdx::clock::now_ms;
 use troop_store::{
-    EventBody, Guard, Key, Op, ReadView, Revision, Row, ViewError, key::ROLLOUT_TABLE, scan_all,
+    EventBody, Guard, Key, Op, ReadView, Revision, Row, ViewError,
+    key::{GUARDS_TABLE, ROLLOUT_TABLE},
+    scan_all,
     state_machine::RESTORED_CHANNEL,
 };
 use uuid::Uuid;
 
-const PENDING_TABLE: &str = "guard";
 /// The table for guards that monitor a confirmed rollout. Release 0.3.0 does not read this table. That is intended,
 /// because a 0.3.0 leader would undo the change for the very rejections that its author has accepted.
 const CONFIRMED_TABLE: &str = "guard-confirmed";
@@ -108,7 +109,7 @@ pub struct StoredGuard {
 
 /// Returns the key prefix of the table of pending guards.
 pub(super) fn pending_prefix() -> Key {
-    Key::system(PENDING_TABLE, &[])
+    Key::system(GUARDS_TABLE, &[])
 }
 
 /// Returns the key of row `number` of the pending change in storage slot `place`.
@@ -142,7 +143,7 @@ impl GuardRow {
     }
 
     fn pending_key(&self) -> Key {
-        let table = self.confirmation().map_or(PENDING_TABLE, |_| CONFIRMED_TABLE);
+        let table = self.confirmation().map_or(GUARDS_TABLE, |_| CONFIRMED_TABLE);
         Key::system(table, self.id.as_bytes())
     }
 
