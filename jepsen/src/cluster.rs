@@ -396,6 +396,13 @@ impl Cluster {
         self.start(number)
     }
 
+    /// Fails unless the Admin API of a node responds, whether the node is healthy or not.
+    pub async fn check_answers(&self, number: usize) -> Result<(), String> {
+        let request = AdminRequest::new(Method::GET, "/troop/health");
+        let result = send_once(self.node(number).admin(), request, STATUS_TIMEOUT).await;
+        result.map(drop).map_err(|error| format!("{error:?}"))
+    }
+
     /// Whether a node reports that its store has stopped.
     pub async fn has_stopped(&self, number: usize) -> bool {
         let request = AdminRequest::new(Method::GET, "/troop/health");

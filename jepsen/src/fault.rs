@@ -68,6 +68,8 @@ pub enum Kind {
     DiskLow,
     /// A node's disk is completely full.
     DiskFull,
+    /// A node is killed, and must start again on a disk that is completely full.
+    DiskFullStart,
     /// One sync of a node fails.
     SyncFails,
     /// One sync of the leader fails.
@@ -196,7 +198,7 @@ const fn entry(kind: Kind, name: &'static str, needs: Requirement) -> Entry {
     Entry { kind, name, needs }
 }
 
-pub const KINDS: [Entry; 62] = [
+pub const KINDS: [Entry; 63] = [
     entry(Kind::KillOne, "kill-one", Requirement::Nothing),
     entry(Kind::KillLeader, "kill-leader", Requirement::Nothing),
     entry(Kind::KillMajority, "kill-majority", Requirement::Nothing),
@@ -225,6 +227,7 @@ pub const KINDS: [Entry; 62] = [
     entry(Kind::PowerAll, "power-all", Requirement::Disks),
     entry(Kind::DiskLow, "disk-low", Requirement::Disks),
     entry(Kind::DiskFull, "disk-full", Requirement::Disks),
+    entry(Kind::DiskFullStart, "disk-full-start", Requirement::Disks),
     entry(Kind::SyncFails, "fsync-fails", Requirement::Shim),
     entry(Kind::SyncFailsLeader, "fsync-fails-leader", Requirement::Shim),
     entry(Kind::WriteFails, "write-fails", Requirement::Shim),
@@ -419,7 +422,8 @@ impl Kind {
         )
     }
 
-    /// Whether it needs a quorum, or rules of its own for the network. Such a fault never overlaps another one.
+    /// Whether it needs a quorum, a node without other faults, or rules of its own for the network. Such a fault never
+    /// overlaps another one.
     pub fn is_exclusive(self) -> bool {
         self.is_greedy()
             || matches!(
@@ -437,6 +441,7 @@ impl Kind {
                     | Kind::OldEdgeDisk
                     | Kind::CloneEdge
                     | Kind::OldMemberDisks
+                    | Kind::DiskFullStart
             )
     }
 }

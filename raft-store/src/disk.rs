@@ -8,6 +8,7 @@
 //! <data>/SYNCED             how far raft/ was synced: what must be there at the next start
 //! <data>/CREATED            its own time of birth, which tells this directory from a copy
 //! <data>/LOCK               held while anything here is open
+//! <data>/reserve/           space for the case of a full disk; see `troop_runtime::disk_reserve`
 //! <data>/checkpoint-<n>/    hard links of a state at a log id, source of a snapshot
 //! <data>/copy-<n>/          hard links of a state, source of a snapshot file
 //! <data>/incoming-<n>/      a snapshot while it is received

@@ -6,12 +6,15 @@ use crate::{
     one_route::wait_logged,
 };
 use serde_json::json;
+use std::fs;
 use troop_tests::{
     admin::Admin,
     cluster::with_cluster,
     deadline::{DEADLINE, eventually},
     node::Node,
     origin::Origin,
+    permits::ProcessPermits,
+    small_disk::SmallDisk,
     wire::Request,
 };
 
@@ -115,6 +118,56 @@ fn clients_can_be_shut_out_while_the_disk_is_nearly_full() {
     wait_for_status(&node, "eve", 200);
     let consumer = json!({"username": "new"});
     node.admin().post("/consumers", &consumer).expecting(503);
+}
+
+/// The disk is filled again before each step, as by a program that keeps writing.
+#[test]
+#[ignore = "needs user namespaces"]
+fn a_node_with_a_completely_full_disk_revokes_starts_and_proxies() {
+    let (origin, disk) = (Origin::start("origin"), SmallDisk::new(160));
+    let _permit = ProcessPermits::take(1);
+    let mut node = Node::new("alone", &[("disk_reserve", "8m")]);
+    node.set_data_dir(&disk.path("data"));
+    node.start();
+    node.wait_healthy();
+    publish_with_keys(&node, &origin, &["ann", "bob", "cem", "dan", "eve"]);
+    wait_for_reserve(&node);
+    let revoke = |node: &Node, name: &str| {
+        wait_for_status(node, name, 200);
+        disk.fill();
+        let path = format!("/consumers/{name}/key-auth/{name}");
+        node.admin().delete(&path).expecting(204);
+        wait_for_status(node, name, 401);
+    };
+    revoke(&node, "ann");
+    node.kill();
+    disk.fill();
+    node.start();
+    node.wait_answering();
+    revoke(&node, "bob");
+    node.stop();
+    disk.fill();
+    node.start();
+    node.wait_answering();
+    revoke(&node, "cem");
+    disk.fill();
+    run(&node, "block add --consumer dan");
+    for (key, status) in [("ann", 401), ("bob", 401), ("dan", 403), ("eve", 200)] {
+        wait_for_status(&node, key, status);
+    }
+    disk.empty();
+    let consumer = json!({"username": "new"});
+    node.admin().post("/consumers", &consumer).expecting(201);
+    wait_for_reserve(&node);
+}
+
+/// On a tmpfs, the whole reserve has 16 files.
+#[track_caller]
+fn wait_for_reserve(node: &Node) {
+    eventually(DEADLINE, "the node holds its reserve", || {
+        let found = fs::read_dir(node.data_dir().join("reserve")).map_or(0, Iterator::count);
+        if found == 16 { Ok(()) } else { Err(found) }
+    });
 }
 
 #[track_caller]

@@ -39,6 +39,7 @@ pub mod release;
 pub mod removals;
 pub mod s3;
 pub mod shifted_clock;
+pub mod small_disk;
 pub mod tls_server;
 
 pub use troop_test_kit::{

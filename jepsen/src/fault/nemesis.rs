@@ -344,6 +344,7 @@ impl<'c> Nemesis<'c> {
             | Kind::ClockDays
             | Kind::PowerOne
             | Kind::DiskFull
+            | Kind::DiskFullStart
             | Kind::StopOne
             | Kind::PauseOne
             | Kind::Replace
@@ -437,6 +438,7 @@ impl<'c> Nemesis<'c> {
                 fault.proof = counted(usize::from(filled), 1, "disks filled");
                 fault.repair = Some(Repair::Empty(nodes[0]));
             }
+            Kind::DiskFullStart => self.start_on_full_disk(fault, nodes[0]).await,
             Kind::StopOne | Kind::StopLeader => {
                 let signaled = self.clock.elapsed();
                 let ended = self.cluster.stop(nodes[0]).await;
@@ -608,6 +610,23 @@ impl<'c> Nemesis<'c> {
             }
             None => fault.proof = Err("this run has no network namespaces".into()),
         }
+    }
+
+    async fn start_on_full_disk(&mut self, fault: &mut ActiveFault, number: usize) {
+        self.cluster.kill(number);
+        let filled = self.cluster.fill_disk(number, 0);
+        fault.proof = counted(usize::from(filled), 1, "disks filled");
+        fault.repair = Some(Repair::Empty(number));
+        let started = match self.cluster.start(number) {
+            Ok(()) => {
+                self.wait_for(async |cluster| cluster.check_answers(number).await)
+                    .await
+            }
+            Err(error) => Err(format!("{error:#}")),
+        };
+        fault.wrong = started
+            .err()
+            .map(|reason| format!("node {number} did not start on its full disk: {reason}"));
     }
 
     async fn repair(&mut self, fault: &mut ActiveFault) -> Result<(), String> {

@@ -1,27 +1,27 @@
-//! Lets a node start on a full disk, by releasing the disk space that [`start_reserve`] has set aside.
+//! Lets a node start on a full disk, by releasing the disk space that [`disk_reserve`] has set aside.
 
 use anyhow::Error;
 use std::path::Path;
 use troop_cluster::data_dir::{DataDir, DataDirError};
-use troop_runtime::{Shutdown, TaskSet, start_reserve};
+use troop_runtime::{Shutdown, TaskSet, disk_reserve};
 use troop_settings::Settings;
 
-/// Opens the data directory. If the disk is full, the reserved space is released first.
+/// Opens the data directory. If the disk is full, a part of the reserved space is released first.
 pub fn open_data_dir(path: &Path) -> Result<DataDir, DataDirError> {
-    start_reserve::release_if_full(path);
+    disk_reserve::release_for_start(path);
     DataDir::open(path)
 }
 
-/// Starts the task that reserves disk space for the next start. It waits until the free space is above the node's
-/// low-disk warning threshold.
+/// Starts the task that reserves disk space for the case that the disk fills up. Most of the reserve is taken only
+/// from the space above the node's low-disk warning threshold.
 pub fn reserve_space(settings: &Settings, (tasks, shutdown): (&TaskSet, &Shutdown)) {
     let warned_below = settings
         .disk_reserve
         .limit()
         .unwrap_or_default()
         .saturating_mul(2);
-    let reserving = start_reserve::keep(settings.data_dir.clone(), warned_below);
-    tasks.spawn("start reserve", shutdown.clone().run_until_stopped(reserving));
+    let reserving = disk_reserve::keep(settings.data_dir.clone(), warned_below);
+    tasks.spawn("disk reserve", shutdown.clone().run_until_stopped(reserving));
 }
 
 /// Adds a hint to `error` if the disk is full. The message text is matched, because RocksDB's errors are plain strings.

@@ -13,6 +13,7 @@ use std::{
     sync::Arc,
 };
 use thiserror::Error;
+use troop_runtime::disk_reserve;
 use troop_store::feature_level::UnknownLevel;
 
 const POINTER: &str = "STATE";
@@ -70,9 +71,11 @@ impl Layout {
     /// Creates the data directory if it is missing, and locks it.
     pub fn open(root: &Path) -> Result<Self, DiskError> {
         fs::create_dir_all(root).map_err(file("create", root))?;
+        let lock = lock(root)?;
+        disk_reserve::release_for_start(root);
         Ok(Layout {
             root: root.to_owned(),
-            _lock: Arc::new(lock(root)?),
+            _lock: Arc::new(lock),
         })
     }
 
@@ -214,10 +217,20 @@ pub(crate) fn file(action: &'static str, path: &Path) -> impl FnOnce(io::Error) 
     move |source| DiskError::File { action, path, source }
 }
 
-/// Limits the size of RocksDB's info log, which would otherwise grow for as long as the process runs.
-pub(super) fn limit_info_log(options: &mut rocksdb::Options) {
+/// Returns the options with which a database on the disk of `path` is opened or created.
+pub(super) fn database_options(path: &Path) -> rocksdb::Options {
+    // RocksDB allocates tens of megabytes ahead of its writes. That lets it write on after the disk has filled up, but on a
+    // disk that is full already, the first file would take the space that the others need.
+    let preallocates = !disk_reserve::is_low(path);
+    let mut options = rocksdb::Options::default()
+        .get_options_from_string(format!("allow_fallocate={preallocates}"))
+        .expect("invariant: RocksDB has this option");
+    options.create_if_missing(true);
+    options.create_missing_column_families(true);
+    // The info log would otherwise grow for as long as the process runs.
     options.set_max_log_file_size(1 << 20);
     options.set_keep_log_file_num(4);
+    options
 }
 
 /// Adds RocksDB's default column family, which stays empty here, with a small write buffer. RocksDB preallocates a

@@ -75,15 +75,12 @@ impl LogStore {
         state: StateDb,
     ) -> Result<Self, DiskError> {
         let path = layout.raft();
-        let mut options = rocksdb::Options::default();
-        options.create_if_missing(true);
-        options.create_missing_column_families(true);
+        let mut options = layout::database_options(layout.root());
         // Limit the write-ahead log to two write buffers of entries. Otherwise the metadata column family, which rarely
         // fills its buffer, would keep old log files alive.
         options.set_max_total_wal_size(2 * buffer_bytes() as u64);
         let mut memory = DatabaseMemory::with_cache(Part::RaftLogCache);
         memory.track_buffers(Part::RaftLogBuffers, &mut options);
-        layout::limit_info_log(&mut options);
         let syncer = Arc::new(Syncer::open(layout, options, || families(&memory.cache))?);
         let db = Arc::clone(syncer.db());
         // RocksDB syncs the entries of its own directory, but not the parent directory that names it.

@@ -11,6 +11,7 @@ use super::{
 use bytes::Bytes;
 use rocksdb::{ColumnFamily, DB, WriteBatch};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use troop_runtime::disk_reserve;
 
 pub(super) const LOG: &str = "log";
 pub(super) const META: &str = "meta";
@@ -83,6 +84,7 @@ impl LogWriter {
         }
         more(&mut batch);
         if !batch.is_empty() {
+            disk_reserve::release_for_write(self.db.path(), batch.size_in_bytes());
             self.db.write(batch).map_err(database("write", self.db.path()))?;
         }
         let mut queue = self.queue();

@@ -5,11 +5,11 @@
 //! A received snapshot replaces the whole instance. Readers of the old instance keep a reference to it, and its
 //! directory is removed when the last reference is dropped.
 
-mod compaction;
+pub(crate) mod compaction;
 
 use super::{
     database_memory::DatabaseMemory,
-    layout::{DiskError, Layout, database, file, limit_info_log, with_default_family},
+    layout::{DiskError, Layout, database, database_options, file, with_default_family},
     library,
     snapshot::SnapshotDir,
     watchdog::Watchdog,
@@ -26,6 +26,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{Arc, PoisonError, RwLock},
 };
+use troop_runtime::disk_reserve;
 use troop_stdx::memory::{self, Part};
 use troop_store::{
     StateError, StateView, Table,
@@ -139,6 +140,8 @@ impl StateDb {
         let now = self.current();
         let path = self.layout.fresh("checkpoint");
         let action = "take a checkpoint";
+        // A checkpoint flushes the write buffers.
+        disk_reserve::release_for_write(now.dir.path(), 0);
         let checkpoint = Checkpoint::new(&now.db).map_err(database(action, now.dir.path()))?;
         self.watchdog
             .run(|| checkpoint.create_checkpoint(&path))
@@ -159,6 +162,7 @@ impl StateDb {
             let now = self.current();
             // Use a random directory name, because another thread assigns the sequential numbers of Raft's checkpoints.
             let path = self.layout.root().join(format!("copy-{}", rand::random::<u32>()));
+            disk_reserve::release_for_write(now.dir.path(), 0);
             Checkpoint::new(&now.db)
                 .and_then(|checkpoint| checkpoint.create_checkpoint(&path))
                 .map_err(database("copy the state", now.dir.path()))?;
@@ -219,11 +223,8 @@ impl OpenState {
 
     fn open_in(dir: SnapshotDir) -> Result<Self, DiskError> {
         library::check()?;
-        let mut options = rocksdb::Options::default();
-        options.create_if_missing(true);
-        options.create_missing_column_families(true);
+        let mut options = database_options(dir.path());
         options.set_max_total_wal_size(WAL_MAX_BYTES);
-        limit_info_log(&mut options);
         let mut memory = DatabaseMemory::with_cache(Part::StateCache);
         memory.track_buffers(Part::StateBuffers, &mut options);
         let db = DB::open_cf_descriptors(&options, dir.path(), families(&memory.cache))
@@ -274,6 +275,7 @@ impl OpenState {
                 meta.extend(value.map(|value| (key, value)));
             }
         }
+        disk_reserve::release_for_write(self.dir.path(), batch.size_in_bytes());
         self.db.write(batch).map_err(database("write", self.dir.path()))?;
         cached().extend(meta);
         if removed_event.is_some() {

@@ -5,7 +5,7 @@
 
 use super::{DiskSpace, RaftStore, measuring::running};
 use crate::{
-    disk::DiskError,
+    disk::{DiskError, state::compaction},
     options::{LOG_HELD_MAX_BYTES, LOG_KEEP_SHORT_BYTES},
 };
 use std::{
@@ -85,6 +85,10 @@ async fn compact(weak: Weak<RaftStore>) {
             continue;
         }
         deletions.record(summary, disk);
+        // Without room for a flush nothing is compacted, and the snapshot below would use up the reserve.
+        if disk.free_bytes < compaction::FLUSH_BYTES {
+            continue;
+        }
         if !disk.is_short() || Instant::now() < not_before || !std::mem::take(&mut deletions.are_pending) {
             continue;
         }

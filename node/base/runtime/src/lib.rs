@@ -8,7 +8,7 @@
 //! * [`bind_port`] binds a TCP or UDP port, or takes one of systemd ([`inherit_sockets`]).
 //! * [`service_manager`] tells systemd that the process is ready, reloads or stops.
 //! * [`DiskReads`] runs reads that may wait for the disk; [`free_disk_bytes`] is its free space.
-//! * [`start_reserve`] keeps space for a start on a full disk.
+//! * [`disk_reserve`] keeps space for starts and urgent writes on a full disk.
 //! * [`open_log_file`] opens a file, or standard output, for a log.
 //! * [`available_memory_bytes`] and [`used_memory_bytes`] are the memory of this process.
 //! * [`freed_memory`] returns memory to the system early.
@@ -20,6 +20,7 @@
 mod activity;
 pub mod blocking;
 mod disk_reads;
+pub mod disk_reserve;
 mod disk_space;
 mod forward_io;
 pub mod freed_memory;
@@ -36,7 +37,6 @@ mod shutdown;
 mod signals;
 mod socket;
 mod splice;
-pub mod start_reserve;
 mod task_set;
 mod thread_clocks;
 mod unix_socket;

@@ -232,7 +232,10 @@ fn options(Memory { cache, buffers }: &Memory) -> Options {
     blocks.set_index_type(rocksdb::BlockBasedIndexType::TwoLevelIndexSearch);
     blocks.set_partition_filters(true);
     blocks.set_bloom_filter(10.0, false);
-    let mut options = Options::default();
+    // On a full disk, space that is allocated ahead of the writes would be missing for the configuration.
+    let mut options = Options::default()
+        .get_options_from_string("allow_fallocate=false")
+        .expect("invariant: RocksDB has this option");
     options.set_block_based_table_factory(&blocks);
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_write_buffer_size(memory::max_bytes(Part::LedgerBuffers) / 2);

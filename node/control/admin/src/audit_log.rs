@@ -19,6 +19,7 @@ use tokio::{
     task::{block_in_place, spawn_blocking, yield_now},
     time::sleep,
 };
+use troop_runtime::disk_reserve;
 use troop_telemetry::{AuditChain, AuditEntry, WriteWatch};
 
 /// The number of files that share the size limit. Rotation therefore discards only a tenth of the log at a time.
@@ -320,6 +321,10 @@ impl AuditLog {
     }
 
     fn write_lines(&self, state: &mut State) -> io::Result<()> {
+        // A change is refused while the log cannot be written, and a full disk must not prevent a revocation.
+        if !state.is_read || !state.unwritten.is_empty() {
+            disk_reserve::release_for_write(&self.directory, 0);
+        }
         self.read_chain(state)?;
         while let Some((time_ms, entry)) = state.unwritten.front() {
             let mut chain = state.chain.clone();

@@ -7,7 +7,7 @@ use rocksdb::properties::TOTAL_SST_FILES_SIZE;
 use troop_store::{Revision, Table, event::event_key};
 
 /// The disk space that is reserved for flushing all write buffers.
-const FLUSH_BYTES: u64 = 32 << 20;
+pub(crate) const FLUSH_BYTES: u64 = 32 << 20;
 /// The most data that a compaction of events rewrites: two SST files of RocksDB's default size. Files with only deleted
 /// events are dropped, and only files that also hold later events are rewritten.
 const EVENTS_REWRITTEN_MAX_BYTES: u64 = 128 << 20;
