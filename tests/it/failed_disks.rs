@@ -1,4 +1,5 @@
-//! A voter whose Raft has stopped after a failed sync. Its process runs, and it answers other nodes.
+//! A voter whose Raft has stopped after a failed sync. Its process runs, and it answers other nodes. A file system
+//! on which the store would fail later is refused at the start.
 
 use crate::verdict::wait_named;
 use serde_json::json;
@@ -7,6 +8,7 @@ use troop_tests::{
     deadline::{DEADLINE, eventually},
     hanging_disk::HangingDisk,
     node::Node,
+    preload,
 };
 
 /// Runs a test with three voters. The first leads, and the disk of the third has failed.
@@ -59,4 +61,17 @@ fn a_voter_is_not_removed_if_the_majority_would_need_one_whose_disk_has_failed()
         let refused = cluster.node(1).run_command(&["node", "remove", &id]).expecting(1);
         assert!(refused.stderr.contains("only 1 of 2 voters"), "{refused:?}");
     });
+}
+
+#[test]
+fn a_file_system_without_hard_links_is_refused_before_the_node_gets_an_identity() {
+    const NO_LINKS: &str = "#include <errno.h>
+        int link(const char *from, const char *to) { return errno = EPERM, -1; }
+        int linkat(int at, const char *from, int to_at, const char *to, int flags) { return errno = EPERM, -1; }";
+    let home = tempfile::tempdir().expect("a temporary directory");
+    let mut node = Node::new("alone", &[]);
+    node.set_env("LD_PRELOAD", &preload::compile(NO_LINKS, home.path()));
+    let refused = node.start_refused();
+    assert!(refused.stderr.contains("has no hard links"), "{refused:?}");
+    assert!(!node.data_dir().join("identity").exists());
 }

@@ -26,6 +26,7 @@ pub async fn prepare(
     let settings = process.settings;
     let advertise = address::advertise(settings, &peer, &settings.join)?;
     let dir = full_disk::open_data_dir(&settings.data_dir)?;
+    dir.check_hard_links()?;
     make_log_directories(settings)?;
     let cluster_secret = tokio::select! {
         secret = cluster_secret(settings) => secret?,

@@ -29,6 +29,8 @@ const CLOCK_FILE: &str = "clock.json";
 const REMOVAL_FILE: &str = "removed.json";
 /// A temporary file that is created and removed to find out which mode a new file gets.
 const MODE_TEST_FILE: &str = "mode.test";
+/// A temporary hard link that is created and removed to find out whether the file system has hard links.
+const LINK_TEST_FILE: &str = "link.test";
 /// The permission bits of users other than the owner and the group. Group access is allowed because container platforms
 /// assign a volume to a group.
 const OTHERS: u32 = 0o007;
@@ -61,6 +63,16 @@ pub enum DataDirError {
         path: PathBuf,
         #[source]
         source: IdentityError,
+    },
+    #[error(
+        "the file system of {} has no hard links, which troop needs for snapshots and large changes: choose a --data-dir on a \
+         file system such as ext4 or XFS",
+        path.display()
+    )]
+    NoHardLinks {
+        path: PathBuf,
+        #[source]
+        source: io::Error,
     },
     /// Every user on the machine could read the private key.
     #[error("{} is open to every user (mode {mode:o}): run `chmod 600` on it", path.display())]
@@ -108,6 +120,24 @@ impl DataDir {
             _lock: lock,
             has_modes: OnceLock::new(),
         })
+    }
+
+    /// Fails if the file system has no hard links. The store would otherwise stop at its first checkpoint.
+    pub fn check_hard_links(&self) -> Result<(), DataDirError> {
+        let link = self.path.join(LINK_TEST_FILE);
+        match fs::hard_link(self.path.join(LOCK_FILE), &link) {
+            Ok(()) => {}
+            // An earlier process has made the link, and ended before it could remove it.
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
+            Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
+                return Err(io_error("create", &link)(error));
+            }
+            Err(source) => {
+                let path = self.path.clone();
+                return Err(DataDirError::NoHardLinks { path, source });
+            }
+        }
+        fs::remove_file(&link).map_err(io_error("delete", &link))
     }
 
     /// The directory in which an edge keeps the states that it has replaced, as snapshot files.

@@ -179,3 +179,12 @@ fn a_removed_node_does_not_start_again() {
         assert!(error.to_string().contains("node/7"), "{error}");
     }
 }
+
+#[test]
+fn the_check_for_hard_links_leaves_nothing_behind_also_after_a_crash() {
+    let (_temp, dir) = fresh();
+    dir.check_hard_links().unwrap();
+    fs::hard_link(dir.path().join(LOCK_FILE), dir.path().join(LINK_TEST_FILE)).unwrap();
+    dir.check_hard_links().unwrap();
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+}
