@@ -1,10 +1,14 @@
 //! The time by which a node deletes what has expired. It runs with the monotonic clock, and follows a jump of the wall clock only
 //! after the new time has held for a day. So a wrong clock can make a node refuse things, but not destroy them.
 //!
-//! The clock stands still while the node is down, so that downtime counts as such a jump.
+//! The clock stands still while the node is down, so that downtime counts as such a jump. Each jump has a day of its own, so
+//! the clock also catches up on a node that never runs for a whole day.
 
 use serde::{Deserialize, Serialize};
-use std::time::{Duration, Instant};
+use std::{
+    iter,
+    time::{Duration, Instant},
+};
 
 const DAY_MS: u64 = 86_400_000;
 /// A difference up to this is noise.
@@ -16,11 +20,15 @@ const STEP_MAX_MS: u64 = 60_000;
 const BEHIND_MAX_MS: u64 = 65 * 60_000;
 /// A jump that has lasted for ten seconds is still reported for five minutes after its end.
 const REPORTED: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(300));
+/// The most leads that wait for their day. A further one takes the place of the newest.
+const LEADS_MAX: usize = 64;
 
 pub(crate) struct TrustedClock {
-    stored: StoredClock,
-    /// When the time in `stored` was current.
+    time_ms: u64,
+    /// When `time_ms` was current.
     at: Instant,
+    /// One lead for each jump ahead that is not believed yet. The first is the oldest, and the least.
+    leads: Vec<Lead>,
     /// For how long the wall clock has been far behind.
     behind_ms: Option<u64>,
     /// The wall clock minus this clock at the last observation.
@@ -29,13 +37,22 @@ pub(crate) struct TrustedClock {
     jump: Option<(Jump, Instant, Instant)>,
 }
 
-/// What outlives a restart. It is stored as JSON, so fields may be added but not renamed.
+/// The wall clock has been at least `lead_ms` ahead of the trusted clock while the node ran for `held_ms`.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct StoredClock {
-    time_ms: u64,
-    /// The least amount by which the wall clock has been ahead of this clock. `held_ms` says for how long it has been so.
+struct Lead {
     lead_ms: u64,
     held_ms: u64,
+}
+
+/// What outlives a restart. It is stored as JSON, so fields may be added but not renamed.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct StoredClock {
+    time_ms: u64,
+    /// The first lead, or zeros.
+    #[serde(flatten)]
+    oldest: Lead,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    later: Vec<Lead>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,64 +64,93 @@ pub(crate) struct Jump {
 impl TrustedClock {
     /// Without a stored clock, there is nothing to go by but the wall clock.
     pub(crate) fn new(stored: Option<StoredClock>, wall_ms: u64, now: Instant) -> Self {
-        let stored = stored.unwrap_or(StoredClock {
-            time_ms: wall_ms,
-            ..StoredClock::default()
-        });
-        // A downtime of up to a day is not reported as a jump.
-        let downtime_ms = Some(wall_ms.saturating_sub(stored.time_ms)).filter(|ms| *ms <= DAY_MS);
+        let (time_ms, leads) = match stored {
+            Some(stored) => (stored.time_ms, [vec![stored.oldest], stored.later].concat()),
+            None => (wall_ms, Vec::new()),
+        };
         let mut clock = TrustedClock {
-            stored,
+            time_ms,
             at: now,
+            leads,
             behind_ms: None,
-            difference_ms: downtime_ms.unwrap_or(0).cast_signed(),
+            difference_ms: 0,
             jump: None,
         };
+        let lead_ms = wall_ms.saturating_sub(time_ms);
+        clock.update_leads(lead_ms, 0);
+        // Downtimes of up to a day each are not reported as a jump.
+        clock.difference_ms = lead_ms.saturating_sub(clock.long_jumps_ms()).cast_signed();
         clock.observe(wall_ms, now);
         clock
     }
 
     pub(crate) fn time_ms(&self, now: Instant) -> u64 {
-        self.stored.time_ms + now.saturating_duration_since(self.at).as_millis() as u64
+        self.time_ms + now.saturating_duration_since(self.at).as_millis() as u64
     }
 
     /// Compares this clock with the wall clock. Call it about every second.
     pub(crate) fn observe(&mut self, wall_ms: u64, now: Instant) {
-        let elapsed_ms = self.time_ms(now) - self.stored.time_ms;
+        let elapsed_ms = self.time_ms(now) - self.time_ms;
         self.at += Duration::from_millis(elapsed_ms);
-        self.stored.time_ms += elapsed_ms;
+        self.time_ms += elapsed_ms;
         self.follow_back(wall_ms, elapsed_ms);
-        self.follow_ahead(wall_ms.saturating_sub(self.stored.time_ms), elapsed_ms);
-        self.note_jump(
-            wall_ms
-                .checked_signed_diff(self.stored.time_ms)
-                .unwrap_or(i64::MAX),
-            now,
-        );
+        self.update_leads(wall_ms.saturating_sub(self.time_ms), elapsed_ms);
+        self.follow_ahead();
+        self.note_jump(wall_ms.checked_signed_diff(self.time_ms).unwrap_or(i64::MAX), now);
     }
 
     fn follow_back(&mut self, wall_ms: u64, elapsed_ms: u64) {
-        let is_far_behind = wall_ms + STEP_MAX_MS < self.stored.time_ms;
+        let is_far_behind = wall_ms + STEP_MAX_MS < self.time_ms;
         let behind_ms = self.behind_ms.map_or(0, |ms| ms + elapsed_ms);
         self.behind_ms = Some(behind_ms).filter(|ms| is_far_behind && *ms < BEHIND_MAX_MS);
         if self.behind_ms.is_none() {
-            self.stored.time_ms = self.stored.time_ms.min(wall_ms);
+            self.time_ms = self.time_ms.min(wall_ms);
         }
     }
 
-    /// Takes over the least lead that the wall clock has had during a whole day.
-    fn follow_ahead(&mut self, lead_ms: u64, elapsed_ms: u64) {
-        let stored = &mut self.stored;
-        // A far greater lead starts the day again, so that the end of a long downtime does not wait for two days.
-        let goes_on = stored.lead_ms > NOISE_MS && lead_ms <= stored.lead_ms + DAY_MS;
-        (stored.lead_ms, stored.held_ms) = match goes_on {
-            true => (stored.lead_ms.min(lead_ms), stored.held_ms + elapsed_ms),
-            false => (lead_ms, 0),
-        };
-        if stored.held_ms >= DAY_MS {
-            stored.time_ms += std::mem::take(&mut stored.lead_ms);
-            stored.held_ms = 0;
+    /// Records that the wall clock is `lead_ms` ahead now, `elapsed_ms` after the last observation.
+    fn update_leads(&mut self, lead_ms: u64, elapsed_ms: u64) {
+        for lead in &mut self.leads {
+            lead.lead_ms = lead.lead_ms.min(lead_ms);
+            lead.held_ms += elapsed_ms;
         }
+        self.leads.retain(|lead| lead.lead_ms > NOISE_MS);
+        self.leads
+            .dedup_by(|later, earlier| later.lead_ms <= earlier.lead_ms + NOISE_MS);
+        if lead_ms > self.leads.last().map_or(0, |greatest| greatest.lead_ms) + NOISE_MS {
+            self.leads.truncate(LEADS_MAX - 1);
+            self.leads.push(Lead { lead_ms, held_ms: 0 });
+        }
+    }
+
+    /// Takes over the greatest lead that the wall clock has had during a whole day.
+    fn follow_ahead(&mut self) {
+        let held = self
+            .leads
+            .iter()
+            .take_while(|lead| lead.held_ms >= DAY_MS)
+            .count();
+        let Some(believed) = self.leads.drain(..held).next_back() else {
+            return;
+        };
+        self.time_ms += believed.lead_ms;
+        for lead in &mut self.leads {
+            lead.lead_ms -= believed.lead_ms;
+        }
+        // The end of an earlier downtime must not look like the end of the jump that is reported.
+        if self.long_jumps_ms() > 0 {
+            self.difference_ms -= believed.lead_ms.cast_signed();
+        }
+    }
+
+    /// Returns the sum of the jumps of more than a day that are not believed yet.
+    fn long_jumps_ms(&self) -> u64 {
+        let leads = self.leads.iter().map(|lead| lead.lead_ms);
+        let jumps = leads
+            .clone()
+            .zip(iter::once(0).chain(leads))
+            .map(|(lead, before)| lead - before);
+        jumps.filter(|ms| *ms > DAY_MS).sum()
     }
 
     fn note_jump(&mut self, difference_ms: i64, now: Instant) {
@@ -140,7 +186,8 @@ impl TrustedClock {
     pub(crate) fn stored(&self, now: Instant) -> StoredClock {
         StoredClock {
             time_ms: self.time_ms(now),
-            ..self.stored
+            oldest: self.leads.first().copied().unwrap_or_default(),
+            later: self.leads.iter().skip(1).copied().collect(),
         }
     }
 }
@@ -148,6 +195,7 @@ impl TrustedClock {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
     const START_MS: u64 = 1_800_000_000_000;
     const HOUR_MS: u64 = 3_600_000;
@@ -184,7 +232,8 @@ mod tests {
         fn restart(&mut self, downtime_ms: u64, ahead_ms: i64) {
             self.right_ms += downtime_ms;
             let wall_ms = self.right_ms.saturating_add_signed(ahead_ms);
-            self.clock = TrustedClock::new(Some(self.clock.stored(self.now)), wall_ms, self.now);
+            let stored = serde_json::to_vec(&self.clock.stored(self.now)).unwrap();
+            self.clock = TrustedClock::new(serde_json::from_slice(&stored).unwrap(), wall_ms, self.now);
         }
 
         fn jump(&self) -> Option<(i64, bool)> {
@@ -215,10 +264,55 @@ mod tests {
         machine.restart(10_000, 0);
         assert_eq!((machine.run(HOUR_MS, 0), machine.jump()), (10_000, None));
         machine.restart(100 * DAY_MS, 0);
-        assert!(machine.run(DAY_MS - HOUR_MS / 2, 0) > 100 * DAY_MS && machine.jump().is_some());
+        assert_eq!(machine.run(DAY_MS - HOUR_MS / 2, 0), 100 * DAY_MS);
+        assert_eq!(machine.jump(), Some((100 * DAY_MS as i64, false)));
         // The wrong clock at the end of that day is not believed with the downtime.
         machine.restart(0, 5 * HOUR_MS as i64);
         assert_eq!(machine.run(HOUR_MS, 5 * HOUR_MS as i64), 0);
+    }
+
+    #[test]
+    fn a_node_that_runs_ten_hours_a_day_lags_by_its_last_nights_and_reports_no_jump() {
+        let mut machine = Machine::new();
+        for day in 0..30 {
+            assert!(machine.run(10 * HOUR_MS, 0) <= 2 * 14 * HOUR_MS, "day {day}");
+            machine.restart(14 * HOUR_MS, 0);
+            assert_eq!(machine.jump(), None, "day {day}");
+        }
+    }
+
+    /// [`Machine::run`] checks the other bound: the trusted time is never ahead of the right time.
+    #[test]
+    fn any_time_is_trusted_once_the_node_has_run_for_a_day_with_a_right_clock_since() {
+        for seed in 0..20 {
+            let mut random = StdRng::seed_from_u64(seed);
+            let mut machine = Machine::new();
+            // The right time at each start, and for how long the node has run since.
+            let mut starts: Vec<(u64, u64)> = Vec::new();
+            for _ in 0..25 {
+                let downtime_ms =
+                    [10_000, 14 * HOUR_MS, 62 * HOUR_MS, 40 * DAY_MS][random.random_range(0..4)];
+                let ahead_ms = [0, 0, 3 * HOUR_MS, 730 * DAY_MS][random.random_range(0..4)].cast_signed();
+                machine.restart(downtime_ms, ahead_ms);
+                machine.run(HOUR_MS, ahead_ms);
+                starts.push((machine.right_ms, 0));
+                let uptime_ms = random.random_range(1..12) * HOUR_MS;
+                let trusted_ms = machine.right_ms + uptime_ms - machine.run(uptime_ms, 0);
+                for (started_ms, run_ms) in &mut starts {
+                    *run_ms += uptime_ms;
+                    assert!(*run_ms <= DAY_MS || trusted_ms >= *started_ms, "seed {seed}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn the_oldest_lead_is_stored_as_release_0_6_0_reads_it() {
+        let mut machine = Machine::new();
+        machine.restart(HOUR_MS, 0);
+        machine.run(10_000, 0);
+        let stored = serde_json::json!({"time_ms": START_MS + 10_000, "lead_ms": HOUR_MS, "held_ms": 10_000});
+        assert_eq!(serde_json::json!(machine.clock.stored(machine.now)), stored);
     }
 
     #[test]
