@@ -15,6 +15,7 @@ use troop_tests::{
     permits::ProcessPermits,
     program,
     s3::{ACCESS_KEY, BUCKET, S3Server, SECRET_KEY},
+    shifted_clock::ShiftedClock,
 };
 
 /// A small one of a cluster with the default `router_flavor`.
@@ -383,6 +384,29 @@ fn backups_of_a_node_with_a_nearly_full_disk_do_not_pile_up() {
     let names = backup_names(&backups);
     // The last one may be new.
     assert!((2..=3).contains(&names.len()), "{names:?}");
+}
+
+#[test]
+fn a_node_that_doubts_its_clock_makes_its_backups_and_deletes_none() {
+    const FIRST_DAY_S: u64 = 1_800_000_000;
+    let dir = TempDir::new().expect("a temporary directory");
+    let (backups, clock) = (dir.path().join("backups"), ShiftedClock::compile());
+    let _permit = ProcessPermits::take(1);
+    let mut node = Node::new(
+        "alone",
+        &[("backup_target", text(&backups)), ("backup_keep", "1")],
+    );
+    for (day, count) in [(0, 1), (3, 2), (6, 3)] {
+        clock.set(&mut node, FIRST_DAY_S + day * 86_400);
+        node.start();
+        eventually(DEADLINE, "the backup of this day is made", || {
+            let log = node.log();
+            let is_made = log.contains("backup made and verified") && backup_names(&backups).len() >= count;
+            is_made.then_some(()).ok_or(log)
+        });
+        node.stop();
+        assert_eq!(backup_names(&backups).len(), count);
+    }
 }
 
 #[test]

@@ -54,11 +54,15 @@ impl Head {
 
     /// Returns when the snapshot was taken, in UTC, formatted like `2026-12-31 23:59:59`.
     pub fn taken_at(&self) -> String {
-        let mut iso = Vec::new();
-        troop_telemetry::write_iso(self.taken_at_ms, &mut iso);
-        let text = String::from_utf8_lossy(&iso).replace('T', " ");
-        text.chars().take("2026-12-31 23:59:59".len()).collect()
+        utc_text(self.taken_at_ms)
     }
+}
+
+pub(crate) fn utc_text(time_ms: u64) -> String {
+    let mut iso = Vec::new();
+    troop_telemetry::write_iso(time_ms, &mut iso);
+    let text = String::from_utf8_lossy(&iso).replace('T', " ");
+    text.chars().take("2026-12-31 23:59:59".len()).collect()
 }
 
 /// The counts and hashes at the end of a snapshot file. The reader checks them against the file's content.

@@ -4,7 +4,7 @@
 //! After `troop recover`, `CLUSTER.LINE` replaces `CLUSTER`, where `LINE` is a random id of the recovery. The lost
 //! members may keep running with the same cluster id.
 
-use crate::format::Head;
+use crate::format::{Head, utc_text};
 use std::fmt;
 
 const PREFIX: &str = "troop-";
@@ -25,10 +25,9 @@ pub struct BackupName {
 
 impl BackupName {
     pub fn new(head: &Head) -> Self {
-        let time = head.taken_at().replace(['-', ':'], "").replace(' ', "T");
         BackupName {
             cluster: head.cluster.chars().take(CLUSTER_DIGITS).collect(),
-            time: time + "Z",
+            time: time_text(head.taken_at_ms),
             revision: head.revision,
             line: None,
         }
@@ -61,6 +60,11 @@ impl BackupName {
     pub fn is_of(&self, cluster: &str, line: Option<u32>) -> bool {
         self.line == line && self.cluster.len() == CLUSTER_DIGITS && cluster.starts_with(&self.cluster)
     }
+}
+
+/// Formats a time like [`BackupName::time`]. Such texts sort by time.
+pub(crate) fn time_text(time_ms: u64) -> String {
+    utc_text(time_ms).replace(['-', ':'], "").replace(' ', "T") + "Z"
 }
 
 impl fmt::Display for BackupName {

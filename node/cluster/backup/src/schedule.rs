@@ -8,7 +8,7 @@ use crate::{
     pipe::{self, Piece},
     response::{PIECE_TIMEOUT, pass_on},
     rows::{Rows, head, write_snapshot},
-    target::Target,
+    target::{BackupRetention, Target},
 };
 use bytes::Bytes;
 use futures_util::{FutureExt as _, future::BoxFuture, stream::BoxStream};
@@ -41,6 +41,8 @@ const BACKUP_TIMEOUT: Duration = Duration::from_secs(2 * 60 * 60);
 const TURN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The most snapshots that clients can download at once. Each download keeps old files of the store on disk.
 const SNAPSHOTS_MAX: usize = 2;
+/// How far the clock of another node may be ahead without being wrong.
+const CLOCK_DIFFERENCE_MAX_MS: u64 = 60_000;
 
 /// The interface that the backup code needs from the node it runs on.
 pub trait Node: Send + Sync + 'static {
@@ -54,10 +56,8 @@ pub trait Node: Send + Sync + 'static {
     /// Returns the current time in milliseconds since 1970.
     fn now_ms(&self) -> u64;
 
-    /// Whether the clock has jumped, and may be wrong.
-    fn has_clock_jumped(&self) -> bool {
-        false
-    }
+    /// Returns the current time, or the trusted time while the clock has jumped and may be wrong.
+    fn believed_ms(&self) -> u64;
 
     /// Whether this node is in contact with a quorum. Returns `None` once Raft has stopped.
     fn has_quorum(&self) -> Option<bool>;
@@ -96,7 +96,6 @@ pub struct Backups {
     /// This lock is held while a backup is made, so that only one runs at a time.
     turn: tokio::sync::Mutex<()>,
     last_attempt: Mutex<Option<Attempt>>,
-    started: Instant,
     failures: AtomicU64,
     tasks: TaskSet,
     shutdown: Shutdown,
@@ -141,7 +140,6 @@ impl Backups {
             snapshots: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
             turn: tokio::sync::Mutex::default(),
             last_attempt: Mutex::default(),
-            started: Instant::now(),
             failures: AtomicU64::new(0),
             tasks: tasks.clone(),
             shutdown: shutdown.clone(),
@@ -181,16 +179,18 @@ impl Backups {
         {
             return false;
         }
-        // Each backup replaces the oldest one, so a jump of the clock must not cause any.
-        let since = attempt.as_ref().map_or(self.started, |attempt| attempt.at);
-        if self.node.has_clock_jumped() && since.elapsed() < self.schedule {
-            return false;
-        }
+        let has_waited = attempt
+            .as_ref()
+            .is_none_or(|attempt| attempt.at.elapsed() >= self.schedule);
         let schedule_ms = u64::try_from(self.schedule.as_millis()).unwrap_or(u64::MAX);
+        let now_ms = self.node.now_ms();
         match self.last() {
-            // Use the absolute difference, because the last backup can be dated in the future if its node's clock was
-            // ahead.
-            Ok(Some(last)) => self.node.now_ms().abs_diff(last.taken_at_ms) >= schedule_ms,
+            // The last backup is dated in the future if its node's clock was ahead. Each backup replaces the oldest one, so
+            // the correction of this node's own clock must not cause an early one.
+            Ok(Some(last)) if last.taken_at_ms > now_ms => {
+                has_waited && last.taken_at_ms - now_ms >= schedule_ms
+            }
+            Ok(Some(last)) => now_ms - last.taken_at_ms >= schedule_ms,
             Ok(None) => true,
             // The store reports its errors itself.
             Err(_) => false,
@@ -215,7 +215,11 @@ impl Backups {
             }
             // Remove old backups even if recording failed, because the target would otherwise fill up.
             let name = &made.name;
-            let removal = target.remove_old(self.node.cluster_id(), line, self.keep).await;
+            let retention = BackupRetention {
+                keep: self.keep,
+                counted_until_ms: self.node.believed_ms() + CLOCK_DIFFERENCE_MAX_MS,
+            };
+            let removal = target.remove_old(self.node.cluster_id(), line, retention).await;
             let removal = removal.map_err(|e| format!("{name} was made, but older backups stay: {e}"));
             removed = Some(removal.clone());
             recorded.map_err(|e| format!("{name} was made, but not recorded: {e}"))?;

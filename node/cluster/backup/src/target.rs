@@ -5,7 +5,7 @@ use crate::{
     bucket::Bucket,
     directory::Directory,
     format::Contents,
-    name::BackupName,
+    name::{self, BackupName},
     pipe::Piece,
     reader::{SnapshotError, verify},
 };
@@ -57,6 +57,15 @@ enum Place {
 pub struct StoredBackup {
     pub name: BackupName,
     pub bytes: u64,
+}
+
+/// Says which of a cluster's backups stay.
+#[derive(Clone, Copy, Debug)]
+pub struct BackupRetention {
+    /// How many backups remain. With 0, all do.
+    pub keep: usize,
+    /// A backup with a later date may come from a wrong clock. It does not count towards `keep`, so it displaces no other.
+    pub counted_until_ms: u64,
 }
 
 impl fmt::Display for Target {
@@ -187,23 +196,24 @@ impl Target {
         }
     }
 
-    /// Removes a cluster's oldest backups, so that `keep` remain, and returns how many were removed. A `keep` of 0
-    /// keeps all.
+    /// Removes a cluster's oldest backups, and returns how many were removed.
     pub async fn remove_old(
         &self,
         cluster: &str,
         line: Option<u32>,
-        keep: usize,
+        retention: BackupRetention,
     ) -> Result<usize, TargetError> {
-        if keep == 0 {
+        let Some(newer_ones) = retention.keep.checked_sub(1) else {
             return Ok(0);
-        }
+        };
         let mut backups = self.list().await?;
         backups.retain(|backup| backup.name.is_of(cluster, line));
         // Sort by revision rather than by time. If a clock was ahead for an earlier backup, the newest backup would
         // otherwise be removed first.
         backups.sort_by_key(|backup| backup.name.revision);
-        let old = backups.len().saturating_sub(keep);
+        let counted_until = name::time_text(retention.counted_until_ms);
+        let mut counted = (0..backups.len()).filter(|at| backups[*at].name.time <= counted_until);
+        let old = counted.nth_back(newer_ones).unwrap_or(0);
         for backup in &backups[..old] {
             self.remove(&backup.name).await?;
         }

@@ -57,8 +57,8 @@ impl Node for BackupNode {
         now_ms()
     }
 
-    fn has_clock_jumped(&self) -> bool {
-        troop_cluster::clocks::has_jumped(&self.cluster)
+    fn believed_ms(&self) -> u64 {
+        troop_cluster::clocks::believed_time_ms(&self.cluster)
     }
 
     fn has_quorum(&self) -> Option<bool> {

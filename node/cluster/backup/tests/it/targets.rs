@@ -10,7 +10,7 @@ use std::{
 };
 use tempfile::TempDir;
 use tokio::{sync::mpsc, time::timeout};
-use troop_backup::{BackupName, Target, pipe::Piece};
+use troop_backup::{BackupName, Target, pipe::Piece, target::BackupRetention};
 use troop_settings::{ConfFile, Sources, load};
 use troop_tests::s3::{ACCESS_KEY, BUCKET, S3Server, SECRET_KEY};
 
@@ -60,6 +60,14 @@ async fn names(target: &Target) -> Vec<u64> {
     backups.iter().map(|backup| backup.name.revision).collect()
 }
 
+/// The backup of revision `counted` is the last one that counts.
+fn keeping(keep: usize, counted: u64) -> BackupRetention {
+    BackupRetention {
+        keep,
+        counted_until_ms: head(counted).taken_at_ms,
+    }
+}
+
 async fn check(target: &Target) {
     assert_eq!(names(target).await, [0u64; 0]);
     for revision in [1_000, 3_000, 2_000, 4_000] {
@@ -76,10 +84,43 @@ async fn check(target: &Target) {
     assert_eq!(names(target).await.len(), 4);
 
     // Those of other clusters are not removed.
-    assert_eq!(target.remove_old("ffffffff-0000", None, 1).await.unwrap(), 0);
+    assert_eq!(
+        target
+            .remove_old("ffffffff-0000", None, keeping(1, 4_000))
+            .await
+            .unwrap(),
+        0
+    );
     let cluster = head(0).cluster;
-    assert_eq!(target.remove_old(&cluster, None, 0).await.unwrap(), 0);
-    assert_eq!(target.remove_old(&cluster, None, 2).await.unwrap(), 2);
+    assert_eq!(
+        target
+            .remove_old(&cluster, None, keeping(0, 4_000))
+            .await
+            .unwrap(),
+        0
+    );
+    // Backups that are dated after the believed time displace no others.
+    assert_eq!(
+        target
+            .remove_old(&cluster, None, keeping(2, 2_000))
+            .await
+            .unwrap(),
+        0
+    );
+    assert_eq!(
+        target
+            .remove_old(&cluster, None, keeping(2, 3_000))
+            .await
+            .unwrap(),
+        1
+    );
+    assert_eq!(
+        target
+            .remove_old(&cluster, None, keeping(2, 4_000))
+            .await
+            .unwrap(),
+        1
+    );
     assert_eq!(names(target).await, [3_000, 4_000]);
     // Two nodes may remove the same one.
     target.remove(&BackupName::new(&head(1_000))).await.unwrap();

@@ -18,9 +18,13 @@ pub fn trusted_time_ms(cluster: &Cluster) -> u64 {
     cluster.time.trusted_ms()
 }
 
-/// Whether the wall clock has jumped, and is not believed yet.
-pub fn has_jumped(cluster: &Cluster) -> bool {
-    cluster.time.jump().is_some_and(|jump| !jump.is_over)
+/// Returns the time of the wall clock, or the trusted time while a jump of the wall clock is not believed yet.
+pub fn believed_time_ms(cluster: &Cluster) -> u64 {
+    if cluster.time.jump().is_some_and(|jump| !jump.is_over) {
+        trusted_time_ms(cluster)
+    } else {
+        now_ms()
+    }
 }
 
 pub async fn keep_storing(cluster: Arc<Cluster>) {
