@@ -1,7 +1,7 @@
-//! The wall clock, for dates. It can jump, so lifetimes in memory use `Instant` or [`Deadline`] instead. A clock that is
-//! set before 1970 reads as 0.
+//! The three clocks. [`WallTime`] is for dates, and can jump. Lifetimes in memory use `Instant`, [`MonotonicTime`] or
+//! [`Deadline`] instead, and only a [`TrustedTime`] may decide on a deletion. A wall clock before 1970 reads as 0.
 //!
-//! On a node whose machine has the wrong time, this clock follows the cluster's time; see [`correct`].
+//! On a node whose machine has the wrong time, the wall clock follows the cluster's time; see [`correct`].
 
 use std::{
     sync::{
@@ -15,26 +15,83 @@ static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 /// The [`Origin`] of the corrected clock, or zero while the machine's clock is used.
 static CORRECTED_MS: AtomicU64 = AtomicU64::new(0);
 
+/// A reading of the wall clock. It may be wrong by any amount for a while.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct WallTime(u64);
+
+impl WallTime {
+    pub fn now() -> Self {
+        WallTime(now_ms())
+    }
+
+    pub const fn from_ms(ms_since_1970: u64) -> Self {
+        WallTime(ms_since_1970)
+    }
+
+    /// Milliseconds since 1970.
+    pub const fn as_ms(self) -> u64 {
+        self.0
+    }
+}
+
+/// A reading of [`monotonic_ms`]. It has no meaning in another process, and cannot be compared with a date.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct MonotonicTime(u64);
+
+impl MonotonicTime {
+    pub fn now() -> Self {
+        MonotonicTime(monotonic_ms())
+    }
+
+    #[must_use]
+    pub const fn plus_ms(self, ms: u64) -> Self {
+        MonotonicTime(self.0.saturating_add(ms))
+    }
+}
+
+/// A date that has certainly passed, however wrong the wall clock is. It can be days behind the wall clock, so it decides
+/// what may be deleted, and never what is still valid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TrustedTime(u64);
+
+impl TrustedTime {
+    /// Only the node's trusted clock and its stand-ins in tests may call this.
+    pub const fn vouched_for(ms_since_1970: u64) -> Self {
+        TrustedTime(ms_since_1970)
+    }
+
+    /// Returns the earlier of the two times. That has certainly passed too.
+    #[must_use]
+    pub fn at_most(self, wall: WallTime) -> Self {
+        TrustedTime(self.0.min(wall.0))
+    }
+
+    /// Milliseconds since 1970.
+    pub const fn as_ms(self) -> u64 {
+        self.0
+    }
+}
+
 /// The end of a lifetime in memory. No jump of the wall clock postpones it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Deadline {
-    monotonic_ms: u64,
+    monotonic: MonotonicTime,
     /// The monotonic clock stops while a machine is suspended, so the date counts too.
-    date_ms: u64,
+    date: WallTime,
 }
 
 impl Deadline {
     /// Returns the deadline that is as far ahead as this date, in seconds since 1970, is now.
     pub fn at_s(date_s: u64) -> Self {
-        let date_ms = date_s.saturating_mul(1_000);
+        let date = WallTime(date_s.saturating_mul(1_000));
         Deadline {
-            monotonic_ms: monotonic_ms().saturating_add(date_ms.saturating_sub(now_ms())),
-            date_ms,
+            monotonic: MonotonicTime::now().plus_ms(date.0.saturating_sub(now_ms())),
+            date,
         }
     }
 
     pub fn has_passed(self) -> bool {
-        self.monotonic_ms <= monotonic_ms() || self.date_ms <= now_ms()
+        self.monotonic <= MonotonicTime::now() || self.date <= WallTime::now()
     }
 }
 

@@ -7,7 +7,7 @@
 //! | `addr.rs` | [`ClientAddr`], [`ListenAddr`]: an IP address or a unix socket |
 //! | `budget.rs` | [`budget`]: bytes that threads draw on, with a share for each owner |
 //! | `causes.rs` | [`with_causes`]: the text of an error with its causes |
-//! | `clock.rs` | [`clock`]: the time since 1970 |
+//! | `clock.rs` | [`clock`]: wall, monotonic and trusted time |
 //! | `descriptors.rs` | [`descriptors`]: a reserve of file descriptors |
 //! | `escape.rs` | [`escaped`]: any text, made safe to print |
 //! | `header_value.rs` | [`header_value()`]: an HTTP header value from text that may be UTF-8 |

@@ -10,7 +10,7 @@ use crate::{
 use std::{sync::Arc, time::Duration};
 use troop_catalog::{Catalog, CatalogError, CurrentCatalog, PreparedWrite};
 use troop_schema::Record;
-use troop_stdx::clock;
+use troop_stdx::clock::{self, TrustedTime};
 use troop_store::{Op, ReadView, read, stage};
 
 /// The maximum number of rows of one kind that a single Raft log entry deletes. A full batch of 256 expired entities
@@ -28,12 +28,12 @@ const BUSY_INTERVAL: Duration = Duration::from_millis(100);
 const ACTOR: &str = "troop";
 
 /// Periodically deletes expired rows. `leads` returns whether this node is a leader with a quorum, or `None` once Raft
-/// has stopped, which ends the loop. `agreed_time_ms` returns the time that the clocks of a majority of nodes have
+/// has stopped, which ends the loop. `agreed_time` returns the time that the clocks of a majority of nodes have
 /// reached.
-pub async fn remove_expired<T: Future<Output = u64>>(
+pub async fn remove_expired<T: Future<Output = TrustedTime>>(
     store: Arc<ConfigStore>,
     catalog: CurrentCatalog,
-    (leads, agreed_time_ms): (impl Fn() -> Option<bool>, impl Fn() -> T),
+    (leads, agreed_time): (impl Fn() -> Option<bool>, impl Fn() -> T),
     within: Duration,
 ) {
     let mut deleted = 0;
@@ -46,11 +46,17 @@ pub async fn remove_expired<T: Future<Output = u64>>(
         }
         // Reload the catalog each time, because uploaded plugins may define entities that expire.
         let writer = Writer::with_all_rights(&store, catalog.load());
-        let mut removal = read(&*store, |view| plan_removal(&writer, view, clock::now_ms()));
-        if matches!(removal, Ok(Some(_))) {
-            let now_ms = agreed_time_ms().await;
-            removal = read(&*store, |view| plan_removal(&writer, view, now_ms));
-        }
+        // The wall clock only says whether it is worth asking the other nodes.
+        let removal = match read(&*store, |view| {
+            next_removal(&writer.catalog, view, clock::now_ms())
+        }) {
+            Ok(Some(_)) => {
+                let passed = agreed_time().await;
+                read(&*store, |view| plan_removal(&writer, view, passed))
+            }
+            Ok(None) => continue,
+            Err(error) => Err(error.into()),
+        };
         let (plan, rows) = match removal {
             Ok(Some(removal)) => removal,
             Ok(None) => continue,
@@ -73,9 +79,9 @@ pub async fn remove_expired<T: Future<Output = u64>>(
 fn plan_removal(
     writer: &Writer,
     view: &dyn ReadView,
-    now_ms: u64,
+    passed: TrustedTime,
 ) -> Result<Option<(Plan, usize)>, ChangeError> {
-    let Some(mut write) = next_removal(&writer.catalog, view, now_ms)? else {
+    let Some(mut write) = next_removal(&writer.catalog, view, passed.as_ms())? else {
         return Ok(None);
     };
     let rows = write.ops.len();

@@ -13,6 +13,7 @@ pub use steps::{Step, removal};
 use crate::guards::StoredGuard;
 use counted::HistoryStats;
 use troop_schema::Registry;
+use troop_stdx::clock::{TrustedTime, WallTime};
 use troop_store::{Event, ReadView, Revision, ViewError};
 
 /// The leader's state for compacting the history. It must be given raw views of the store, so that events are still
@@ -38,9 +39,9 @@ impl Compactor {
     }
 
     /// Returns whether the age limit would remove events that the other limits would keep.
-    pub fn depends_on_time(&self, retention: Retention, now_ms: u64) -> bool {
+    pub fn depends_on_time(&self, retention: Retention, now: WallTime) -> bool {
         // With the time set to zero, the age limit removes nothing.
-        self.counted.floor(retention, now_ms) != self.counted.floor(retention, 0)
+        self.counted.floor(retention, now.as_ms()) != self.counted.floor(retention, 0)
     }
 
     /// Returns the next write that shortens the history, or `None` if the history is within its limits.
@@ -49,13 +50,13 @@ impl Compactor {
         registry: &Registry,
         view: &dyn ReadView,
         retention: Retention,
-        now_ms: u64,
+        passed: TrustedTime,
     ) -> Result<Option<Step>, ViewError> {
         let history = view.history();
         let guarded = StoredGuard::pending(view)?
             .into_iter()
             .map(|guard| guard.revision);
-        let below = guarded.fold(self.counted.floor(retention, now_ms), Revision::min);
+        let below = guarded.fold(self.counted.floor(retention, passed.as_ms()), Revision::min);
         let below = below.max(self.counted.outdated_below).max(history.floor()?);
         let floors = Some((below, history.archive()?.map(|archive| archive.from)));
         if self.removed != floors {

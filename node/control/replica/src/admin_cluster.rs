@@ -34,6 +34,7 @@ use troop_gateway::sharing::{
 use troop_impact::{ClusterLoad, ClusterSample, LoadQuestion};
 use troop_ledger::Ledger;
 use troop_runtime::Shutdown;
+use troop_stdx::clock::TrustedTime;
 use troop_store::{ProposeError, Revision};
 use troop_topics::{Json, Topic};
 use uuid::Uuid;
@@ -241,8 +242,8 @@ impl ClusterControl for AdminCluster {
         self.backups.clone()
     }
 
-    fn trusted_time_ms(&self) -> u64 {
-        troop_cluster::clocks::trusted_time_ms(&self.cluster)
+    fn trusted_time(&self) -> TrustedTime {
+        troop_cluster::clocks::trusted_time(&self.cluster)
     }
 
     fn ledger(&self) -> Option<Arc<Ledger>> {

@@ -17,7 +17,7 @@ use troop_catalog::CurrentCatalog;
 use troop_cluster::{
     bootstrap::{Bootstrapped, JoinOptions, load_or_create_identity},
     catch_up::{catch_up, delete_edge_seeds},
-    clocks::{self, agreed_time_ms},
+    clocks::{self, agreed_time},
     cluster::{Cluster, ClusterAddresses},
     cluster_secret::ClusterSecret,
     connect::PeerConnector,
@@ -199,7 +199,7 @@ fn start_upkeep(process: &Process<'_>, replica: &Replica) {
         process.spawn("watch for lost fields", watching);
         let (task_cluster, store, catalog) = (cluster(), replica.records.clone(), catalog());
         process.spawn("expiry", async move {
-            let node = (|| leads(&task_cluster), || agreed_time_ms(&task_cluster));
+            let node = (|| leads(&task_cluster), || agreed_time(&task_cluster));
             remove_expired(store, catalog, node, WRITE_DEADLINE).await;
         });
     }

@@ -6,22 +6,32 @@ use futures_util::future::join_all;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 use troop_runtime::blocking;
-use troop_stdx::clock::now_ms;
+use troop_stdx::clock::{TrustedTime, WallTime, now_ms};
 
 /// How often the trusted clock is stored. After a crash, deletions are late by up to this much for a day.
 const STORE_INTERVAL: Duration = Duration::from_secs(600);
 /// How long a stop waits for a disk that hangs.
 const STORE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns a time that has certainly passed, in milliseconds since 1970. It asks no other node.
+/// Returns a time that has certainly passed. It asks no other node.
+pub fn trusted_time(cluster: &Cluster) -> TrustedTime {
+    cluster.time.trusted()
+}
+
+/// Returns [`trusted_time`] in milliseconds since 1970, for the ledger.
 pub fn trusted_time_ms(cluster: &Cluster) -> u64 {
-    cluster.time.trusted_ms()
+    trusted_time(cluster).as_ms()
+}
+
+/// Returns [`agreed_time`] in milliseconds since 1970, for the ledger.
+pub async fn agreed_time_ms(cluster: &Cluster) -> u64 {
+    agreed_time(cluster).await.as_ms()
 }
 
 /// Returns the time of the wall clock, or the trusted time while a jump of the wall clock is not believed yet.
 pub fn believed_time_ms(cluster: &Cluster) -> u64 {
     if cluster.time.jump().is_some_and(|jump| !jump.is_over) {
-        trusted_time_ms(cluster)
+        trusted_time(cluster).as_ms()
     } else {
         now_ms()
     }
@@ -43,18 +53,17 @@ pub async fn store(cluster: &Cluster) {
     }
 }
 
-/// Returns the latest time that both this node's trusted clock and the clocks of a majority of the voters have reached, in
-/// milliseconds since 1970. Returns zero if no majority responds. This calls all voters, so use it only after something
+/// Returns the latest time that both this node's trusted clock and the clocks of a majority of the voters have reached.
+/// Returns the start of 1970 if no majority responds. This calls all voters, so use it only after something
 /// has expired by the local clock.
-pub async fn agreed_time_ms(cluster: &Cluster) -> u64 {
+pub async fn agreed_time(cluster: &Cluster) -> TrustedTime {
     let voters = cluster.store.members().into_iter().filter(|member| member.voter);
     let clocks = voters.map(|voter| async move {
         let report = Members(cluster).report_of(&voter).await;
         report.map_or(0, |report| report.clock_ms)
     });
-    passed_for_majority(join_all(clocks).await)
-        .min(trusted_time_ms(cluster))
-        .min(now_ms())
+    let passed = WallTime::from_ms(passed_for_majority(join_all(clocks).await));
+    trusted_time(cluster).at_most(passed).at_most(WallTime::now())
 }
 
 fn passed_for_majority(mut clocks_ms: Vec<u64>) -> u64 {

@@ -2,11 +2,14 @@
 
 pub use troop_writer::retention::Retention;
 
-use crate::{duties::clocks::agreed_time_ms, state::cluster::Cluster};
+use crate::{
+    duties::clocks::{agreed_time, trusted_time},
+    state::cluster::Cluster,
+};
 use std::{sync::Arc, time::Duration};
 use troop_catalog::{Catalog, CurrentCatalog};
 use troop_encryption::KnownForms;
-use troop_stdx::clock::now_ms;
+use troop_stdx::clock::WallTime;
 use troop_store::{ViewError, read};
 use troop_writer::retention::Compactor;
 
@@ -55,13 +58,15 @@ async fn check(
         let forms = KnownForms::read(view)?;
         compactor.count_more(catalog.registry(), view, &|event| !forms.cover(event))
     })?;
-    let mut time_ms = now_ms();
-    if compactor.depends_on_time(retention, time_ms) {
-        time_ms = agreed_time_ms(cluster).await;
-    }
+    let now = WallTime::now();
+    let passed = if compactor.depends_on_time(retention, now) {
+        agreed_time(cluster).await
+    } else {
+        trusted_time(cluster).at_most(now)
+    };
     for _ in 0..ENTRIES_PER_CHECK {
         let step = read(&*cluster.store, |view| {
-            compactor.next_step(catalog.registry(), view, retention, time_ms)
+            compactor.next_step(catalog.registry(), view, retention, passed)
         })?;
         let Some(step) = step else {
             return Ok(is_behind);

@@ -7,7 +7,7 @@
 
 use crate::{
     credentials::token::Role,
-    duties::clocks::trusted_time_ms,
+    duties::clocks::trusted_time,
     records::{
         member_records::{self, ABSENT, MEMBER_RECORDS_MAX, MemberRecordsError, NodeRow},
         stopped_edges::{self, ROWS_PER_READ, StoppedEdge},
@@ -18,7 +18,7 @@ use bytes::Bytes;
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 use troop_proto::peer as wire;
-use troop_stdx::clock::now_ms;
+use troop_stdx::clock::{TrustedTime, now_ms};
 use troop_store::{Guard, Key, Op, Outcome, ReadView, Store, read, scan_all};
 
 /// How often the list of edges is checked. Edges send their reports at the same interval.
@@ -51,7 +51,7 @@ pub(crate) async fn run(cluster: &Cluster) {
         if purged_at.elapsed() >= PURGE_INTERVAL && cluster.store.status().leader == Some(cluster.node_id()) {
             purged_at = Instant::now();
             if let Err(error) = EdgeList(cluster)
-                .purge_absent(MEMBER_RECORDS_MAX, trusted_time_ms(cluster))
+                .purge_absent(MEMBER_RECORDS_MAX, trusted_time(cluster))
                 .await
             {
                 tracing::debug!(error, "cannot purge the records of absent edges; retrying");
@@ -174,7 +174,7 @@ impl EdgeList<'_> {
 
     /// Deletes the rows of absent edges, except for the `retained_count` edges that left most recently. Also deletes the records
     /// of stopped edges that are no longer recent.
-    pub(crate) async fn purge_absent(self, retained_count: usize, now_ms: u64) -> Result<(), String> {
+    pub(crate) async fn purge_absent(self, retained_count: usize, passed: TrustedTime) -> Result<(), String> {
         let (prefix, marker) = (Key::system(ABSENT, b""), member_records::purge_key());
         let found = read(&*self.0.store, |view| {
             let mut rows = Vec::new();
@@ -190,7 +190,7 @@ impl EdgeList<'_> {
         rows.sort();
         rows.truncate(rows.len().saturating_sub(retained_count));
         let forgets_edges = !rows.is_empty();
-        stops.retain(|(_, _, edge)| !edge.is_recent(now_ms));
+        stops.retain(|(_, _, edge)| !edge.is_recent(passed.as_ms()));
         rows.extend(stops.into_iter().map(|(revision, key, _)| (revision, key)));
         for batch in rows.chunks(BATCH_MAX) {
             let (mut guards, mut ops) = (Vec::new(), Vec::new());
@@ -204,7 +204,7 @@ impl EdgeList<'_> {
             if forgets_edges {
                 ops.push(Op::Put {
                     key: marker.clone(),
-                    value: Bytes::copy_from_slice(&now_ms.to_le_bytes()),
+                    value: Bytes::copy_from_slice(&passed.as_ms().to_le_bytes()),
                 });
             }
             self.move_records(guards, ops).await?;

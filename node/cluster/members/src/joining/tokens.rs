@@ -2,14 +2,14 @@
 
 use crate::{
     credentials::token::{JoinToken, Role, TokenId, TokenOptions, TokenRow},
-    duties::clocks::agreed_time_ms,
+    duties::clocks::{agreed_time, trusted_time},
     records::member_records::{self, MemberRecordsError},
     state::cluster::Cluster,
 };
 use bytes::Bytes;
 use std::time::Duration;
 use thiserror::Error;
-use troop_stdx::clock::now_ms;
+use troop_stdx::clock::{WallTime, now_ms};
 use troop_store::{Guard, Op, Outcome, ProposeError, read};
 
 /// The longest lifetime of a token. A token grants access to the cluster: a month is enough for a rollout, while a
@@ -115,11 +115,11 @@ impl JoinTokens<'_> {
         }
         let has_expired = |row: &TokenRow| row.uses_left() > 0 && !is_usable(row, now);
         let passed = if all.iter().any(|(_, row)| has_expired(row)) {
-            agreed_time_ms(self.0).await
+            agreed_time(self.0).await
         } else {
-            now
+            trusted_time(self.0).at_most(WallTime::from_ms(now))
         };
-        let unusable = all.iter().filter(|(_, row)| !is_usable(row, passed));
+        let unusable = all.iter().filter(|(_, row)| !is_usable(row, passed.as_ms()));
         Ok(unusable
             .map(|(id, _)| Op::Delete {
                 key: member_records::token_key(id),

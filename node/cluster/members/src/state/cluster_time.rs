@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 use troop_health::clocks::DIFFERENCE_MAX_MS;
-use troop_stdx::clock::{Origin, correct, corrected, now_ms, system_ms};
+use troop_stdx::clock::{Origin, TrustedTime, correct, corrected, now_ms, system_ms};
 use troop_topics::{Reach, Topic};
 
 /// The topic with which an edge asks its source for the time. The reply is eight bytes of milliseconds since 1970, and
@@ -66,9 +66,8 @@ impl ClusterTime {
         time
     }
 
-    /// Returns a time that has certainly passed, in milliseconds since 1970.
-    pub(crate) fn trusted_ms(&self) -> u64 {
-        self.known().trusted.time_ms(Instant::now())
+    pub(crate) fn trusted(&self) -> TrustedTime {
+        TrustedTime::vouched_for(self.known().trusted.time_ms(Instant::now()))
     }
 
     pub(crate) fn jump(&self) -> Option<Jump> {

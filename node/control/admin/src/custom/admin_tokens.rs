@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use troop_api_types::access::{self, AdminTokenList, ListedAdminToken, NewAdminToken};
 use troop_catalog::PreparedWrite;
 use troop_schema::{Record, WriteContext};
-use troop_stdx::clock::now_ms;
+use troop_stdx::clock::{WallTime, now_ms};
 use troop_store::{Guard, Op, ReadView};
 use troop_writer::roles::{Role, StoredRole, is_role_name};
 
@@ -90,8 +90,12 @@ async fn create(api: &ApiContext, request: &ApiRequest) -> ApiResult {
             let text = format!("role: there is no '{role}'; GET /troop/admin-roles lists the roles");
             return Err(ApiError::bad(text));
         }
-        let now_ms = context.now_ms().min(api.cluster.trusted_time_ms());
-        let is_old = |stored: &StoredToken| stored.expires_at.saturating_add(EXPIRED_KEPT_MS) <= now_ms;
+        let passed = api
+            .cluster
+            .trusted_time()
+            .at_most(WallTime::from_ms(context.now_ms()));
+        let is_old =
+            |stored: &StoredToken| stored.expires_at.saturating_add(EXPIRED_KEPT_MS) <= passed.as_ms();
         let (old, remaining): (Vec<_>, Vec<_>) = existing.into_iter().partition(|(_, stored)| is_old(stored));
         if remaining.len() >= TOKENS_MAX {
             let text = format!("there are {TOKENS_MAX} Admin tokens, which is the limit; revoke some first");

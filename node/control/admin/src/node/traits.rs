@@ -20,6 +20,7 @@ use troop_impact::{
 use troop_model::Snapshot;
 use troop_router::{ExplainRequest, ExplainResult};
 use troop_schema::PluginSchema;
+use troop_stdx::clock::TrustedTime;
 use troop_store::Revision;
 use uuid::Uuid;
 
@@ -117,9 +118,9 @@ pub trait ClusterControl: Send + Sync + 'static {
         Box::pin(ready(Vec::new()))
     }
 
-    /// Returns a time that has certainly passed, in milliseconds since 1970. Only this time may decide on a deletion.
-    fn trusted_time_ms(&self) -> u64 {
-        troop_stdx::clock::now_ms()
+    /// Returns a time that has certainly passed. Only this time may decide on a deletion.
+    fn trusted_time(&self) -> TrustedTime {
+        TrustedTime::vouched_for(troop_stdx::clock::now_ms())
     }
 
     /// Returns the nodes that are not known to be down, or `None` if this node cannot tell. No other node is contacted.

@@ -3,6 +3,7 @@
 use crate::history::{revision, roll_back, test_admin, write};
 use serde_json::{Value, json};
 use troop_schema::Registry;
+use troop_stdx::clock::TrustedTime;
 use troop_store::{Archive, Guard, Key, MemoryStore, Op, RequestId, Revision, Store, Txn, read};
 use troop_writer::retention::{Compactor, Retention, Step};
 
@@ -44,7 +45,7 @@ fn next_step(store: &MemoryStore, compactor: &mut Compactor, limits: Retention) 
     let registry = Registry::new(Vec::new()).expect("the built-in schemas");
     let step = read(store, |view| {
         while compactor.count_more(&registry, view, &|_| false)? {}
-        compactor.next_step(&registry, view, limits, 1)
+        compactor.next_step(&registry, view, limits, TrustedTime::vouched_for(1))
     });
     step.expect("a history")
 }

@@ -23,7 +23,7 @@ use std::{collections::BTreeSet, net::TcpListener, path::Path, sync::Arc};
 use tokio::{runtime::Handle, sync::watch};
 use troop_catalog::level_marks;
 use troop_raft_store::{Options, RaftStore};
-use troop_stdx::clock::now_ms;
+use troop_stdx::clock::{TrustedTime, now_ms};
 use troop_store::{
     Op,
     feature_level::{self, FeatureLevel},
@@ -239,7 +239,10 @@ async fn the_oldest_records_of_absent_edges_are_purged_and_such_an_edge_can_retu
     for id in [3, 2] {
         stop_edge(&cluster, id).await;
     }
-    EdgeList(&cluster).purge_absent(1, u64::MAX).await.unwrap();
+    EdgeList(&cluster)
+        .purge_absent(1, TrustedTime::vouched_for(u64::MAX))
+        .await
+        .unwrap();
     assert!(
         read(&*cluster.store, crate::records::stopped_edges::rows)
             .unwrap()
