@@ -40,6 +40,7 @@ provide() { # NAME
             PATH=$PATH:/usr/sbin && need_command dnsmasq dnsmasq-base && need_command nft nftables && need_command ip iproute2 &&
                 { [ "$(id -u)" -eq 0 ] || missing root "network namespaces need it"; } && install_clients
             ;;
+        'user namespaces') unshare --map-root-user --mount true || missing "$1" "the kernel must allow them for this user" ;;
         Valgrind) need_command valgrind valgrind ;;
         decK) need_command deck deck ;;
         'Lua modules in C') dpkg -s "${lua_modules[@]}" >/dev/null 2>&1 || need_packages "${lua_modules[@]}" ;;
