@@ -23,7 +23,7 @@ use std::{
 use tokio::time::sleep;
 use troop_stdx::{
     Backoff,
-    clock::{Deadline, monotonic_ms},
+    clock::{Deadline, MonotonicTime},
 };
 use troop_telemetry::Attempts;
 
@@ -72,7 +72,7 @@ struct Shared<S: Source> {
     /// The error of the last fetch, if that has failed.
     failure: ArcSwapOption<S::Error>,
     generation: AtomicU64,
-    /// When the last fetch ended and when a value was last dropped, by [`monotonic_ms`]. Both are 0 at first.
+    /// When the last fetch ended and when a value was last dropped, by [`MonotonicTime::as_ms`]. Both are 0 at first.
     fetched_ms: AtomicU64,
     refused_ms: AtomicU64,
     is_retrying: AtomicBool,
@@ -157,7 +157,7 @@ impl<S: Source> OutsideCopy<S> {
 
     /// Drops the value because the other side has refused it, so that the next request gets a new one.
     pub fn note_refusal(&self) {
-        let next = |last_ms| has_passed(last_ms, RETRY_INTERVAL).then(monotonic_ms);
+        let next = |last_ms| has_passed(last_ms, RETRY_INTERVAL).then(|| MonotonicTime::now().as_ms());
         if self.0.refused_ms.try_update(Relaxed, Relaxed, next).is_ok() {
             self.0.value.store(None);
         }
@@ -185,7 +185,7 @@ impl<S: Source> Shared<S> {
                 self.generation.fetch_add(1, Release);
             }
         }
-        self.fetched_ms.store(monotonic_ms(), Relaxed);
+        self.fetched_ms.store(MonotonicTime::now().as_ms(), Relaxed);
         self.failure.store(fetched.clone().err());
         if fetched.is_err() && !self.is_retrying.swap(true, Relaxed) {
             self.spawn_retries();
@@ -229,7 +229,7 @@ async fn retry<S: Source>(copy: Weak<Shared<S>>) -> Option<()> {
 }
 
 fn has_passed(since_ms: u64, time: Duration) -> bool {
-    since_ms == 0 || u128::from(monotonic_ms().saturating_sub(since_ms)) >= time.as_millis()
+    since_ms == 0 || u128::from(MonotonicTime::now().as_ms().saturating_sub(since_ms)) >= time.as_millis()
 }
 
 /// Credentials that may expire.
@@ -349,7 +349,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_refused_value_is_replaced_at_a_bounded_rate() {
-        let ((copy, _), began_ms) = (copy(3_600), monotonic_ms());
+        let ((copy, _), began) = (copy(3_600), MonotonicTime::now());
         get(&copy).await;
         copy.note_refusal();
         assert_eq!(get(&copy).await, Some(2));
@@ -357,7 +357,7 @@ mod tests {
             copy.note_refusal();
             get(&copy).await;
         }
-        let allowed = 2 + u128::from(monotonic_ms() - began_ms) / RETRY_INTERVAL.as_millis();
+        let allowed = 2 + u128::from(MonotonicTime::now().ms_since(began)) / RETRY_INTERVAL.as_millis();
         assert!(u128::from(copy.source().calls.load(Relaxed)) <= allowed);
     }
 }

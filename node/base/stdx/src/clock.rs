@@ -34,13 +34,28 @@ impl WallTime {
     }
 }
 
-/// A reading of [`monotonic_ms`]. It has no meaning in another process, and cannot be compared with a date.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// A reading of the clock that no jump of the wall clock changes. It has no meaning in another process, and cannot be
+/// compared with a date. The default is earlier than every reading.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MonotonicTime(u64);
 
 impl MonotonicTime {
     pub fn now() -> Self {
-        MonotonicTime(monotonic_ms())
+        MonotonicTime(START.elapsed().as_millis() as u64 + 1)
+    }
+
+    pub const fn from_ms(ms: u64) -> Self {
+        MonotonicTime(ms)
+    }
+
+    /// Returns the reading as a number, for an atomic variable. It is never 0, so that 0 can mean "never" there.
+    pub const fn as_ms(self) -> u64 {
+        self.0
+    }
+
+    /// Returns the milliseconds that have passed since `earlier`, or 0 if that time is later.
+    pub const fn ms_since(self, earlier: Self) -> u64 {
+        self.0.saturating_sub(earlier.0)
     }
 
     #[must_use]
@@ -70,6 +85,11 @@ impl TrustedTime {
     pub const fn as_ms(self) -> u64 {
         self.0
     }
+
+    /// Seconds since 1970.
+    pub const fn as_s(self) -> u64 {
+        self.0 / 1_000
+    }
 }
 
 /// The end of a lifetime in memory. No jump of the wall clock postpones it.
@@ -93,12 +113,6 @@ impl Deadline {
     pub fn has_passed(self) -> bool {
         self.monotonic <= MonotonicTime::now() || self.date <= WallTime::now()
     }
-}
-
-/// Returns the milliseconds since some moment early in this process, which no jump of the wall clock changes. The result is
-/// never 0, so that 0 can mean "never".
-pub fn monotonic_ms() -> u64 {
-    START.elapsed().as_millis() as u64 + 1
 }
 
 /// The date as a `SystemTime`. Unlike `SystemTime::now`, it follows the corrected clock.

@@ -17,7 +17,7 @@ use std::{
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
-use troop_stdx::clock::monotonic_ms;
+use troop_stdx::clock::MonotonicTime;
 
 const REPORT_DELAY_MS: u64 = REPORT_DELAY.as_millis() as u64;
 const HOLD_MS: u64 = HOLD.as_millis() as u64;
@@ -36,7 +36,7 @@ enum Identity {
 #[derive(Clone, Debug)]
 pub struct Attempts(Arc<State>);
 
-/// Times are those of [`monotonic_ms`], and 0 means never.
+/// Times are those of [`MonotonicTime::as_ms`], and 0 means never.
 #[derive(Debug, Default)]
 struct State {
     /// When the first attempt since the last success began.
@@ -88,7 +88,7 @@ impl Attempts {
 
     /// Marks the start of a call that a working server answers within seconds. The caller records its result.
     pub fn begin(&self) -> Attempt<'_> {
-        self.0.begin(monotonic_ms());
+        self.0.begin(MonotonicTime::now());
         Attempt(&self.0)
     }
 
@@ -105,13 +105,13 @@ impl Attempts {
 
     #[cold]
     pub fn failed(&self, cause: &dyn Display) {
-        self.0.fail(cause, monotonic_ms());
+        self.0.fail(cause, MonotonicTime::now());
     }
 }
 
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
-        self.0.end(monotonic_ms());
+        self.0.end(MonotonicTime::now());
     }
 }
 
@@ -119,9 +119,9 @@ impl Drop for Attempt<'_> {
 pub(crate) fn lasting_failures() -> Vec<(String, String)> {
     let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
     all.retain(|_, state| state.strong_count() > 0);
-    let now_ms = monotonic_ms();
+    let now = MonotonicTime::now();
     let lasting = all.iter().filter_map(|((clause, _), state)| {
-        let cause = state.upgrade()?.lasting_failure(now_ms)?;
+        let cause = state.upgrade()?.lasting_failure(now)?;
         Some((clause.clone(), cause))
     });
     // A server that is down fails for all its users, who need only one line.
@@ -129,20 +129,20 @@ pub(crate) fn lasting_failures() -> Vec<(String, String)> {
 }
 
 impl State {
-    fn begin(&self, now_ms: u64) {
+    fn begin(&self, now: MonotonicTime) {
         let was_idle = self.running.fetch_add(1, Relaxed) == 0;
         // A call that its client gave up long ago says nothing about the server.
         let is_outdated = was_idle
             && self.failed_ms.load(Relaxed) == 0
-            && now_ms >= self.ended_ms.load(Relaxed) + REPORT_DELAY_MS;
+            && now.as_ms() >= self.ended_ms.load(Relaxed) + REPORT_DELAY_MS;
         if is_outdated || self.unsuccessful_since_ms.load(Relaxed) == 0 {
-            self.unsuccessful_since_ms.store(now_ms, Relaxed);
+            self.unsuccessful_since_ms.store(now.as_ms(), Relaxed);
         }
     }
 
-    fn end(&self, now_ms: u64) {
+    fn end(&self, now: MonotonicTime) {
         self.running.fetch_sub(1, Relaxed);
-        self.ended_ms.store(now_ms, Relaxed);
+        self.ended_ms.store(now.as_ms(), Relaxed);
     }
 
     fn succeed(&self) {
@@ -152,14 +152,14 @@ impl State {
         }
     }
 
-    fn fail(&self, cause: &dyn Display, now_ms: u64) {
+    fn fail(&self, cause: &dyn Display, now: MonotonicTime) {
         _ = self
             .unsuccessful_since_ms
-            .compare_exchange(0, now_ms, Relaxed, Relaxed);
-        self.ended_ms.store(now_ms, Relaxed);
+            .compare_exchange(0, now.as_ms(), Relaxed, Relaxed);
+        self.ended_ms.store(now.as_ms(), Relaxed);
         // A node under load sees thousands of failures each second, and one text for each of those seconds is enough.
-        let before_ms = self.failed_ms.swap(now_ms, Relaxed);
-        if (before_ms == 0 || before_ms / 1_000 != now_ms / 1_000)
+        let before_ms = self.failed_ms.swap(now.as_ms(), Relaxed);
+        if (before_ms == 0 || before_ms / 1_000 != now.as_ms() / 1_000)
             && let Ok(mut text) = self.cause.try_lock()
         {
             *text = shortened(cause);
@@ -167,13 +167,14 @@ impl State {
     }
 
     /// A failure lasts if attempts have had no success for [`REPORT_DELAY`]. It is forgotten [`HOLD`] after the last attempt.
-    fn lasting_failure(&self, now_ms: u64) -> Option<String> {
+    fn lasting_failure(&self, now: MonotonicTime) -> Option<String> {
         let since_ms = self.unsuccessful_since_ms.load(Relaxed);
         let last_ms = match self.running.load(Relaxed) {
             0 => self.ended_ms.load(Relaxed),
-            _ => now_ms,
+            _ => now.as_ms(),
         };
-        let is_lasting = since_ms != 0 && last_ms >= since_ms + REPORT_DELAY_MS && now_ms < last_ms + HOLD_MS;
+        let is_lasting =
+            since_ms != 0 && last_ms >= since_ms + REPORT_DELAY_MS && now.as_ms() < last_ms + HOLD_MS;
         is_lasting.then(|| match self.failed_ms.load(Relaxed) {
             0 => "it does not respond".to_owned(),
             _ => self.cause.lock().unwrap_or_else(PoisonError::into_inner).clone(),
@@ -194,10 +195,13 @@ mod tests {
             (of_user("eve"), of_user("eve"), false),
             (Attempts::of(clause()), Attempts::of(clause()), true),
         ] {
-            refused.0.fail(&"wrong password", 1_000);
+            refused.0.fail(&"wrong password", MonotonicTime::from_ms(1_000));
             other.succeeded();
-            refused.0.fail(&"wrong password", 6_000);
-            assert_eq!(refused.0.lasting_failure(6_000).is_some(), is_named);
+            refused.0.fail(&"wrong password", MonotonicTime::from_ms(6_000));
+            assert_eq!(
+                refused.0.lasting_failure(MonotonicTime::from_ms(6_000)).is_some(),
+                is_named
+            );
         }
     }
 
@@ -224,15 +228,15 @@ mod tests {
         ] {
             let state = State::default();
             for (event, second) in steps.split(' ').map(|step| step.split_at(1)) {
-                let now_ms = second.parse::<u64>().unwrap() * 1_000;
+                let now = MonotonicTime::from_ms(second.parse::<u64>().unwrap() * 1_000);
                 match event {
-                    "b" => state.begin(now_ms),
-                    "e" => state.end(now_ms),
-                    "f" => state.fail(&"down", now_ms),
+                    "b" => state.begin(now),
+                    "e" => state.end(now),
+                    "f" => state.fail(&"down", now),
                     _ => state.succeed(),
                 }
             }
-            let found = state.lasting_failure(at_s * 1_000);
+            let found = state.lasting_failure(MonotonicTime::from_ms(at_s * 1_000));
             assert_eq!(found.as_deref(), expected, "{steps} at {at_s}");
         }
     }

@@ -95,7 +95,7 @@ impl Ledger {
         let mut notes = rows
             .map(|pair| pair.map(|(_, row)| row.note))
             .collect::<io::Result<Vec<_>>>()?;
-        notes.retain(|note| note.at_ms / 1_000 + SECRET_USED_S > self.host.trusted_time_ms() / 1_000);
+        notes.retain(|note| note.at_ms / 1_000 + SECRET_USED_S > self.host.trusted_time().as_s());
         notes.sort();
         let latest = notes.iter().rev().take(SECRETS_MAX);
         let secrets = latest.filter_map(|note| Some(Uuid::from_slice(&note.bytes).ok()?.as_u128()));

@@ -21,6 +21,7 @@ use std::{
     time::Duration,
 };
 use tokio::{sync::Notify, time::Instant};
+use troop_stdx::clock::TrustedTime;
 use troop_telemetry::{Exposition, metric};
 use troop_topics::Channel;
 use uuid::Uuid;
@@ -33,10 +34,10 @@ pub trait Host: Send + Sync {
     fn channel(&self) -> Channel<'_>;
 
     /// Returns a time that has certainly passed, however wrong the wall clock is. Nothing is deleted or folded by a later one.
-    fn trusted_time_ms(&self) -> u64;
+    fn trusted_time(&self) -> TrustedTime;
 
-    /// Returns a trusted time that the clocks of a majority have reached too, or 0 if there is no majority.
-    fn agreed_time_ms(&self) -> BoxFuture<'_, u64>;
+    /// Returns a trusted time that the clocks of a majority have reached too, or the start of 1970 if there is no majority.
+    fn agreed_time(&self) -> BoxFuture<'_, TrustedTime>;
 
     /// Returns whether a member has been shown not to run at this moment.
     fn is_down(&self, member: u64) -> BoxFuture<'_, bool>;
@@ -104,9 +105,7 @@ impl Ledger {
             marker.record(&book)?;
         }
         tables.push(quotas.accounts.clone());
-        tables
-            .iter()
-            .for_each(|table| table.trust(host.trusted_time_ms()));
+        tables.iter().for_each(|table| table.trust(host.trusted_time()));
         tables.iter().try_for_each(|table| table.attach(&book))?;
         let ledger = Arc::new(Ledger {
             intake: Arc::new(Intake::new(options.waiting_rows_max)),

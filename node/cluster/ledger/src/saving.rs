@@ -34,7 +34,7 @@ impl Ledger {
         let writing = &mut *locked(&self.writing);
         let today = Day::of(now_s());
         writing.unwritten.write(&self.book, today)?;
-        writing.unwritten = self.intake.take(self.host.trusted_time_ms() / 1_000);
+        writing.unwritten = self.intake.take(self.host.trusted_time().as_s());
         self.check_dates(writing.unwritten.latest_s);
         let is_closed = self.is_closed.load(SeqCst);
         // The members may have taken an idle node off their list, and opened a row for it.
@@ -50,7 +50,7 @@ impl Ledger {
     /// Turns usage that was counted under a wrong day into a gap, as soon as the clock has been corrected. `dated_s` is
     /// the time of the newest usage.
     fn check_dates(&self, dated_s: u64) {
-        let (marker, trusted_s) = (&mut *locked(&self.marker), self.host.trusted_time_ms() / 1_000);
+        let (marker, trusted_s) = (&mut *locked(&self.marker), self.host.trusted_time().as_s());
         if marker.note_date(|| self.run(State::Open), dated_s, trusted_s)
             && let Err(error) = marker.write(&*self.book.storage.disk)
         {

@@ -77,7 +77,7 @@ impl Ledger {
             })
             .await;
             for table in &self.tables {
-                table.trust(self.host.trusted_time_ms());
+                table.trust(self.host.trusted_time());
                 table.sweep();
             }
             let is_corrected = self
@@ -154,7 +154,7 @@ impl Ledger {
                 Ok(next) => done = next,
                 Err(error) => background::retrying(NO_UPKEEP, &error),
             }
-            if done.overflowed >= Some(Day::of(self.host.trusted_time_ms() / 1_000).minus(1)) {
+            if done.overflowed >= Some(Day::of(self.host.trusted_time().as_s()).minus(1)) {
                 incident::report(IncidentKind::LedgerFull, "size", || {
                     "it has reached ledger_max_size, so the oldest days of usage are deleted early".to_owned()
                 });
@@ -163,11 +163,11 @@ impl Ledger {
     }
 
     async fn upkeep(self: &Arc<Self>, mut done: Done) -> io::Result<Done> {
-        let (has_heard_all, mut now_s) = (self.has_heard_all(), self.host.trusted_time_ms() / 1_000);
+        let (has_heard_all, mut now_s) = (self.has_heard_all(), self.host.trusted_time().as_s());
         let mut is_due = now_s / 3_600 != done.expired_hour || (has_heard_all && !done.folded.1);
         // An edge need not reach the voters, and it deletes only what the members have.
         if is_due && !self.is_edge() {
-            match self.host.agreed_time_ms().await / 1_000 {
+            match self.host.agreed_time().await.as_s() {
                 0 => is_due = false,
                 agreed_s => now_s = agreed_s,
             }

@@ -6,7 +6,7 @@ use futures_util::{FutureExt as _, future::BoxFuture};
 use std::{io, sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 use troop_cluster::{
-    clocks::{agreed_time_ms, trusted_time_ms},
+    clocks::{agreed_time, trusted_time},
     cluster::{Cluster, Departure},
 };
 use troop_encryption::Keys;
@@ -14,7 +14,10 @@ use troop_ledger::{Host, Ledger, Options, accounts::Table, quotas::Quotas};
 use troop_ledger_store::{Database, FOLDER, Sealed};
 use troop_raft_store::RaftStore;
 use troop_runtime::blocking;
-use troop_stdx::memory::{self, Part};
+use troop_stdx::{
+    clock::TrustedTime,
+    memory::{self, Part},
+};
 use troop_store::Store as _;
 use troop_topics::Channel;
 
@@ -40,12 +43,12 @@ impl Host for ClusterHost {
         self.0.channel()
     }
 
-    fn trusted_time_ms(&self) -> u64 {
-        trusted_time_ms(&self.0)
+    fn trusted_time(&self) -> TrustedTime {
+        trusted_time(&self.0)
     }
 
-    fn agreed_time_ms(&self) -> BoxFuture<'_, u64> {
-        agreed_time_ms(&self.0).boxed()
+    fn agreed_time(&self) -> BoxFuture<'_, TrustedTime> {
+        agreed_time(&self.0).boxed()
     }
 
     fn is_down(&self, member: u64) -> BoxFuture<'_, bool> {

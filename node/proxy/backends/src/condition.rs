@@ -4,12 +4,17 @@
 use crate::health_checks::HealthChecks;
 use troop_api_types::targets::{TargetCondition, TargetState};
 use troop_balancer::{BackendEntry, Fault, health::FirstCheck};
+use troop_stdx::clock::MonotonicTime;
 
 /// Returns the condition of a target. `backends` holds the target's addresses.
-pub(super) fn of_target(backends: &[&BackendEntry], checks: &HealthChecks, now_ms: u64) -> TargetCondition {
+pub(super) fn of_target(
+    backends: &[&BackendEntry],
+    checks: &HealthChecks,
+    now: MonotonicTime,
+) -> TargetCondition {
     let down = backends
         .iter()
-        .filter_map(|entry| Some((entry.backend.address, why_down(entry, checks, now_ms)?)));
+        .filter_map(|entry| Some((entry.backend.address, why_down(entry, checks, now)?)));
     let down: Vec<_> = down.collect();
     // Pick the smallest address, so that all nodes name the same one even if DNS gave them different orders.
     let Some((address, cause)) = down.iter().min() else {
@@ -50,7 +55,7 @@ fn without_failures(backends: &[&BackendEntry], checks: &HealthChecks) -> Target
 }
 
 /// Describes why the backend is down or failing. Returns `None` if no failure is known.
-pub(super) fn why_down(entry: &BackendEntry, checks: &HealthChecks, now_ms: u64) -> Option<String> {
+pub(super) fn why_down(entry: &BackendEntry, checks: &HealthChecks, now: MonotonicTime) -> Option<String> {
     let (stats, faults) = (&entry.stats, &entry.stats.faults);
     if checks.enabled && !stats.health.load().is_up() {
         return Some(match faults.marked_down_for() {
@@ -74,7 +79,7 @@ pub(super) fn why_down(entry: &BackendEntry, checks: &HealthChecks, now_ms: u64)
             "its last active health check failed ({fault}), but it is not marked unhealthy"
         ));
     }
-    let fault = faults.of_requests(now_ms)?;
+    let fault = faults.of_requests(now)?;
     Some(if checks.enabled {
         format!("requests to it fail ({fault}), but it is not marked unhealthy")
     } else {

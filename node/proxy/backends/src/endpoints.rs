@@ -11,7 +11,7 @@ use std::sync::{
 };
 use tokio::sync::watch;
 use troop_balancer::{Backend, Backends, BalancingPolicy, Cursor};
-use troop_stdx::clock::monotonic_ms;
+use troop_stdx::clock::MonotonicTime;
 
 /// `G` is the type of a generation.
 pub struct SharedBackends<G> {
@@ -88,7 +88,7 @@ impl<G> SharedBackends<G> {
 
     fn following(&self, before: &Backends, next: Backends) -> Arc<Backends> {
         if self.is_used.load(SeqCst) {
-            next.start_slowly(before, monotonic_ms());
+            next.start_slowly(before, MonotonicTime::now());
         }
         Arc::new(next)
     }

@@ -4,6 +4,7 @@
 //! failed for a while. All workers share it without a lock, so races can make the counts slightly inaccurate.
 
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
+use troop_stdx::clock::MonotonicTime;
 
 /// How long a streak must last before retries are limited. A restart or a short outage ends sooner, so its requests get
 /// all their retries.
@@ -28,11 +29,11 @@ impl FailureStreak {
         _ = self.lead.try_update(Relaxed, Relaxed, |lead| lead.checked_sub(1));
     }
 
-    pub fn record_failure(&self, now_ms: u64) {
-        let has_paused = now_ms > self.last_failure_ms.swap(now_ms, Relaxed) + PAUSE_MAX_MS;
+    pub fn record_failure(&self, now: MonotonicTime) {
+        let has_paused = now.as_ms() > self.last_failure_ms.swap(now.as_ms(), Relaxed) + PAUSE_MAX_MS;
         let raised = |lead: u8| Some(if has_paused { 1 } else { lead.saturating_add(1) });
         if self.lead.try_update(Relaxed, Relaxed, raised) == Ok(0) || has_paused {
-            self.began_at_ms.store(now_ms, Relaxed);
+            self.began_at_ms.store(now.as_ms(), Relaxed);
         }
     }
 
@@ -54,7 +55,7 @@ mod tests {
             for attempt in 0..seconds * 10 {
                 now_ms += 100;
                 match attempt % 10 < *failures {
-                    true => streak.record_failure(now_ms),
+                    true => streak.record_failure(MonotonicTime::from_ms(now_ms)),
                     false => streak.record_success(),
                 }
             }

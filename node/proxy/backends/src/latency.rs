@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 use troop_balancer::{BackendStats, Backends};
-use troop_stdx::clock::monotonic_ms;
+use troop_stdx::clock::MonotonicTime;
 
 /// A failed attempt counts as this many times the mean latency. That penalty takes 23 s to decay.
 const FAILURE_FACTOR: f32 = 10.0;
@@ -14,22 +14,22 @@ const FAILURE_MIN_MS: f32 = 100.0;
 pub struct TimedAttempt {
     /// The backend's statistics, or `None` once nothing more is to be recorded.
     stats: Option<Arc<BackendStats>>,
-    began_ms: u64,
+    began: MonotonicTime,
 }
 
 impl TimedAttempt {
     pub fn begin(stats: &Arc<BackendStats>) -> Self {
         TimedAttempt {
             stats: Some(Arc::clone(stats)),
-            began_ms: monotonic_ms(),
+            began: MonotonicTime::now(),
         }
     }
 
     pub fn succeeded(mut self) {
         if let Some(stats) = self.stats.take() {
-            let now = monotonic_ms();
+            let now = MonotonicTime::now();
             // Record at least 1 ms, because no other backend's latency could ever decay below 0.
-            let took_ms = now.saturating_sub(self.began_ms).max(1);
+            let took_ms = now.ms_since(self.began).max(1);
             stats.record_latency(now, u32::try_from(took_ms).unwrap_or(u32::MAX));
         }
     }
@@ -38,7 +38,7 @@ impl TimedAttempt {
     /// depends on the mean latency, so `timeout` caps it to keep failures from escalating each other.
     pub fn failed(self, backends: &Backends, timeout: Duration) {
         if let Some(stats) = &self.stats {
-            let now = monotonic_ms();
+            let now = MonotonicTime::now();
             let cost_ms = (backends.mean_latency(now) * FAILURE_FACTOR).max(FAILURE_MIN_MS);
             stats.raise_latency(now, cost_ms.min(timeout.as_millis() as f32));
         }
@@ -53,8 +53,8 @@ impl TimedAttempt {
 impl Drop for TimedAttempt {
     fn drop(&mut self) {
         if let Some(stats) = &self.stats {
-            let now = monotonic_ms();
-            stats.raise_latency(now, now.saturating_sub(self.began_ms) as f32);
+            let now = MonotonicTime::now();
+            stats.raise_latency(now, now.ms_since(self.began) as f32);
         }
     }
 }

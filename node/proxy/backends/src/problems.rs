@@ -5,7 +5,7 @@ use crate::{condition::why_down, upstream::Upstream};
 use std::sync::Arc;
 use troop_api_types::targets::{DownTarget, DownTargets, SkippedZones, TargetCondition};
 use troop_endpoints::{EndpointName, EndpointTable};
-use troop_stdx::clock::monotonic_ms;
+use troop_stdx::clock::MonotonicTime;
 
 /// The maximum number of entries in each list of problems. It is small, because every node sends its lists to other
 /// nodes each second.
@@ -26,7 +26,7 @@ impl UpstreamProblems {
         services: impl Iterator<Item = (&'a str, u16)>,
         endpoints: &EndpointTable,
     ) -> Self {
-        let (mut listed, mut without_zone, now_ms) = (Vec::new(), Vec::new(), monotonic_ms());
+        let (mut listed, mut without_zone, now) = (Vec::new(), Vec::new(), MonotonicTime::now());
         let mut targets = Vec::new();
         for upstream in upstreams {
             if upstream.names_endpoints() {
@@ -40,7 +40,7 @@ impl UpstreamProblems {
             if upstream.lacks_node_zone() {
                 without_zone.push(&upstream.name);
             }
-            if may_have_down_targets(upstream, now_ms) {
+            if may_have_down_targets(upstream, now) {
                 let targets = upstream.status().targets.into_iter();
                 let down = targets.filter(|target| target.condition.cause.is_some());
                 listed.extend(down.map(|target| DownTarget {
@@ -115,7 +115,7 @@ fn skipped_zones<'a>(hosts: impl Iterator<Item = (&'a str, u16)>, endpoints: &En
     skipped
 }
 
-fn may_have_down_targets(upstream: &Upstream, now_ms: u64) -> bool {
+fn may_have_down_targets(upstream: &Upstream, now: MonotonicTime) -> bool {
     let backends = upstream.backends();
     let entries = backends.entries();
     // `chunk_by` works here because the backends of one target are adjacent.
@@ -125,5 +125,5 @@ fn may_have_down_targets(upstream: &Upstream, now_ms: u64) -> bool {
     targets_with_address < upstream.targets.len()
         || entries
             .iter()
-            .any(|entry| why_down(entry, &upstream.checks, now_ms).is_some())
+            .any(|entry| why_down(entry, &upstream.checks, now).is_some())
 }

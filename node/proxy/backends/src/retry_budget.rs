@@ -12,6 +12,7 @@ use std::{
 };
 use tokio::time::sleep;
 use troop_http::timer::TICK;
+use troop_stdx::clock::MonotonicTime;
 
 /// A service counts as silent once attempts have been failing for this long without any response. Until then retries
 /// are not limited, so a retry to another target or a quick second attempt is never delayed.
@@ -46,10 +47,10 @@ impl RetryBudget {
         }
     }
 
-    pub fn failed(&self, now_ms: u64) {
+    pub fn failed(&self, now: MonotonicTime) {
         _ = self
             .failing_since_ms
-            .compare_exchange(0, now_ms, Relaxed, Relaxed);
+            .compare_exchange(0, now.as_ms(), Relaxed, Relaxed);
     }
 
     /// Waits until the request may be retried, and returns false if that does not happen within `wait_max`. A request
@@ -58,11 +59,11 @@ impl RetryBudget {
         &'a self,
         permit: &mut Option<RetryPermit<'a>>,
         wait_max: Duration,
-        now_ms: impl Fn() -> u64,
+        now: impl Fn() -> MonotonicTime,
     ) -> bool {
         let mut time_left = wait_max;
-        while permit.is_none() && self.is_silent(now_ms()) {
-            *permit = self.reserve(now_ms());
+        while permit.is_none() && self.is_silent(now()) {
+            *permit = self.reserve(now());
             if permit.is_none() {
                 if time_left.is_zero() {
                     return false;
@@ -75,18 +76,18 @@ impl RetryBudget {
         true
     }
 
-    fn is_silent(&self, now_ms: u64) -> bool {
+    fn is_silent(&self, now: MonotonicTime) -> bool {
         let since_ms = self.failing_since_ms.load(Relaxed);
-        since_ms != 0 && now_ms >= since_ms + SILENCE_MIN_MS
+        since_ms != 0 && now.as_ms() >= since_ms + SILENCE_MIN_MS
     }
 
-    fn reserve(&self, now_ms: u64) -> Option<RetryPermit<'_>> {
+    fn reserve(&self, now: MonotonicTime) -> Option<RetryPermit<'_>> {
         let one_more = |count: u8| (count < RESERVE).then_some(count + 1);
         self.reserved.try_update(Relaxed, Relaxed, one_more).ok()?;
         let permit = RetryPermit(self);
         let later = |at_ms: u64| {
-            let next = at_ms.max(now_ms) + RESERVE_INTERVAL_MS;
-            (next <= now_ms + RESERVE_BURST * RESERVE_INTERVAL_MS).then_some(next)
+            let next = at_ms.max(now.as_ms()) + RESERVE_INTERVAL_MS;
+            (next <= now.as_ms() + RESERVE_BURST * RESERVE_INTERVAL_MS).then_some(next)
         };
         self.refilled_at_ms.try_update(Relaxed, Relaxed, later).ok()?;
         Some(permit)
@@ -107,13 +108,15 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_retry_waits_until_the_service_responds_or_its_time_is_over() {
         let (budget, began) = (RetryBudget::default(), Instant::now());
-        let now_ms = || began.elapsed().as_millis() as u64 + 1;
+        let now = || MonotonicTime::from_ms(began.elapsed().as_millis() as u64 + 1);
         let admit = async |wait_s| {
-            let is_admitted = budget.admit(&mut None, Duration::from_secs(wait_s), now_ms).await;
+            let is_admitted = budget.admit(&mut None, Duration::from_secs(wait_s), now).await;
             (is_admitted, began.elapsed().as_secs())
         };
-        let _held: Vec<_> = (0..RESERVE).map(|_| budget.reserve(0)).collect();
-        budget.failed(now_ms());
+        let _held: Vec<_> = (0..RESERVE)
+            .map(|_| budget.reserve(MonotonicTime::default()))
+            .collect();
+        budget.failed(now());
         assert_eq!(admit(5).await, (true, 0), "the service has only begun to fail");
         sleep(Duration::from_secs(1)).await;
         assert_eq!(admit(5).await, (false, 6));
@@ -127,10 +130,16 @@ mod tests {
     #[test]
     fn the_reserve_is_limited_at_once_and_over_time() {
         let budget = RetryBudget::default();
-        let held: Vec<_> = (0..100).filter_map(|_| budget.reserve(0)).collect();
+        let held: Vec<_> = (0..100)
+            .filter_map(|_| budget.reserve(MonotonicTime::default()))
+            .collect();
         assert_eq!(held.len(), 3);
         drop(held);
-        let in_turn = |now_ms| (0..100).filter(|_| budget.reserve(now_ms).is_some()).count();
+        let in_turn = |now_ms| {
+            (0..100)
+                .filter(|_| budget.reserve(MonotonicTime::from_ms(now_ms)).is_some())
+                .count()
+        };
         assert_eq!([0, 2_000, 600_000].map(in_turn), [17, 2, 20]);
     }
 }

@@ -34,7 +34,7 @@ use troop_client::{Connector, Egress, is_local};
 use troop_dns::{NameError, NameOrigin, Resolution, ResolvedAddress};
 use troop_endpoints::{EndpointName, EndpointSets, EndpointTable};
 use troop_entities::{TargetRecord, UpstreamRecord};
-use troop_stdx::clock::monotonic_ms;
+use troop_stdx::clock::MonotonicTime;
 use uuid::Uuid;
 
 /// The range to which a DNS answer's TTL is clamped to schedule the next lookup of a target's name.
@@ -386,7 +386,7 @@ impl Upstream {
                 self.shared_backends.refresh();
             }
             Some(change) => {
-                stats.set_ejected((change == HealthChange::WentDown).then(monotonic_ms));
+                stats.set_ejected((change == HealthChange::WentDown).then(MonotonicTime::now));
                 stats
                     .faults
                     .record_mark((change == HealthChange::WentDown).then_some(fault));
@@ -704,7 +704,7 @@ impl Upstream {
     ) -> TargetCondition {
         let (state, cause) = match dns {
             _ if entry.weight == 0 && backends.is_empty() => (TargetState::Drained, None),
-            Ok(_) => return condition::of_target(backends, &self.checks, monotonic_ms()),
+            Ok(_) => return condition::of_target(backends, &self.checks, MonotonicTime::now()),
             Err(error) if self.dns_error(entry).is_some() => (
                 TargetState::Down,
                 Some(format!("its name cannot be resolved ({error})")),

@@ -19,6 +19,7 @@ use std::{
     net::SocketAddr,
     sync::Arc,
 };
+use troop_stdx::clock::MonotonicTime;
 
 /// How many round-robin positions one pick may skip because their backends are in slow start. If that many backends are
 /// new, the old ones could not take over their load anyway.
@@ -114,7 +115,7 @@ pub struct PickInput<'a> {
     /// Backends that failed in this request.
     pub tried: &'a [BackendId],
     /// Milliseconds on the clock of [`BackendStats::record_latency`].
-    pub now_ms: u64,
+    pub now: MonotonicTime,
 }
 
 impl Backends {
@@ -362,7 +363,7 @@ impl Backends {
     }
 
     /// Begins the slow start of each backend that was not serving in the previous version of the list.
-    pub fn start_slowly(&self, before: &Backends, now_ms: u64) {
+    pub fn start_slowly(&self, before: &Backends, now: MonotonicTime) {
         if self.policy.slow_start_ms == 0 {
             return;
         }
@@ -371,7 +372,7 @@ impl Backends {
             .serving()
             .filter(|entry| !old.contains(&entry.backend.address))
         {
-            entry.stats.start_slowly(now_ms);
+            entry.stats.start_slowly(now);
         }
     }
 
@@ -381,7 +382,7 @@ impl Backends {
         let takes = |id: BackendId, lot: u64| {
             let factor = self.entries[id.0]
                 .stats
-                .weight_factor(input.now_ms, self.policy.slow_start_ms);
+                .weight_factor(input.now, self.policy.slow_start_ms);
             f64::from(hash_key(&lot.to_le_bytes())) <= factor * f64::from(u32::MAX)
         };
         match &self.choice {
@@ -425,7 +426,7 @@ impl Backends {
             backend.weight > 0
                 && !input.tried.contains(id)
                 && (is_outage || (is_wanted && owns_key()))
-                && stats.begin_recovery_probe(input.now_ms, self.policy.ejection_ms)
+                && stats.begin_recovery_probe(input.now, self.policy.ejection_ms)
         };
         (0..self.entries.len())
             .map(BackendId)
@@ -517,44 +518,49 @@ impl Backends {
         match &self.choice {
             Choice::RoundRobin(round_robin) => round_robin.pick(cursor, excluded),
             Choice::HashRing(hash_ring) => hash_ring.find(input.hash, may),
-            Choice::LeastConnections(Some(round_robin)) if self.is_idle(input.now_ms) => {
+            Choice::LeastConnections(Some(round_robin)) if self.is_idle(input.now) => {
                 round_robin.pick(cursor, excluded)
             }
-            Choice::LeastConnections(_) => self.least(cursor, input.now_ms, may, |entry| {
+            Choice::LeastConnections(_) => self.least(cursor, input.now, may, |entry| {
                 f64::from(entry.stats.open()) + 1.0
             }),
-            Choice::Latency => self.fastest(cursor, input.now_ms, may),
+            Choice::Latency => self.fastest(cursor, input.now, may),
         }
     }
 
     /// Whether no serving backend has an active request or is in slow start.
-    fn is_idle(&self, now_ms: u64) -> bool {
+    fn is_idle(&self, now: MonotonicTime) -> bool {
         self.serving().all(|entry| {
-            entry.stats.open() == 0 && entry.stats.weight_factor(now_ms, self.policy.slow_start_ms) >= 1.0
+            entry.stats.open() == 0 && entry.stats.weight_factor(now, self.policy.slow_start_ms) >= 1.0
         })
     }
 
     /// Picks by latency. Kong: the fastest backend gets a whole burst of requests. Here it gets most of them, because
     /// its active requests cost less the further it is ahead. A backend that has stopped responding keeps its good
     /// latency, so each of its active requests costs at least the mean latency.
-    fn fastest(&self, cursor: &Cursor, now_ms: u64, may: impl Fn(BackendId) -> bool) -> Option<BackendId> {
-        let mean = self.mean_latency(now_ms).max(1.0);
-        let id = self.least(cursor, now_ms, may, |entry| {
-            let latency = entry.stats.latency_now(now_ms);
-            let each = if entry.stats.is_overdue(now_ms, latency) {
+    fn fastest(
+        &self,
+        cursor: &Cursor,
+        now: MonotonicTime,
+        may: impl Fn(BackendId) -> bool,
+    ) -> Option<BackendId> {
+        let mean = self.mean_latency(now).max(1.0);
+        let id = self.least(cursor, now, may, |entry| {
+            let latency = entry.stats.latency_now(now);
+            let each = if entry.stats.is_overdue(now, latency) {
                 latency.max(mean)
             } else {
                 latency * (latency / mean).clamp(REQUEST_COST_MIN, 1.0)
             };
             f64::from(latency) + f64::from(entry.stats.open()) * f64::from(each)
         })?;
-        self.entries[id.0].stats.expect_response(now_ms);
+        self.entries[id.0].stats.expect_response(now);
         Some(id)
     }
 
     /// Returns the mean latency of the serving backends, in milliseconds.
-    pub fn mean_latency(&self, now_ms: u64) -> f32 {
-        let sum: f32 = self.serving().map(|entry| entry.stats.latency_now(now_ms)).sum();
+    pub fn mean_latency(&self, now: MonotonicTime) -> f32 {
+        let sum: f32 = self.serving().map(|entry| entry.stats.latency_now(now)).sum();
         sum / self.serving().count().max(1) as f32
     }
 
@@ -571,7 +577,7 @@ impl Backends {
     fn least(
         &self,
         cursor: &Cursor,
-        now_ms: u64,
+        now: MonotonicTime,
         may: impl Fn(BackendId) -> bool,
         amount: impl Fn(&BackendEntry) -> f64,
     ) -> Option<BackendId> {
@@ -582,7 +588,7 @@ impl Backends {
             if entry.backend.weight == 0 || !may(id) {
                 continue;
             }
-            let factor = entry.stats.weight_factor(now_ms, self.policy.slow_start_ms);
+            let factor = entry.stats.weight_factor(now, self.policy.slow_start_ms);
             let share = amount(entry) / (f64::from(entry.backend.weight) * factor);
             let is_better = |(least, holder): (f64, BackendId)| {
                 share < least || (share == least && Some(holder) <= last && Some(id) > last)

@@ -5,6 +5,7 @@ use std::{
     fmt,
     sync::atomic::{AtomicU16, AtomicU64, Ordering::Relaxed},
 };
+use troop_stdx::clock::MonotonicTime;
 
 /// A backend counts as failing only after this many consecutive timeouts or broken connections, because a single one
 /// may be caused by its request.
@@ -38,10 +39,10 @@ pub struct RecentFaults {
 }
 
 impl RecentFaults {
-    pub fn record_failed_request(&self, fault: Fault, now_ms: u64) {
+    pub fn record_failed_request(&self, fault: Fault, now: MonotonicTime) {
         let next = |word: u64| {
             let count = ((word >> 16) as u8 + 1).min(FAILURES_IN_A_ROW_MIN);
-            let next = ((now_ms / 1_000) << 24) | (u64::from(count) << 16) | u64::from(fault.code());
+            let next = ((now.as_ms() / 1_000) << 24) | (u64::from(count) << 16) | u64::from(fault.code());
             (next != word).then_some(next)
         };
         _ = self.requests.try_update(Relaxed, Relaxed, next);
@@ -61,11 +62,11 @@ impl RecentFaults {
     }
 
     /// Returns why requests to the backend are currently failing, if they are.
-    pub fn of_requests(&self, now_ms: u64) -> Option<Fault> {
+    pub fn of_requests(&self, now: MonotonicTime) -> Option<Fault> {
         let word = self.requests.load(Relaxed);
         let fault = Fault::from_code(word as u16)?;
         let is_certain = fault.prevents_connecting() || (word >> 16) as u8 >= FAILURES_IN_A_ROW_MIN;
-        (is_certain && now_ms / 1_000 < (word >> 24) + REMEMBERED_S).then_some(fault)
+        (is_certain && now.as_ms() / 1_000 < (word >> 24) + REMEMBERED_S).then_some(fault)
     }
 
     /// Records the result of an active health check. `None` means a response whose status counts as neither healthy nor
@@ -156,19 +157,25 @@ mod tests {
     #[test]
     fn one_refusal_counts_until_a_response_or_for_five_minutes() {
         let faults = RecentFaults::default();
-        faults.record_failed_request(Fault::Refused, 7_000);
-        assert_eq!(faults.of_requests(306_000), Some(Fault::Refused));
-        assert_eq!(faults.of_requests(307_000), None);
+        faults.record_failed_request(Fault::Refused, MonotonicTime::from_ms(7_000));
+        assert_eq!(
+            faults.of_requests(MonotonicTime::from_ms(306_000)),
+            Some(Fault::Refused)
+        );
+        assert_eq!(faults.of_requests(MonotonicTime::from_ms(307_000)), None);
         faults.record_response();
-        assert_eq!(faults.of_requests(7_000), None);
+        assert_eq!(faults.of_requests(MonotonicTime::from_ms(7_000)), None);
     }
 
     #[test]
     fn timeouts_count_from_the_third_in_a_row() {
         let faults = RecentFaults::default();
         for count in 1..1_000 {
-            faults.record_failed_request(Fault::Timeout, 1);
-            assert_eq!(faults.of_requests(1).is_some(), count >= 3);
+            faults.record_failed_request(Fault::Timeout, MonotonicTime::from_ms(1));
+            assert_eq!(
+                faults.of_requests(MonotonicTime::from_ms(1)).is_some(),
+                count >= 3
+            );
         }
     }
 
@@ -176,9 +183,12 @@ mod tests {
     fn a_passed_check_disproves_only_that_connections_fail() {
         for (fault, remains) in [(Fault::Refused, false), (Fault::Tls, true)] {
             let faults = RecentFaults::default();
-            (0..3).for_each(|_| faults.record_failed_request(fault, 1));
+            (0..3).for_each(|_| faults.record_failed_request(fault, MonotonicTime::from_ms(1)));
             faults.record_check(Some(Ok(())));
-            assert_eq!(faults.of_requests(1), remains.then_some(fault));
+            assert_eq!(
+                faults.of_requests(MonotonicTime::from_ms(1)),
+                remains.then_some(fault)
+            );
         }
     }
 }

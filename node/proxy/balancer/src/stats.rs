@@ -14,6 +14,7 @@ use std::sync::{
         Ordering::{AcqRel, Acquire, Relaxed},
     },
 };
+use troop_stdx::clock::MonotonicTime;
 
 /// The time constant of the latency average. Kong: after this time, an old measurement has about a third of its weight.
 const DECAY_MS: f32 = 10_000.0;
@@ -55,7 +56,7 @@ pub struct ActiveRequest(Arc<BackendStats>);
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct LatencyAverage {
     average_ms: f32,
-    /// Milliseconds on the caller's clock; it may wrap.
+    /// The lower half of a [`MonotonicTime`], which wraps.
     at_ms: u32,
 }
 
@@ -69,23 +70,24 @@ impl BackendStats {
         }
     }
 
-    pub(crate) fn start_slowly(&self, now_ms: u64) {
-        self.started_at_ms.store(now_ms, Relaxed);
+    pub(crate) fn start_slowly(&self, now: MonotonicTime) {
+        self.started_at_ms.store(now.as_ms(), Relaxed);
     }
 
     /// Returns the fraction of its weight that the backend currently has because of slow start.
-    pub(crate) fn weight_factor(&self, now_ms: u64, slow_start_ms: u64) -> f64 {
+    pub(crate) fn weight_factor(&self, now: MonotonicTime, slow_start_ms: u64) -> f64 {
         match (self.started_at_ms.load(Relaxed), slow_start_ms) {
             (0, _) | (_, 0) => 1.0,
             (at_ms, _) => {
-                (now_ms.saturating_sub(at_ms) as f64 / slow_start_ms as f64).clamp(SLOW_START_MIN, 1.0)
+                (now.as_ms().saturating_sub(at_ms) as f64 / slow_start_ms as f64).clamp(SLOW_START_MIN, 1.0)
             }
         }
     }
 
-    /// Marks the backend as ejected at `at_ms`. `None` clears the ejection, which also ends its probe requests.
-    pub fn set_ejected(&self, at_ms: Option<u64>) {
-        self.ejected_at_ms.store(at_ms.unwrap_or(0), Relaxed);
+    /// Marks the backend as ejected at that time. `None` clears the ejection, which also ends its probe requests.
+    pub fn set_ejected(&self, at: Option<MonotonicTime>) {
+        self.ejected_at_ms
+            .store(at.map_or(0, MonotonicTime::as_ms), Relaxed);
     }
 
     pub fn is_ejected(&self) -> bool {
@@ -94,8 +96,8 @@ impl BackendStats {
 
     /// Claims the next probe request for an ejected backend. Returns true for one caller per interval, so a probe that
     /// never ends does not block the next one.
-    pub(crate) fn begin_recovery_probe(&self, now_ms: u64, interval_ms: u64) -> bool {
-        let next = |at_ms: u64| (at_ms != 0 && now_ms >= at_ms + interval_ms).then_some(now_ms);
+    pub(crate) fn begin_recovery_probe(&self, now: MonotonicTime, interval_ms: u64) -> bool {
+        let next = |at_ms: u64| (at_ms != 0 && now.as_ms() >= at_ms + interval_ms).then_some(now.as_ms());
         self.ejected_at_ms.try_update(Relaxed, Relaxed, next).is_ok()
     }
 
@@ -116,23 +118,23 @@ impl BackendStats {
 
     /// Restarts the measurement of the backend's silence if it has no active requests, so that idle time does not
     /// count. Call this before [`Self::begin_request`].
-    pub(crate) fn expect_response(&self, now_ms: u64) {
+    pub(crate) fn expect_response(&self, now: MonotonicTime) {
         if self.open() == 0 {
-            self.silent_since_ms.store(now_ms, Relaxed);
+            self.silent_since_ms.store(now.as_ms(), Relaxed);
         }
     }
 
     /// Whether the backend should have responded by now. This is always true if its latency was never measured or has
     /// decayed to zero.
-    pub(crate) fn is_overdue(&self, now_ms: u64, latency_ms: f32) -> bool {
-        let silent_ms = now_ms.saturating_sub(self.silent_since_ms.load(Relaxed));
+    pub(crate) fn is_overdue(&self, now: MonotonicTime, latency_ms: f32) -> bool {
+        let silent_ms = now.as_ms().saturating_sub(self.silent_since_ms.load(Relaxed));
         silent_ms.max(1) as f32 > latency_ms * OVERDUE_FACTOR
     }
 
-    /// Adds a response time to the average. `now_ms` may come from any clock that all callers share.
-    pub fn record_latency(&self, now_ms: u64, took_ms: u32) {
-        self.silent_since_ms.store(now_ms, Relaxed);
-        let now = wrapped(now_ms);
+    /// Adds a response time to the average.
+    pub fn record_latency(&self, now: MonotonicTime, took_ms: u32) {
+        self.silent_since_ms.store(now.as_ms(), Relaxed);
+        let now = wrapped(now.as_ms());
         let next = |word| {
             let latency = match LatencyAverage::unpack(word) {
                 Some(latency) => latency.decayed_towards(now, took_ms as f32),
@@ -149,20 +151,20 @@ impl BackendStats {
 
     /// Raises the latency to at least `at_least_ms` after an attempt without a good response. The value is set
     /// directly, because a time-weighted average would hardly move.
-    pub fn raise_latency(&self, now_ms: u64, at_least_ms: f32) {
-        if self.latency_now(now_ms) < at_least_ms {
+    pub fn raise_latency(&self, now: MonotonicTime, at_least_ms: f32) {
+        if self.latency_now(now) < at_least_ms {
             let raised = LatencyAverage {
                 average_ms: at_least_ms,
-                at_ms: wrapped(now_ms),
+                at_ms: wrapped(now.as_ms()),
             };
             self.latency.store(raised.pack(), Relaxed);
         }
     }
 
     /// The average, decayed until now; zero when nothing was measured.
-    pub(crate) fn latency_now(&self, now_ms: u64) -> f32 {
+    pub(crate) fn latency_now(&self, now: MonotonicTime) -> f32 {
         self.latency().map_or(0.0, |latency| {
-            latency.decayed_towards(wrapped(now_ms), 0.0).average_ms
+            latency.decayed_towards(wrapped(now.as_ms()), 0.0).average_ms
         })
     }
 
@@ -316,8 +318,8 @@ mod tests {
         let stats = BackendStats::default();
         samples
             .iter()
-            .for_each(|(when, took)| stats.record_latency(*when, *took));
-        let latency = stats.latency_now(at);
+            .for_each(|(when, took)| stats.record_latency(MonotonicTime::from_ms(*when), *took));
+        let latency = stats.latency_now(MonotonicTime::from_ms(at));
         assert!(expected.contains(&latency), "{samples:?} at {at}: {latency}");
     }
 

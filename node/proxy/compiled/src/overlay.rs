@@ -18,7 +18,7 @@ use std::{
 };
 use troop_backends::{Resolver, Upstream};
 use troop_catalog::PLUGIN_CODE;
-use troop_stdx::clock::monotonic_ms;
+use troop_stdx::clock::MonotonicTime;
 use troop_store::{Event, EventBody, EventPage, Operation, Revision};
 use uuid::Uuid;
 
@@ -178,7 +178,7 @@ fn copy_health(from: &Upstream, to: &Upstream) {
             entry.stats.health.copy_from(&known.stats.health);
             entry
                 .stats
-                .set_ejected(known.stats.is_ejected().then(monotonic_ms));
+                .set_ejected(known.stats.is_ejected().then(MonotonicTime::now));
         }
     }
     to.shared_backends.refresh();

@@ -17,7 +17,7 @@ use std::{
     time::Duration,
 };
 use tokio::time::timeout;
-use troop_stdx::clock::now_ms;
+use troop_stdx::clock::{TrustedTime, now_ms};
 
 /// How long a request waits for its account. After one such wait, none waits until the disk has answered.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
@@ -37,7 +37,7 @@ pub trait Table: Send + Sync {
     fn attach(&self, book: &Book) -> io::Result<()>;
 
     /// Sets the time by which accounts expire, which a wrong clock does not move.
-    fn trust(&self, time_ms: u64);
+    fn trust(&self, time: TrustedTime);
 
     fn is_needed(&self) -> bool;
 
@@ -191,8 +191,8 @@ impl<K: AccountKey> Table for Accounts<K> {
         Ok(())
     }
 
-    fn trust(&self, time_ms: u64) {
-        self.trusted_s.store(time_ms / 1_000, SeqCst);
+    fn trust(&self, time: TrustedTime) {
+        self.trusted_s.store(time.as_s(), SeqCst);
     }
 
     fn is_needed(&self) -> bool {

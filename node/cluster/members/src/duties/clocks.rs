@@ -18,16 +18,6 @@ pub fn trusted_time(cluster: &Cluster) -> TrustedTime {
     cluster.time.trusted()
 }
 
-/// Returns [`trusted_time`] in milliseconds since 1970, for the ledger.
-pub fn trusted_time_ms(cluster: &Cluster) -> u64 {
-    trusted_time(cluster).as_ms()
-}
-
-/// Returns [`agreed_time`] in milliseconds since 1970, for the ledger.
-pub async fn agreed_time_ms(cluster: &Cluster) -> u64 {
-    agreed_time(cluster).await.as_ms()
-}
-
 /// Returns the time of the wall clock, or the trusted time while a jump of the wall clock is not believed yet.
 pub fn believed_time_ms(cluster: &Cluster) -> u64 {
     if cluster.time.jump().is_some_and(|jump| !jump.is_over) {

@@ -14,6 +14,7 @@ use std::{
 };
 use troop_plugin_api::UpstreamFailure;
 use troop_plugins_shared::usage::ModelCall;
+use troop_stdx::clock::MonotonicTime;
 
 /// With `lowest-latency`, one in this many calls is assigned by round-robin, to notice a target that has become faster.
 const PROBE_INTERVAL: u64 = 20;
@@ -80,8 +81,9 @@ impl Balancer {
 
     /// Picks one of the `candidates`. A target that is being avoided after failures is picked only if all candidates
     /// are being avoided.
-    pub fn pick(&self, candidates: &[usize], hashed: Option<&[u8]>, now_ms: u64) -> Option<usize> {
-        let is_avoided = |target: &TargetState| f64::from(target.avoided_until_ms.load(Relaxed) > now_ms);
+    pub fn pick(&self, candidates: &[usize], hashed: Option<&[u8]>, now: MonotonicTime) -> Option<usize> {
+        let is_avoided =
+            |target: &TargetState| f64::from(target.avoided_until_ms.load(Relaxed) > now.as_ms());
         let available = self.lowest(candidates, is_avoided);
         let weight = |target: &TargetState| f64::from(target.weight);
         let score = |target: &TargetState| target.score.load(Relaxed) as f64;
@@ -154,17 +156,17 @@ impl Balancer {
         target.score.fetch_add(used.max(1), Relaxed);
     }
 
-    pub fn is_avoided(&self, target: usize, now_ms: u64) -> bool {
-        self.targets[target].avoided_until_ms.load(Relaxed) > now_ms
+    pub fn is_avoided(&self, target: usize, now: MonotonicTime) -> bool {
+        self.targets[target].avoided_until_ms.load(Relaxed) > now.as_ms()
     }
 
     /// Avoids a target for the time that it requested with `Retry-After`, but at most for `AVOIDED_MAX`.
-    pub fn avoid(&self, target: usize, wait: Duration, now_ms: u64) {
-        let until_ms = now_ms + wait.min(AVOIDED_MAX).as_millis() as u64;
+    pub fn avoid(&self, target: usize, wait: Duration, now: MonotonicTime) {
+        let until_ms = now.as_ms() + wait.min(AVOIDED_MAX).as_millis() as u64;
         self.targets[target].avoided_until_ms.fetch_max(until_ms, Relaxed);
     }
 
-    pub fn failed(&self, target: usize, failure: UpstreamFailure, now_ms: u64) {
+    pub fn failed(&self, target: usize, failure: UpstreamFailure, now: MonotonicTime) {
         // These statuses are the client's fault, so they do not count against the target.
         if matches!(failure, UpstreamFailure::Status(400 | 413 | 422)) {
             return;
@@ -183,14 +185,14 @@ impl Balancer {
         if options.max_fails == 0 || !options.counts(failure) {
             return;
         }
-        if now_ms.abs_diff(target.fails_since_ms.load(Relaxed)) > options.fail_timeout {
-            target.fails_since_ms.store(now_ms, Relaxed);
+        if now.as_ms().abs_diff(target.fails_since_ms.load(Relaxed)) > options.fail_timeout {
+            target.fails_since_ms.store(now.as_ms(), Relaxed);
             target.fails.store(0, Relaxed);
         }
         if target.fails.fetch_add(1, Relaxed) + 1 >= options.max_fails {
             target
                 .avoided_until_ms
-                .fetch_max(now_ms + options.fail_timeout, Relaxed);
+                .fetch_max(now.as_ms() + options.fail_timeout, Relaxed);
         }
     }
 }
@@ -223,7 +225,7 @@ mod tests {
     use super::*;
 
     const REFUSED: UpstreamFailure = UpstreamFailure::Error { was_sent: false };
-    const NOW_MS: u64 = 1_000_000;
+    const NOW: MonotonicTime = MonotonicTime::from_ms(1_000_000);
 
     fn balancer(algorithm: Algorithm, weights: &[u32]) -> Balancer {
         let options = BalancerOptions {
@@ -241,7 +243,7 @@ mod tests {
     fn shares(balancer: &Balancer, picks: usize, mut then: impl FnMut(usize)) -> [usize; 3] {
         let mut shares = [0; 3];
         for _ in 0..picks {
-            let picked = balancer.pick(&[0, 1, 2], None, NOW_MS).unwrap_or(usize::MAX);
+            let picked = balancer.pick(&[0, 1, 2], None, NOW).unwrap_or(usize::MAX);
             shares[picked] += 1;
             then(picked);
         }
@@ -271,12 +273,12 @@ mod tests {
     #[test]
     fn a_target_that_fails_too_often_is_avoided_for_a_while_unless_it_is_the_last() {
         let balancer = balancer(Algorithm::Priority, &[2, 1]);
-        let pick = |candidates: &[usize], after_ms| balancer.pick(candidates, None, NOW_MS + after_ms);
-        balancer.failed(0, REFUSED, NOW_MS - 1_001);
-        balancer.failed(0, REFUSED, NOW_MS);
-        balancer.failed(0, UpstreamFailure::Status(500), NOW_MS);
+        let pick = |candidates: &[usize], after_ms| balancer.pick(candidates, None, NOW.plus_ms(after_ms));
+        balancer.failed(0, REFUSED, MonotonicTime::from_ms(NOW.as_ms() - 1_001));
+        balancer.failed(0, REFUSED, NOW);
+        balancer.failed(0, UpstreamFailure::Status(500), NOW);
         assert_eq!(pick(&[0, 1], 0), Some(0));
-        balancer.failed(0, REFUSED, NOW_MS);
+        balancer.failed(0, REFUSED, NOW);
         assert_eq!(
             [pick(&[0, 1], 999), pick(&[0], 999), pick(&[0, 1], 1_000)],
             [1, 0, 0].map(Some)
@@ -289,7 +291,7 @@ mod tests {
         for value in 0..4_000_u32 {
             let pick = |candidates: &[usize]| {
                 balancer
-                    .pick(candidates, Some(&value.to_le_bytes()), NOW_MS)
+                    .pick(candidates, Some(&value.to_le_bytes()), NOW)
                     .unwrap()
             };
             let picked = pick(&[0, 1, 2]);
@@ -317,7 +319,7 @@ mod tests {
     fn the_fastest_target_gets_nearly_all_and_a_broken_one_does_not_look_fast() {
         let balancer = balancer(Algorithm::LowestLatency, &[1, 1, 1]);
         let shares = shares(&balancer, 200, |at| match at {
-            0 => balancer.failed(0, UpstreamFailure::Status(401), NOW_MS),
+            0 => balancer.failed(0, UpstreamFailure::Status(401), NOW),
             1 => balancer.served(1, &call(100, 1)),
             _ => balancer.served(2, &call(500, 50)),
         });

@@ -28,7 +28,7 @@ use troop_plugins_shared::{
     json_object::JsonObject,
     stop::{Stop, finish},
 };
-use troop_stdx::clock::monotonic_ms;
+use troop_stdx::clock::MonotonicTime;
 
 /// The key under which `Attempts` is stored in the request's shared context.
 const ATTEMPTS: &str = "ai-proxy-advanced";
@@ -166,14 +166,15 @@ impl BalancingProxy {
             let comes_first = |at: &usize| !attempts.candidates.fallbacks.contains(at);
             if untried
                 .iter()
-                .any(|at| comes_first(at) && !self.balancer.is_avoided(*at, monotonic_ms()))
+                .any(|at| comes_first(at) && !self.balancer.is_avoided(*at, MonotonicTime::now()))
             {
                 untried.retain(comes_first);
             }
-            let Some(at) = self
-                .balancer
-                .pick(&untried, attempts.original.hashed.as_deref(), monotonic_ms())
-            else {
+            let Some(at) = self.balancer.pick(
+                &untried,
+                attempts.original.hashed.as_deref(),
+                MonotonicTime::now(),
+            ) else {
                 return Err(refused.unwrap_or_else(|| refusal("there is no target for this request")));
             };
             match self
@@ -283,10 +284,10 @@ impl BalancingProxy {
         // An error caused by one client's own API key must not make the balancer avoid the target for other clients.
         let takes_keys = self.targets[at].proxy.options.caller.model.auth.keeps_clients_key;
         if !(takes_keys && matches!(status, Some(401 | 402 | 429))) {
-            self.balancer.failed(at, failure, monotonic_ms());
+            self.balancer.failed(at, failure, MonotonicTime::now());
             self.outages.failed(at, &self.targets[at], failure);
             if let Some(wait) = wait {
-                self.balancer.avoid(at, wait, monotonic_ms());
+                self.balancer.avoid(at, wait, MonotonicTime::now());
             }
         }
         // Do not try this target again for this request, because it would give the same response.

@@ -18,6 +18,7 @@ use std::{
     sync::{Arc, Mutex, OnceLock, PoisonError, Weak},
 };
 use troop_plugin_api::Records;
+use troop_stdx::clock::MonotonicTime;
 use troop_stdx::{
     budget::{Budget, Charged, Need, UNCHARGED_MAX_BYTES},
     memory::{self, Part, Sizes},
@@ -96,14 +97,14 @@ pub(super) struct StoredResponse {
     /// The date of storing in seconds since 1970, which is only shown.
     pub stored_at_s: u64,
     /// When the response was stored, by the monotonic clock. All other times of the cache use that clock too.
-    pub stored_at_ms: u64,
+    pub stored_at: MonotonicTime,
     /// The value of the response's `Age` header when it arrived, in seconds.
     pub initial_age_s: u64,
     pub lifetime: Lifetime,
     /// The invalidation flags of the response: one for its URL, which an unsafe request sets, and one for its resource,
     /// which a purge sets.
     pub versions: [Version; 2],
-    pub removed_at_ms: u64,
+    pub removed_at: MonotonicTime,
     /// Whether the response must not be served once it is stale.
     pub must_revalidate: bool,
 }
@@ -126,22 +127,22 @@ impl StoredResponse {
             is_filtered: false,
             conceals_hit: false,
             stored_at_s: 0,
-            stored_at_ms: 0,
+            stored_at: MonotonicTime::default(),
             initial_age_s: 0,
             lifetime: Lifetime::default(),
             versions: Default::default(),
-            removed_at_ms: 0,
+            removed_at: MonotonicTime::default(),
             must_revalidate: false,
         }
     }
 
     /// Returns how long the response has been in the cache, in whole seconds.
-    pub fn stored_for_s(&self, now_ms: u64) -> u64 {
-        now_ms.saturating_sub(self.stored_at_ms) / 1_000
+    pub fn stored_for_s(&self, now: MonotonicTime) -> u64 {
+        now.ms_since(self.stored_at) / 1_000
     }
 
-    fn is_live(&self, now_ms: u64) -> bool {
-        self.removed_at_ms > now_ms && self.versions.iter().all(Version::is_current)
+    fn is_live(&self, now: MonotonicTime) -> bool {
+        self.removed_at > now && self.versions.iter().all(Version::is_current)
     }
 
     fn size_bytes(&self) -> usize {
@@ -252,27 +253,27 @@ impl ResponseCache {
         key: &CacheKey,
         port: u16,
         header: &ReadHeader<'_>,
-        now_ms: u64,
+        now: MonotonicTime,
     ) -> Option<Arc<StoredResponse>> {
         let variants = self.responses.get(key)?;
         let found = variants
             .responses
             .iter()
             .find(|variant| variant.fits(port, header))?;
-        found.is_live(now_ms).then(|| Arc::clone(found))
+        found.is_live(now).then(|| Arc::clone(found))
     }
 
     /// The newest response with this key.
-    pub fn newest(&self, key: &CacheKey, now_ms: u64) -> Option<Arc<StoredResponse>> {
+    pub fn newest(&self, key: &CacheKey, now: MonotonicTime) -> Option<Arc<StoredResponse>> {
         let variants = self.responses.get(key)?;
         let newest = variants.responses.first()?;
-        newest.is_live(now_ms).then(|| Arc::clone(newest))
+        newest.is_live(now).then(|| Arc::clone(newest))
     }
 
     /// Stores a response, replacing the same variant if it exists. Returns whether the response was stored.
     pub fn insert(&self, mut response: StoredResponse) -> bool {
-        let (key, now_ms) = (response.key, response.stored_at_ms);
-        if !response.is_live(now_ms) {
+        let (key, now) = (response.key, response.stored_at);
+        if !response.is_live(now) {
             return false;
         }
         if response.body.len() > UNCHARGED_MAX_BYTES {
@@ -283,7 +284,7 @@ impl ResponseCache {
             response.body = Bytes::from_owner(Charged(response.body, charge));
         }
         let mut others = self.variants(&key);
-        others.retain(|other| other.is_live(now_ms) && !other.is_same_variant(&response));
+        others.retain(|other| other.is_live(now) && !other.is_same_variant(&response));
         self.set_variants(key, Some(response), others);
         true
     }
@@ -304,10 +305,10 @@ impl ResponseCache {
     }
 
     /// Returns the currently cached response for the same variant as `old`, which may be `old` itself.
-    pub fn successor(&self, old: &StoredResponse, now_ms: u64) -> Option<Arc<StoredResponse>> {
+    pub fn successor(&self, old: &StoredResponse, now: MonotonicTime) -> Option<Arc<StoredResponse>> {
         let mut all = self.variants(&old.key).into_iter();
         all.find(|variant| {
-            variant.is_live(now_ms) && variant.is_same_variant(old) && variant.audience == old.audience
+            variant.is_live(now) && variant.is_same_variant(old) && variant.audience == old.audience
         })
     }
 
@@ -379,15 +380,20 @@ mod tests {
             status: 200,
             body: Bytes::from_static(body.as_bytes()),
             varies_by: varies_by.iter().map(pair).collect(),
-            stored_at_ms: 100,
+            stored_at: MonotonicTime::from_ms(100),
             lifetime: Lifetime::fixed(10),
-            removed_at_ms: 110,
+            removed_at: MonotonicTime::from_ms(110),
             ..StoredResponse::under(CacheKey::default())
         }
     }
 
     fn body(cache: &ResponseCache, language: &'static str, now_ms: u64) -> Option<Bytes> {
-        let found = cache.get(&CacheKey::default(), 0, &|_| language.into(), now_ms);
+        let found = cache.get(
+            &CacheKey::default(),
+            0,
+            &|_| language.into(),
+            MonotonicTime::from_ms(now_ms),
+        );
         found.map(|response| response.body.clone())
     }
 
@@ -487,6 +493,10 @@ mod tests {
         let mut large = response("", &[]);
         large.body = vec![0; BODY_MAX_BYTES].into();
         cache.insert(large);
-        assert!(cache.newest(&CacheKey::default(), 100).is_some());
+        assert!(
+            cache
+                .newest(&CacheKey::default(), MonotonicTime::from_ms(100))
+                .is_some()
+        );
     }
 }

@@ -8,7 +8,7 @@ use http::{HeaderValue, Method, Response, StatusCode, header};
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 use troop_plugin_api::{AdminEndpoints, AdminRequest};
-use troop_stdx::clock::monotonic_ms;
+use troop_stdx::clock::MonotonicTime;
 use uuid::Uuid;
 
 pub(super) struct CacheEndpoints {
@@ -58,7 +58,7 @@ impl CacheEndpoints {
 
     fn show(&self, target: Target) -> Response<Bytes> {
         let found = self.key(target).zip(self.state.cache.get());
-        let found = found.and_then(|(key, cache)| Some((key, cache.newest(&key, monotonic_ms())?)));
+        let found = found.and_then(|(key, cache)| Some((key, cache.newest(&key, MonotonicTime::now())?)));
         found.map_or_else(
             || empty(StatusCode::NOT_FOUND),
             |(key, found)| json_response(&key, &found),
@@ -83,7 +83,7 @@ impl CacheEndpoints {
                 return empty(StatusCode::NOT_FOUND);
             };
             // The purge is broadcast even if this node lacks the response, because other nodes may have it.
-            is_here = cache.newest(&key, monotonic_ms()).is_some();
+            is_here = cache.newest(&key, MonotonicTime::now()).is_some();
             let text = key_text(&key);
             Bytes::copy_from_slice(text.as_bytes())
         };

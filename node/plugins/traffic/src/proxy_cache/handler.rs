@@ -32,7 +32,7 @@ use troop_plugin_api::{
     AccessResult, Action, Chunk, Edits, Exchange, Handler, Head, Phases, PluginError, Reply, ReplyBody,
     Response, ScriptValue, Shared, keys,
 };
-use troop_stdx::clock::monotonic_ms;
+use troop_stdx::clock::MonotonicTime;
 
 /// `LOOKUP` and `STORING` are the keys of the shared values for the lookup result and for the response that is being
 /// cached.
@@ -164,14 +164,14 @@ impl CacheHandler {
         if !self.is_cacheable(exchange, &directives) {
             return self.bypass(exchange);
         }
-        let (keys, now_ms) = (self.rules.keys(exchange, body), monotonic_ms());
-        if let Some(found) = find(&keys, |key| self.cache.newest(key, now_ms))
+        let (keys, now) = (self.rules.keys(exchange, body), MonotonicTime::now());
+        if let Some(found) = find(&keys, |key| self.cache.newest(key, now))
             && self.is_served_at_first_lookup(&found)
             && found.port == exchange.info.published_port
-            && is_usable(&found, found.lifetime.fresh_s, &directives, now_ms)
+            && is_usable(&found, found.lifetime.fresh_s, &directives, now)
         {
             let presentation = self.presentation(exchange);
-            return hit(&found, presentation, &mut exchange.shared, now_ms).into();
+            return hit(&found, presentation, &mut exchange.shared, now).into();
         }
         let lookup = Lookup::First(keys, exchange.response_headers.clone());
         exchange.shared.put(LOOKUP, lookup);
@@ -200,15 +200,15 @@ impl CacheHandler {
         // The cache is checked again after joining a fetch and after each wait, because the response may have been
         // stored in between.
         let (stale, fetch) = loop {
-            let now_ms = monotonic_ms();
-            let found = find(&keys, |key| self.cache.get(key, forwarded.port, &header, now_ms));
+            let now = MonotonicTime::now();
+            let found = find(&keys, |key| self.cache.get(key, forwarded.port, &header, now));
             if let Some(found) = &found {
                 let usable_s = match matches!(turn, Some(FetchRole::Wait(_))) || waiter.has_waited() {
                     true => found.lifetime.updating_s,
                     false => found.lifetime.fresh_s,
                 };
-                if is_usable(found, usable_s, &directives, now_ms) {
-                    let reply = hit(found, presentation, &mut exchange.shared, now_ms);
+                if is_usable(found, usable_s, &directives, now) {
+                    let reply = hit(found, presentation, &mut exchange.shared, now);
                     return self
                         .after_plugins(reply, found, &exchange.response_headers)
                         .into();
@@ -229,7 +229,7 @@ impl CacheHandler {
                     // Requests with different credentials share a fetch only when they refresh a stale response that
                     // all of them may get.
                     let key = found.as_ref().map_or(keys.non_public(), |stale| stale.key);
-                    let newest = self.cache.newest(&key, now_ms);
+                    let newest = self.cache.newest(&key, now);
                     let names = newest.iter().flat_map(|newest| &newest.varies_by);
                     let variant: Vec<_> = names.map(|(name, _)| header(name)).collect();
                     // Conditional requests get a separate fetch, because their uncacheable 304 or 206 says nothing
@@ -342,15 +342,15 @@ impl CacheHandler {
     /// Returns the stale cached response in place of a failure, if `stale-if-error` allows it and it has not been
     /// purged. It counts as a hit, so the `response` phase does not run for it.
     fn instead_of_failure(&self, shared: &mut Shared, miss: CacheMiss) -> Option<Reply> {
-        let now_ms = monotonic_ms();
-        let found = self.cache.successor(miss.stale.as_ref()?, now_ms)?;
-        let stored_for_s = found.stored_for_s(now_ms);
+        let now = MonotonicTime::now();
+        let found = self.cache.successor(miss.stale.as_ref()?, now)?;
+        let stored_for_s = found.stored_for_s(now);
         if stored_for_s >= found.lifetime.failing_s {
             return None;
         }
         miss.fetch.end(stored_for_s < found.lifetime.updating_s);
         shared.take::<Lookup>(LOOKUP);
-        let reply = hit(&found, miss.presentation, shared, now_ms);
+        let reply = hit(&found, miss.presentation, shared, now);
         Some(self.after_plugins(reply, &found, &miss.edits))
     }
 
@@ -374,7 +374,7 @@ impl CacheHandler {
         if let Some(stale) = &miss.stale
             && forms.as_ref().is_none_or(|[new, _]| new.key != stale.key)
             && supersedes
-            && stale.stored_for_s(monotonic_ms()) >= stale.lifetime.fresh_s
+            && stale.stored_for_s(MonotonicTime::now()) >= stale.lifetime.fresh_s
         {
             self.cache.update(stale, None);
         }
@@ -426,7 +426,7 @@ fn find(keys: &Keys, get: impl Fn(&CacheKey) -> Option<Arc<StoredResponse>>) -> 
     };
     let public = get(&keys.shared).filter(|found| found.audience >= keys.audience);
     let both = public.into_iter().chain(get(personal));
-    both.max_by_key(|found| found.stored_at_ms)
+    both.max_by_key(|found| found.stored_at)
 }
 
 /// Whether the request must go to the service: it has preconditions, is a WebSocket upgrade, or is a gRPC call.
@@ -460,7 +460,12 @@ fn remember_vary(shared: &mut Shared, head: &dyn Head) {
     shared.put(VARY, vary);
 }
 
-fn hit(found: &Arc<StoredResponse>, presentation: Presentation, shared: &mut Shared, now_ms: u64) -> Reply {
+fn hit(
+    found: &Arc<StoredResponse>,
+    presentation: Presentation,
+    shared: &mut Shared,
+    now: MonotonicTime,
+) -> Reply {
     shared.set(keys::PROXY_CACHE_HIT, for_scripts(Arc::clone(found)));
     if found.conceals_hit {
         shared.set(keys::CONCEALED_HIT, ());
@@ -468,7 +473,7 @@ fn hit(found: &Arc<StoredResponse>, presentation: Presentation, shared: &mut Sha
     let mut reply = replay(found, presentation, shared);
     let headers = &mut reply.headers;
     if presentation.shows_age {
-        headers.push((header::AGE, HeaderValue::from(age(found, now_ms))));
+        headers.push((header::AGE, HeaderValue::from(age(found, now))));
     }
     if presentation.shows_status {
         headers.push((CACHE_STATUS, HeaderValue::from_static("Hit")));
@@ -529,21 +534,21 @@ fn for_scripts(found: Arc<StoredResponse>) -> ScriptValue {
 }
 
 /// Returns the current age of a cached response, in seconds.
-fn age(found: &StoredResponse, now_ms: u64) -> u64 {
-    found.initial_age_s + found.stored_for_s(now_ms)
+fn age(found: &StoredResponse, now: MonotonicTime) -> u64 {
+    found.initial_age_s + found.stored_for_s(now)
 }
 
 /// Whether a cached response may be served to a request with these directives. `usable_s` is the applicable lifetime,
 /// either `fresh_s` or `updating_s`.
-fn is_usable(found: &StoredResponse, usable_s: u64, directives: &Directives, now_ms: u64) -> bool {
-    let stored_for_ms = now_ms.saturating_sub(found.stored_at_ms);
+fn is_usable(found: &StoredResponse, usable_s: u64, directives: &Directives, now: MonotonicTime) -> bool {
+    let stored_for_ms = now.ms_since(found.stored_at);
     let fresh_for_ms = found.lifetime.fresh_s.saturating_mul(1_000);
     let fresh_s = fresh_for_ms.saturating_sub(stored_for_ms) / 1_000;
     let stale_s = stored_for_ms.saturating_sub(fresh_for_ms).div_ceil(1_000);
     let stale_max_s = directives.max_stale_s.filter(|_| !found.must_revalidate);
-    directives.max_age_s.is_none_or(|max| age(found, now_ms) <= max)
+    directives.max_age_s.is_none_or(|max| age(found, now) <= max)
         && directives.min_fresh_s.is_none_or(|min| fresh_s >= min)
-        && (found.stored_for_s(now_ms) < usable_s || stale_max_s.is_some_and(|max| stale_s <= max))
+        && (found.stored_for_s(now) < usable_s || stale_max_s.is_some_and(|max| stale_s <= max))
 }
 
 fn is_shown(configured: Option<bool>, request: &dyn Head) -> bool {

@@ -142,7 +142,7 @@ async fn passive_checks_never_take_the_last_target_and_never_undo_a_mark() {
             let input = troop_balancer::PickInput {
                 hash: 0,
                 tried: &[],
-                now_ms: 0,
+                now: MonotonicTime::default(),
             };
             let picked = backends.pick(&upstream.shared_backends.cursor, input);
             assert_eq!(picked.is_some(), can_serve, "{threshold} {sequence}");

@@ -24,6 +24,7 @@ use troop_backends::{
 };
 use troop_balancer::PickInput;
 use troop_client::Connector;
+use troop_stdx::clock::MonotonicTime;
 use troop_test_kit::seeds::seeds;
 use uuid::Uuid;
 use world::{Fault, NAME, TTL_S, World};
@@ -159,7 +160,7 @@ impl Node {
         let input = PickInput {
             hash: 0,
             tried: &[],
-            now_ms: 0,
+            now: MonotonicTime::default(),
         };
         let mut open = Vec::new();
         let mut reached = BTreeSet::new();

@@ -45,7 +45,7 @@ fn input(tried: &[BackendId]) -> PickInput<'_> {
     PickInput {
         hash: hash_key(b"a"),
         tried,
-        now_ms: 0,
+        now: MonotonicTime::default(),
     }
 }
 
@@ -244,24 +244,37 @@ fn idle_backends_are_used_in_turn_and_by_their_weights() {
 #[test]
 fn the_fastest_backend_wins_until_older_latencies_decay() {
     let backends = Backends::new(weighted(&[100, 100]), policy(Algorithm::Latency), None);
-    backends.entries()[0].stats.record_latency(1, 300);
-    backends.entries()[1].stats.record_latency(1, 20);
+    backends.entries()[0]
+        .stats
+        .record_latency(MonotonicTime::from_ms(1), 300);
+    backends.entries()[1]
+        .stats
+        .record_latency(MonotonicTime::from_ms(1), 20);
     let cursor = Cursor::default();
     let at = |now_ms| {
-        let input = PickInput { now_ms, ..input(&[]) };
+        let input = PickInput {
+            now: MonotonicTime::from_ms(now_ms),
+            ..input(&[])
+        };
         backends.pick(&cursor, input).unwrap()
     };
     assert_eq!([at(1), at(2), at(3)], [BackendId(1); 3]);
     // The slow backend is used again when its average has decayed below the other's.
-    backends.entries()[1].stats.record_latency(60_000, 20);
+    backends.entries()[1]
+        .stats
+        .record_latency(MonotonicTime::from_ms(60_000), 20);
     assert_eq!(at(60_000), BackendId(0));
 }
 
 #[test]
 fn a_new_backend_starts_with_the_average_latency() {
     let backends = Backends::new(weighted(&[100, 100]), policy(Algorithm::Latency), None);
-    backends.entries()[0].stats.record_latency(1, 300);
-    backends.entries()[1].stats.record_latency(1, 100);
+    backends.entries()[0]
+        .stats
+        .record_latency(MonotonicTime::from_ms(1), 300);
+    backends.entries()[1]
+        .stats
+        .record_latency(MonotonicTime::from_ms(1), 100);
     let next = Backends::new(
         weighted(&[100, 100, 100]),
         policy(Algorithm::Latency),
@@ -278,25 +291,39 @@ fn a_backend_that_never_responds_does_not_count_as_the_fastest() {
     for _ in 0..600 {
         match backends.pick(&cursor, input(&[])).unwrap().0 {
             0 => open.push(backends.entries()[0].stats.begin_request()),
-            at => backends.entries()[at].stats.record_latency(0, 50),
+            at => backends.entries()[at]
+                .stats
+                .record_latency(MonotonicTime::from_ms(0), 50),
         }
     }
     assert_eq!(open.len(), 2);
     drop(open);
-    backends.entries()[0].stats.raise_latency(0, 500.0);
+    backends.entries()[0]
+        .stats
+        .raise_latency(MonotonicTime::from_ms(0), 500.0);
     assert_ne!(backends.pick(&cursor, input(&[])), Some(BackendId(0)));
 }
 
 #[test]
 fn the_fastest_backend_gets_a_burst_until_it_is_overdue() {
     let backends = Backends::new(weighted(&[1, 1]), policy(Algorithm::Latency), None);
-    backends.entries()[0].stats.record_latency(0, 100);
-    backends.entries()[1].stats.record_latency(0, 1_000);
+    backends.entries()[0]
+        .stats
+        .record_latency(MonotonicTime::from_ms(0), 100);
+    backends.entries()[1]
+        .stats
+        .record_latency(MonotonicTime::from_ms(0), 1_000);
     let (cursor, mut open) = (Cursor::default(), Vec::new());
     let mut open_after = |now_ms, count: u32| {
         for _ in 0..count {
             let id = backends
-                .pick(&cursor, PickInput { now_ms, ..input(&[]) })
+                .pick(
+                    &cursor,
+                    PickInput {
+                        now: MonotonicTime::from_ms(now_ms),
+                        ..input(&[])
+                    },
+                )
                 .unwrap();
             open.push(backends.entries()[id.0].stats.begin_request());
         }
@@ -311,7 +338,9 @@ fn an_ejected_backend_gets_one_trial_in_each_interval() {
     for algorithm in ALL {
         let backends = down(&Backends::new(weighted(&[1, 1, 1]), policy(algorithm), None), 0);
         assert_eq!(picks_of_first(&backends, 5_000), 0, "set by hand");
-        backends.entries()[0].stats.set_ejected(Some(5_000));
+        backends.entries()[0]
+            .stats
+            .set_ejected(Some(MonotonicTime::from_ms(5_000)));
         let trials = [5_999, 6_000, 6_999, 7_000].map(|now_ms| picks_of_first(&backends, now_ms));
         assert_eq!(trials, [0, 1, 0, 1], "{algorithm:?}");
     }
@@ -327,7 +356,7 @@ fn a_new_backend_rises_to_its_share() {
         let before = Backends::new(weighted(&[0, 100, 100]), policy, None);
         let backends = Backends::new(weighted(&[100, 100, 100]), policy, Some(&before));
         let full = picks_of_first(&backends, 1);
-        backends.start_slowly(&before, 1);
+        backends.start_slowly(&before, MonotonicTime::from_ms(1));
         let [first, half, last] = [1, 501, 1_001].map(|now_ms| picks_of_first(&backends, now_ms));
         let rises = 0 < first && first < full / 4 && first < half && half < last && last == full;
         assert!(rises, "{algorithm:?}: {first}, {half}, {last} of {full}");
@@ -344,7 +373,7 @@ fn picks_of_first(backends: &Backends, now_ms: u64) -> usize {
                 &cursor,
                 PickInput {
                     hash,
-                    now_ms,
+                    now: MonotonicTime::from_ms(now_ms),
                     tried: &[],
                 },
             )

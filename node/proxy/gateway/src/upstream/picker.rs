@@ -16,7 +16,7 @@ use troop_balancer::{
 use troop_compiled::{CompiledConfig, Service, ServiceHost, compile::with_port};
 use troop_endpoints::EndpointName;
 use troop_http::{ConnectionState, ConnectionTimer, ProxyError, Refusal};
-use troop_stdx::clock::monotonic_ms;
+use troop_stdx::clock::MonotonicTime;
 
 pub(crate) struct PickedBackend<'p> {
     pub address: SocketAddr,
@@ -147,7 +147,7 @@ impl<'p> Picker<'p> {
         let budget = &self.service.retry_budget;
         budget.responded();
         match status {
-            429 | 500.. => budget.streak.record_failure(monotonic_ms()),
+            429 | 500.. => budget.streak.record_failure(MonotonicTime::now()),
             _ => budget.streak.record_success(),
         }
         if picked.stats.is_some() {
@@ -218,10 +218,10 @@ impl<'p> Picker<'p> {
             UpstreamError::Connect(_) => Report::TcpFailure,
             _ => Report::Broken,
         };
-        let (fault, now_ms) = (fault_of(error), monotonic_ms());
-        self.service.retry_budget.failed(now_ms);
+        let (fault, now) = (fault_of(error), MonotonicTime::now());
+        self.service.retry_budget.failed(now);
         if !matches!(fault, Fault::Refused | Fault::Unreachable) {
-            self.service.retry_budget.streak.record_failure(now_ms);
+            self.service.retry_budget.streak.record_failure(now);
         }
         let BackendSource::Upstream { upstream, tried, .. } = &self.source else {
             return;
@@ -232,11 +232,11 @@ impl<'p> Picker<'p> {
             let backends = upstream.backends();
             let entry = tried.last().and_then(|id| backends.entry(*id));
             if let Some(entry) = entry.filter(|entry| entry.backend.address == picked.address) {
-                entry.stats.faults.record_failed_request(fault, now_ms);
+                entry.stats.faults.record_failed_request(fault, now);
             }
             return;
         };
-        stats.faults.record_failed_request(fault, now_ms);
+        stats.faults.record_failed_request(fault, now);
         if let Some(timed) = picked.timed.take() {
             timed.failed(&upstream.backends(), self.service.timeouts.read);
         }
@@ -268,7 +268,11 @@ impl<'p> Picker<'p> {
                 let input = PickInput {
                     hash: *hash,
                     tried,
-                    now_ms: if upstream.needs_clock() { monotonic_ms() } else { 0 },
+                    now: if upstream.needs_clock() {
+                        MonotonicTime::now()
+                    } else {
+                        MonotonicTime::default()
+                    },
                 };
                 let cursor = &upstream.shared_backends.cursor;
                 let picked = match &upstream.sticky {

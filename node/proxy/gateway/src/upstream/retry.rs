@@ -10,7 +10,7 @@ use troop_backends::{RetryBudget, RetryPermit};
 use troop_compiled::{Retry, policy::millis};
 use troop_http::ConnectionState;
 use troop_plugin_api::UpstreamFailure;
-use troop_stdx::clock::monotonic_ms;
+use troop_stdx::clock::MonotonicTime;
 use troop_traffic::Cause;
 
 /// The maximum number of times that a request is sent to a service whose attempts have mostly been failing for a while.
@@ -65,7 +65,7 @@ impl<'a> Allowance<'a> {
             let attempt_time = log.picked_at.map_or(Duration::ZERO, |at| at.elapsed());
             let wait_max = attempt_time.saturating_mul(self.service_retries);
             context.timer.wait_without_timeout(ConnectionState::Exchange);
-            if !budget.admit(&mut self.permit, wait_max, monotonic_ms).await {
+            if !budget.admit(&mut self.permit, wait_max, MonotonicTime::now).await {
                 (self.service_retries, log.is_over_budget) = (0, true);
                 context.metrics.retries_refused.increment();
             }

@@ -12,7 +12,7 @@ use crate::proxy_cache::{
     vary::Vary,
 };
 use troop_plugin_api::{Head, Response, Source};
-use troop_stdx::clock::{monotonic_ms, now_s};
+use troop_stdx::clock::{MonotonicTime, now_s};
 
 /// The TTL that is used if `cache_ttl` is null.
 const TTL_DEFAULT_S: u64 = 300;
@@ -32,7 +32,7 @@ impl CacheHandler {
         sent: StoredHead,
         mut vary: Vary,
     ) -> Option<[StoredResponse; 2]> {
-        let (head, now_ms) = (response.arrived(), monotonic_ms());
+        let (head, now) = (response.arrived(), MonotonicTime::now());
         if !self.is_of_stored_kind(response, sent.status) {
             return None;
         }
@@ -75,11 +75,11 @@ impl CacheHandler {
             is_edited_later: miss.is_edited_later,
             conceals_hit: confirmed.is_some_and(|stale| stale.conceals_hit),
             stored_at_s: now_s(),
-            stored_at_ms: now_ms,
+            stored_at: now,
             initial_age_s: age_s(head),
             lifetime,
             versions: miss.versions.clone(),
-            removed_at_ms: now_ms.saturating_add(self.storage_ttl_s(lifetime, head).saturating_mul(1_000)),
+            removed_at: now.plus_ms(self.storage_ttl_s(lifetime, head).saturating_mul(1_000)),
             must_revalidate: directives.must_revalidate,
             ..StoredResponse::under(key)
         };
