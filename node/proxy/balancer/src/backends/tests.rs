@@ -280,7 +280,7 @@ fn a_new_backend_starts_with_the_average_latency() {
         policy(Algorithm::Latency),
         Some(&backends),
     );
-    let latency = next.entries()[2].stats.latency_now(1);
+    let latency = next.entries()[2].stats.latency_now(MonotonicTime::from_ms(1));
     assert!((199.0..201.0).contains(&latency), "{latency}");
 }
 
