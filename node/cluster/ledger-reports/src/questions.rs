@@ -137,7 +137,11 @@ impl Reports {
 
 /// Returns a report that has only the gaps of some days.
 fn gaps_of(ledger: &Ledger, days: &Range<Day>) -> io::Result<UsageReport> {
-    let gaps = ledger.gaps(days.start.start_s()..days.end.start_s())?;
+    let mut gaps = ledger.gaps(days.start.start_s()..days.end.start_s())?;
+    // The note that an edge may run again says nothing new if all of its later counts are known to be missing.
+    let is_open_ended = |gap: &&Gap| gap.kind == GapKind::Missing && gap.until_s.is_none();
+    let lost = BTreeSet::from_iter(gaps.iter().filter(is_open_ended).map(|gap| gap.id));
+    gaps.retain(|gap| gap.kind != GapKind::StoppedEdge || !lost.contains(&gap.id));
     let of_kind = |kind| missing(gaps.iter().filter(|gap| gap.kind == kind).cloned().collect());
     Ok(UsageReport {
         missing: of_kind(GapKind::Missing),

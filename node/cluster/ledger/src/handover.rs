@@ -90,7 +90,7 @@ impl Ledger {
         let members = self.other_members();
         let has_rows = self.book.position() > 0;
         let mut calls: FuturesUnordered<_> =
-            members.iter().map(|member| self.exchange_with(*member)).collect();
+            members.iter().map(|member| self.hand_over_to(*member)).collect();
         // A node without rows only says that it stops, which is not worth a long wait.
         let mut until = Instant::now() + if has_rows { HANDOVER_MAX } else { ROUND / 4 };
         let mut confirmed = 0;
@@ -107,6 +107,17 @@ impl Ledger {
             );
         }
         confirmed > 0
+    }
+
+    /// A removed node gets no later chance, so it tries again. Its connection may be waiting for its next attempt.
+    async fn hand_over_to(self: &Arc<Self>, member: u64) -> bool {
+        while !self.exchange_with(member).await {
+            if !self.host.is_removed() {
+                return false;
+            }
+            sleep(ROUND / 10).await;
+        }
+        true
     }
 
     /// Waits until a member that stays has the counts of the nodes that are `leaving`, as far as these respond.
