@@ -80,7 +80,7 @@ impl Load {
                 let request = unfinished_post("/stalled", "text/plain", 4 << 20);
                 send_and_hold(targets.proxy, scaled(500), request).await;
             }
-            Load::Http2Uploads => open_streams(targets.proxy, scaled(10), "/stalled", 1 << 20).await,
+            Load::Http2Uploads => open_streams(targets.proxy, scaled(10), "/stalled", 16 << 20).await,
             Load::Http2Downloads => open_streams(targets.proxy, scaled(10).div_ceil(2), "/endless", 0).await,
             Load::Http1Heads => {
                 let head = format!(
