@@ -23,7 +23,10 @@ use std::{
     sync::{Arc, Mutex, Once, PoisonError, Weak},
     time::Duration,
 };
-use tokio::sync::watch;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 use troop_api_types::targets::{TargetCondition, TargetRequests, TargetState};
 use troop_balancer::{
     Algorithm, Backend, BackendEntry, BackendStats, Backends, BalancingPolicy, Capacity, Fault,
@@ -39,6 +42,11 @@ use uuid::Uuid;
 
 /// The range to which a DNS answer's TTL is clamped to schedule the next lookup of a target's name.
 const REFRESH: std::ops::RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(60);
+
+/// How long after a start or a change requests wait for the first active checks. It is twice their default timeout.
+const FIRST_CHECKS_WAIT: Duration = Duration::from_secs(2);
+/// A waiting request polls, because the results may reach a later generation of the upstream than its own.
+const FIRST_CHECKS_POLL: Duration = Duration::from_millis(2);
 
 #[derive(Debug)]
 pub struct TargetEntry {
@@ -93,6 +101,7 @@ pub struct Upstream {
     updating: Mutex<()>,
     /// Whether at least one backend is known, or every name has been looked up.
     resolved: watch::Sender<bool>,
+    compiled_at: Instant,
 }
 
 impl TargetEntry {
@@ -239,6 +248,7 @@ impl Upstream {
             prefers_zone: record.prefer_zone,
             updating: Mutex::default(),
             resolved: watch::Sender::new(false),
+            compiled_at: Instant::now(),
         };
         let before = before
             .map(|before| before.resolutions.load_full())
@@ -486,6 +496,28 @@ impl Upstream {
     pub async fn wait_until_resolved(&self) {
         // The sender is in `self`, so waiting cannot fail.
         let _ = self.resolved.subscribe().wait_for(|settled| *settled).await;
+    }
+
+    /// Whether a request should wait for a lookup or for the first active checks before it picks one of `backends`.
+    #[inline]
+    pub fn should_wait(&self, backends: &Backends) -> bool {
+        backends.is_provisional() && self.expects_news(backends)
+    }
+
+    #[cold]
+    fn expects_news(&self, backends: &Backends) -> bool {
+        if backends.entries().is_empty() {
+            !self.is_resolved()
+        } else {
+            self.compiled_at.elapsed() < FIRST_CHECKS_WAIT
+        }
+    }
+
+    /// Waits briefly until a backend has passed its first active check, or all have failed theirs.
+    pub async fn wait_for_first_checks(&self) {
+        while self.is_resolved() && self.should_wait(&self.backends()) {
+            sleep(FIRST_CHECKS_POLL).await;
+        }
     }
 
     /// Waits until the target `host` no longer has a backend at `address`.

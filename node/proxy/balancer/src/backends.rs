@@ -68,13 +68,15 @@ pub struct BackendEntry {
 }
 
 /// One immutable version of an upstream's list of backends.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Backends {
     policy: BalancingPolicy,
     entries: Arc<[BackendEntry]>,
     states: Box<[Availability]>,
     /// Whether the failover backends are serving instead of the regular ones.
     has_failed_over: bool,
+    /// Whether a lookup or a first active check is about to decide which backends serve.
+    is_provisional: bool,
     capacity: Capacity,
     choice: Choice,
     /// The backends split into the node's zone and all other zones. It is `None` unless both groups have serving
@@ -102,9 +104,9 @@ enum Choice {
     Latency,
 }
 
-impl Default for Choice {
+impl Default for Backends {
     fn default() -> Self {
-        Choice::RoundRobin(RoundRobin::default())
+        Backends::new(Vec::new(), BalancingPolicy::default(), None)
     }
 }
 
@@ -189,6 +191,8 @@ impl Backends {
                 states.collect(),
                 hash_ring.clone(),
             );
+            let has_choice = all.serving().nth(1).is_some();
+            all.is_provisional = has_choice && all.awaits_first_checks();
         }
         all.zones = all.split_by_zone(hash_ring);
         all
@@ -268,6 +272,7 @@ impl Backends {
         };
         Backends {
             policy,
+            is_provisional: entries.is_empty(),
             entries,
             states,
             has_failed_over,
@@ -303,6 +308,11 @@ impl Backends {
         self.entries.iter().any(|entry| {
             entry.backend.weight > 0 && entry.stats.health.load().first_check() == FirstCheck::Pending
         })
+    }
+
+    /// Whether the list is empty, or a pick would choose among backends whose first active checks are still running.
+    pub fn is_provisional(&self) -> bool {
+        self.is_provisional
     }
 
     pub fn capacity(&self) -> Capacity {

@@ -136,9 +136,13 @@ impl<'p> Picker<'p> {
         &mut self,
         context: &UpstreamContext<'_>,
     ) -> Result<PickedBackend<'p>, ProxyError> {
-        match self.wait(context.resolver, context.timer).await? {
-            Some(resolution) => self.pick_address(&resolution),
-            None => self.pick_now(context).unwrap_or(Err(ProxyError::NoBackend)),
+        loop {
+            if let Some(resolution) = self.wait(context.resolver, context.timer).await? {
+                return self.pick_address(&resolution);
+            }
+            if let Some(picked) = self.pick_now(context) {
+                return picked;
+            }
         }
     }
 
@@ -243,7 +247,7 @@ impl<'p> Picker<'p> {
         upstream.report_passive(picked.address, stats, report, fault, error);
     }
 
-    /// Picks a backend without waiting. Returns `None` if a name has to be resolved first.
+    /// Picks a backend without waiting. Returns `None` if a name has to be resolved, or backends checked, first.
     pub fn pick_now(
         &mut self,
         context: &UpstreamContext<'_>,
@@ -262,7 +266,7 @@ impl<'p> Picker<'p> {
                 is_recovery_probe,
             } => {
                 let backends = upstream.backends();
-                if backends.entries().is_empty() && !upstream.is_resolved() {
+                if upstream.should_wait(&backends) {
                     return None;
                 }
                 let input = PickInput {
@@ -304,7 +308,7 @@ impl<'p> Picker<'p> {
         Ok(PickedBackend::plain(address, self.service))
     }
 
-    /// Waits until the service's host, or the first target of its upstream, has been resolved.
+    /// Waits until the service's host, or the first target of its upstream, has been resolved and checked.
     async fn wait(
         &self,
         resolver: &Arc<Resolver>,
@@ -318,6 +322,7 @@ impl<'p> Picker<'p> {
             }
             BackendSource::Upstream { upstream, .. } => {
                 with_timeout(timer, self.service, upstream.wait_until_resolved()).await?;
+                upstream.wait_for_first_checks().await;
                 Ok(None)
             }
         }

@@ -20,6 +20,7 @@ pub(crate) async fn resolve(config: &CompiledConfig, service: &Service, resolver
         if upstream.backends().entries().is_empty() && !upstream.is_resolved() {
             let _ = timeout(service.timeouts.connect, upstream.wait_until_resolved()).await;
         }
+        upstream.wait_for_first_checks().await;
     } else if EndpointName::parse(host).is_none() && resolver.dns.cached(host).is_none() {
         let resolving = resolver.dns.resolve_from(service.host_origin, host);
         let _ = timeout(service.timeouts.connect, resolving).await;

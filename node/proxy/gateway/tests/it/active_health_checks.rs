@@ -111,6 +111,32 @@ async fn a_new_target_gets_requests_only_after_it_has_passed_a_check() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn requests_wait_for_the_first_checks_if_no_target_has_passed_one() {
+    let harness = TestGateway::plain().await;
+    let sick = Origin::start("sick");
+    sick.force_status(503);
+    let slow = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let targets = [sick.address.to_string(), slow.local_addr().unwrap().to_string()];
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = slow.accept().await {
+            tokio::spawn(async move {
+                let mut head = [0; 4_096];
+                let length = stream.read(&mut head).await?;
+                if head[..length].starts_with(b"GET /health") {
+                    tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+                }
+                let response = "HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n";
+                stream.write_all(response.as_bytes()).await
+            });
+        }
+    });
+    let checks = json!({"http_path": "/health", "healthy": {"interval": 5, "http_statuses": [204]}, "unhealthy": {"interval": 5, "http_failures": 200}});
+    harness.upstream(&targets, active(checks)).await;
+    assert_eq!(count_responses(&harness, "/x", 4).await, counts(&[("204", 4)]));
+    harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_changed_check_path_applies_at_once() {
     let harness = TestGateway::plain().await;
     let a = Origin::start("a");
