@@ -24,13 +24,9 @@ pub fn reserve_space(settings: &Settings, (tasks, shutdown): (&TaskSet, &Shutdow
     tasks.spawn("disk reserve", shutdown.clone().run_until_stopped(reserving));
 }
 
-/// Adds a hint to `error` if the disk is full. The message text is matched, because RocksDB's errors are plain strings.
+/// Adds a hint to `error` if the disk is full.
 pub fn with_hint(error: Error) -> Error {
-    let text = format!("{error:#}");
-    let is_full = ["No space left on device", "Disk quota exceeded"]
-        .iter()
-        .any(|reason| text.contains(reason));
-    if is_full {
+    if disk_reserve::tells_of_full_disk(&format!("{error:#}")) {
         error.context("the disk is full: free some space, then start the node again")
     } else {
         error

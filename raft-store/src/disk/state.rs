@@ -80,7 +80,7 @@ impl StateDb {
     /// Opens or creates the current state and removes what a crash left beside it.
     pub fn open(layout: &Layout) -> Result<Self, DiskError> {
         let path = layout.current_state()?;
-        let open = OpenState::open(&path)?;
+        let open = disk_reserve::open_database(&path, || OpenState::open(&path))?;
         layout.remove_leftovers(&path)?;
         Ok(StateDb {
             layout: layout.clone(),

@@ -41,7 +41,9 @@ impl Syncer {
         if recorded > 0 {
             check_operations(&path, &options, families(), recorded)?;
         }
-        let db = DB::open_cf_descriptors(&options, &path, families());
+        let db = troop_runtime::disk_reserve::open_database(&path, || {
+            DB::open_cf_descriptors(&options, &path, families())
+        });
         let db = Arc::new(db.map_err(database("open the log", &path))?);
         let found = db.latest_sequence_number();
         let syncer = Syncer {

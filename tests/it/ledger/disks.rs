@@ -2,7 +2,10 @@
 
 use super::*;
 use crate::models::served;
-use troop_tests::{cluster::with_cluster, hanging_disk::HangingDisk, node::inventory, origin::Origin};
+use troop_tests::{
+    cluster::with_cluster, hanging_disk::HangingDisk, node::inventory, origin::Origin,
+    permits::ProcessPermits, small_disk::SmallDisk,
+};
 
 const UNWRITABLE: &str = "quotas, budgets and usage cannot be written to the disk";
 
@@ -35,6 +38,31 @@ fn idle_nodes_write_nothing_to_their_ledgers() {
             },
         );
     });
+}
+
+#[test]
+#[ignore = "needs user namespaces"]
+fn a_node_that_stops_on_a_completely_full_disk_stores_its_counts() {
+    let origin = Origin::start("origin");
+    let disk = SmallDisk::new(160);
+    let _permit = ProcessPermits::take(1);
+    let mut node = Node::new("alone", &[("disk_reserve", "8m")]);
+    node.set_data_dir(&disk.path("data"));
+    node.start();
+    node.wait_healthy();
+    shop(&node, origin.address(), 100);
+    // The first stop has to create the ledger, and the second one writes to a ledger that was opened on the full disk.
+    for _ in 0..2 {
+        disk.fill();
+        assert_eq!(served(&node, &by("anna"), 15), 15);
+        node.stop();
+        disk.fill();
+        node.start();
+        node.wait_answering();
+    }
+    disk.empty();
+    let report = wait_for_usage(&node, "anna", 30);
+    assert_eq!(report["missing"], Value::Null);
 }
 
 #[test]

@@ -7,6 +7,7 @@
 use crate::free_disk_bytes;
 use rustix::fs::{FallocateFlags, fallocate, statfs};
 use std::{
+    fmt::Display,
     fs::{self, DirBuilder, DirEntry, OpenOptions},
     io,
     os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
@@ -29,6 +30,8 @@ const SLICES_MIN: u64 = 16;
 const START_BYTES: u64 = 4 << 20;
 /// What a write may need besides its own bytes: partly used blocks, metadata and lines of RocksDB's info logs.
 const WRITE_BYTES: u64 = 1 << 20;
+/// How often a database is opened while another program keeps taking the space that was released for it.
+const OPEN_ATTEMPTS: usize = 4;
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The file system type of tmpfs, from `linux/magic.h`.
 const TMPFS: i128 = 0x0102_1994;
@@ -45,6 +48,31 @@ pub fn release_for_start(data_dir: &Path) {
         let slices = (1..SLICES).step_by(2).chain(slices_for_writes());
         release(data_dir, missing_bytes(data_dir, START_BYTES), slices);
     }
+}
+
+/// Opens the database in `subdirectory`, whose parent is the data directory. If the disk has filled up again since
+/// [`release_for_start`], it releases more and tries again.
+///
+/// # Errors
+/// Returns the error of the last attempt.
+pub fn open_database<T, E: Display>(
+    subdirectory: &Path,
+    mut open: impl FnMut() -> Result<T, E>,
+) -> Result<T, E> {
+    for _ in 1..OPEN_ATTEMPTS {
+        match (open(), subdirectory.parent()) {
+            (Err(error), Some(data_dir)) if tells_of_full_disk(&error.to_string()) => {
+                release_for_start(data_dir)
+            }
+            (result, _) => return result,
+        }
+    }
+    open()
+}
+
+/// Whether the text of an error says that the disk is full. RocksDB's errors are plain strings.
+pub fn tells_of_full_disk(error: &str) -> bool {
+    error.contains("No space left on device") || error.contains("Disk quota exceeded")
 }
 
 /// Releases the space that the disk lacks for a write of `bytes` in `subdirectory`, whose parent is the data directory. The
@@ -192,6 +220,21 @@ mod tests {
         }
         fill(data_dir, u64::MAX).unwrap();
         assert_eq!(held(data_dir), Vec::from_iter(0..SLICES_MIN));
+    }
+
+    #[test]
+    fn only_a_full_disk_makes_a_database_open_again() {
+        let directory = tempfile::tempdir().unwrap();
+        let full = "000014.sst: No space left on device";
+        for (errors, expected) in [
+            (vec![full, full], Ok(())),
+            (vec![full; OPEN_ATTEMPTS], Err(full)),
+            (vec!["Corruption"], Err("Corruption")),
+        ] {
+            let mut errors = errors.into_iter();
+            let open = || errors.next().map_or(Ok(()), Err);
+            assert_eq!(open_database(&directory.path().join("raft"), open), expected);
+        }
     }
 
     #[test]

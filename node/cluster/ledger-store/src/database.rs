@@ -19,6 +19,7 @@ use troop_ledger::{
     key::Key,
     storage::{Batch, Pairs, Storage},
 };
+use troop_runtime::disk_reserve;
 use troop_stdx::memory::{self, Part};
 
 /// The name of the ledger's folder in the data directory.
@@ -59,7 +60,8 @@ impl Database {
         let mut database = Database::unopened(data_dir);
         database.has_room = Box::new(has_room);
         if database.path.try_exists()? {
-            let opened = DB::open(&options(&database.memory), &database.path);
+            let open = || DB::open(&options(&database.memory), &database.path);
+            let opened = disk_reserve::open_database(&database.path, open);
             database.db = opened.map_err(io::Error::other)?.into();
         }
         Ok(database)
@@ -100,6 +102,13 @@ impl Database {
         File::open(self.path.join(".."))?.sync_all()?;
         let db = DB::open(&options(&self.memory), &self.path).map_err(io::Error::other)?;
         Ok(self.db.get_or_init(|| db))
+    }
+
+    /// The last counts of a process may take from the space that the node holds for a full disk.
+    fn release_space(&self, bytes: usize) {
+        if self.uses_reserve.load(SeqCst) {
+            disk_reserve::release_for_write(&self.path, bytes);
+        }
     }
 
     /// Returns all pairs as they are stored, from one consistent state.
@@ -154,6 +163,7 @@ impl Storage for Database {
                 None => changes.delete(key),
             }
         }
+        self.release_space(changes.size_in_bytes());
         self.created()?.write(changes).map_err(io::Error::other)
     }
 
@@ -190,6 +200,7 @@ impl Storage for Database {
         let path = self.path.with_file_name(MARKER_FILE);
         match bytes {
             Some(bytes) => {
+                self.release_space(bytes.len());
                 let new = path.with_extension("new");
                 let mut file = File::create(&new)?;
                 file.write_all(bytes)?;
