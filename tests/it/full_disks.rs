@@ -152,7 +152,15 @@ fn a_node_with_a_completely_full_disk_revokes_starts_and_proxies() {
     revoke(&node, "cem");
     disk.fill();
     run(&node, "block add --consumer dan");
-    for (key, status) in [("ann", 401), ("bob", 401), ("dan", 403), ("eve", 200)] {
+    wait_for_status(&node, "eve", 200);
+    let new_key = run(&node, "key rotate eve --overlap 0");
+    for (key, status) in [
+        ("ann", 401),
+        ("bob", 401),
+        ("dan", 403),
+        ("eve", 401),
+        (new_key.trim(), 200),
+    ] {
         wait_for_status(&node, key, status);
     }
     disk.empty();

@@ -6,15 +6,18 @@ use troop_store::{
     key::{GUARDS_TABLE, RESPONSE_AGES_TABLE, RESPONSES_TABLE},
 };
 
-/// Whether `ops` only delete, or write entities of the kinds in `urgent_entities`.
+/// Whether `ops` only delete, or write entities of the kinds in `urgent_entities`. They may also write one successor of the
+/// entities that they delete, as the rotation of a leaked key does.
 pub(super) fn is_urgent(ops: &[Op], urgent_entities: &[&str]) -> bool {
     let mut changes_entity = false;
     let mut has_other_rows = false;
+    let mut has_successor = false;
     for op in ops {
         match op {
             Op::Delete { key } => changes_entity |= key.as_record().is_some(),
             Op::Put { key, .. } => match key.as_record() {
                 Some((entity, _)) if urgent_entities.contains(&entity) => changes_entity = true,
+                Some((entity, _)) if !has_successor && deletes_entity(ops, entity) => has_successor = true,
                 Some(_) => return false,
                 // A guard promises to undo the change, which the full disk would prevent.
                 None if is_in(key, GUARDS_TABLE) => return false,
@@ -29,6 +32,12 @@ pub(super) fn is_urgent(ops: &[Op], urgent_entities: &[&str]) -> bool {
     }
     // The change of an entity comes with small rows, such as indexes and the id of a deleted consumer.
     changes_entity || !has_other_rows
+}
+
+fn deletes_entity(ops: &[Op], kind: &str) -> bool {
+    let is_of_kind = |key: &Key| key.as_record().is_some_and(|(entity, _)| entity == kind);
+    ops.iter()
+        .any(|op| matches!(op, Op::Delete { key } if is_of_kind(key)))
 }
 
 fn is_in(key: &Key, table: &str) -> bool {
@@ -51,6 +60,7 @@ mod tests {
         let delete = |key| Op::Delete { key };
         let deletion = || delete(Key::record("consumers", b"a"));
         let block = || put(Key::record("blocks", b"a"));
+        let successor = || put(Key::record("consumers", b"b"));
         let index = || put(Key::index("blocks", "tags", b"a"));
         let system = |table| put(Key::system(table, b"a"));
         for (ops, expected) in [
@@ -66,6 +76,9 @@ mod tests {
                 false,
             ),
             (vec![index()], false),
+            (vec![successor(), deletion(), index()], true),
+            (vec![successor(), successor(), deletion()], false),
+            (vec![successor()], false),
         ] {
             assert_eq!(is_urgent(&ops, &["blocks"]), expected, "{ops:?}");
         }
