@@ -155,7 +155,8 @@ async fn revoke(api: &ApiContext, request: &ApiRequest) -> ApiResult {
     let id = request.param(0);
     let prepare = |view: &dyn ReadView, _: &mut WriteContext<'_>| {
         if view.get(&token_key(id))?.is_none() {
-            let text = format!("there is no Admin token '{id}'; GET /troop/admin-tokens lists them");
+            let text =
+                format!("there is no Admin token with the id '{id}'; `troop admin-token list` shows the ids");
             return Err(ApiError::other(StatusCode::NOT_FOUND, text));
         }
         Ok(Some(PreparedWrite {
