@@ -153,7 +153,8 @@ fn a_node_with_a_completely_full_disk_revokes_starts_and_proxies() {
     disk.fill();
     run(&node, "block add --consumer dan");
     wait_for_status(&node, "eve", 200);
-    let new_key = run(&node, "key rotate eve --overlap 0");
+    let rotation = ["key", "rotate", "eve", "--overlap", "0"];
+    let new_key = node.run_command(&rotation).expecting(0).stdout;
     for (key, status) in [
         ("ann", 401),
         ("bob", 401),
