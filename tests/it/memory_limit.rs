@@ -52,6 +52,12 @@ fn a_node_stays_within_its_memory_limit_and_serves_an_ordinary_client() {
     }
 }
 
+#[test]
+fn lists_of_invalid_entries_get_a_short_refusal_within_the_limit() {
+    let _permit = ProcessPermits::take(1);
+    check(8, &[(Load::InvalidLists, 100)]);
+}
+
 /// Runs the loads at the same time, each at the given percentage of its full size.
 fn check(seed: u64, loads: &[(Load, usize)]) {
     let limit_mib = loads.iter().map(|(load, _)| load.limit_mib()).max().unwrap();
