@@ -62,7 +62,7 @@ fn a_node_that_stops_on_a_completely_full_disk_stores_its_counts() {
     }
     disk.empty();
     let report = wait_for_usage(&node, "anna", 30);
-    assert_eq!(report["missing"], Value::Null);
+    assert_eq!(report["missing"], json!([]));
 }
 
 #[test]
