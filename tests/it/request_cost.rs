@@ -5,12 +5,13 @@
 //! worker's thread, and the allocations are counted for each request.
 
 use serde_json::json;
-use std::{cell::LazyCell, fs, net::SocketAddr, path::Path, process::Command};
+use std::{cell::LazyCell, fs, net::SocketAddr, path::Path, process::Command, thread, time::Duration};
 use tempfile::TempDir;
 use tokio::{net::TcpStream, runtime::Runtime};
 use troop_test_kit::http3::{self, Http3Client};
 use troop_tests::{
     allocations::{Allocations, per_operation},
+    deadline::{DEADLINE, eventually},
     http_server::{HttpServer, response},
     node::Node,
     ports,
@@ -68,6 +69,7 @@ fn a_request_stays_below_its_ceilings_of_allocations_and_system_calls() {
     strace.envs([allocations.variable()]);
     node.start_under(strace);
     node.wait_healthy();
+    wait_for_disk_reserve(&node);
     let origin = HttpServer::start(|request| {
         response(
             200,
@@ -122,6 +124,16 @@ fn a_request_stays_below_its_ceilings_of_allocations_and_system_calls() {
         worker_trace(&node, traces.path()).contains("splice("),
         "a large body was copied"
     );
+}
+
+/// A new node fills its disk reserve in the background, and those allocations would count as the first requests'.
+fn wait_for_disk_reserve(node: &Node) {
+    let slices = || fs::read_dir(node.data_dir().join("reserve")).map_or(0, Iterator::count);
+    eventually(DEADLINE, "the reserve has stopped growing", || {
+        let before = slices();
+        thread::sleep(Duration::from_millis(500));
+        if slices() == before { Ok(()) } else { Err(before) }
+    });
 }
 
 fn per_request(
