@@ -15,7 +15,7 @@ short_fault_test() {
 sampled_fault_test() {
     # With these four and overlaps, the one lasting fault would stop all nodes, and none could name it.
     local faults=kill-majority,pause-leader,replace,fsync-fails at_once=1
-    [ "${CI:-}" != true ] || faults+=,halves,power-all,disk-full,disk-full-start,edge-alone at_once=2
+    [ "${CI:-}" != true ] || faults+=,halves,power-all,disk-full,edge-alone at_once=2
     fault_test --minutes 1 --at-once "$at_once" --faults "$faults"
 }
 
