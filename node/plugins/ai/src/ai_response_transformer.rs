@@ -17,7 +17,7 @@ use troop_schema::{
 use uuid::Uuid;
 
 const DESCRIPTOR: Descriptor = Descriptor::new(Category::Models, Effect::Transforms)
-    .extra_kib(1)
+    .extra_kib(2)
     .summary("A model changes responses.")
     .privilege(Privilege::CloudIdentity)
     .properties(&[Property::FailsClosed])
