@@ -235,7 +235,9 @@ fn a_configuration_that_is_nested_too_deeply_closes_its_route() {
 
 #[test]
 fn a_long_message_is_cut_so_that_kubernetes_takes_the_status() {
-    let config: Value = (0..3_000).map(|number| (format!("field{number:0>60}"), 1)).collect();
+    let config: Value = (0..3_000)
+        .map(|number| (format!("field{number:0>60}"), 1))
+        .collect();
     let cluster = cluster(&[plugin("p", "cors", config), route_with("p")]);
     let status = cluster.status("KongPlugin", "default", "p");
     assert_eq!(
