@@ -37,7 +37,8 @@ impl SmallDisk {
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
-        let (pid, mount_point) = (self.holder.id(), self.mount_point.path().display());
+        let pid = self.holder.id();
+        let mount_point = self.mount_point.path().display();
         PathBuf::from(format!("/proc/{pid}/root{mount_point}/{name}"))
     }
 

@@ -30,7 +30,8 @@ impl Syncer {
         mut options: Options,
         families: impl Fn() -> Vec<ColumnFamilyDescriptor>,
     ) -> Result<Self, DiskError> {
-        let (path, record_path) = (layout.raft(), layout.synced_file());
+        let path = layout.raft();
+        let record_path = layout.synced_file();
         let (record_file, recorded) = open_record(&record_path)?;
         options.set_wal_recovery_mode(match recorded {
             Some(_) => DBRecoveryMode::PointInTime,

@@ -188,7 +188,8 @@ async fn send_and_hold(address: SocketAddr, connections: usize, bytes: Bytes) {
         let Ok(stream) = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await else {
             break;
         };
-        let (mut stream, bytes) = (stream.expect("a connection"), bytes.clone());
+        let mut stream = stream.expect("a connection");
+        let bytes = bytes.clone();
         clients.spawn(async move {
             stream.write_all(&bytes).await?;
             pending::<io::Result<()>>().await
@@ -203,7 +204,8 @@ async fn open_streams(address: SocketAddr, connections: usize, path: &str, body_
     let mut clients = JoinSet::new();
     for _ in 0..connections {
         let stream = TcpStream::connect(address).await.expect("a connection");
-        let (uri, body) = (format!("http://a.test{path}"), body.clone());
+        let uri = format!("http://a.test{path}");
+        let body = body.clone();
         clients.spawn(async move {
             let (sender, connection) = h2::client::handshake(stream).await?;
             tokio::select! {

@@ -163,7 +163,8 @@ impl Ledger {
     }
 
     async fn upkeep(self: &Arc<Self>, mut done: Done) -> io::Result<Done> {
-        let (has_heard_all, mut now_s) = (self.has_heard_all(), self.host.trusted_time().as_s());
+        let has_heard_all = self.has_heard_all();
+        let mut now_s = self.host.trusted_time().as_s();
         let mut is_due = now_s / 3_600 != done.expired_hour || (has_heard_all && !done.folded.1);
         // An edge need not reach the voters, and it deletes only what the members have.
         if is_due && !self.is_edge() {

@@ -203,7 +203,8 @@ async fn next(mut reader: Reader) -> Option<(Bytes, Option<Reader>)> {
 
 impl Reader {
     fn read_piece(&mut self) -> Result<String, EventsError> {
-        let (store, after) = (Arc::clone(&self.store), self.subscription.position());
+        let store = Arc::clone(&self.store);
+        let after = self.subscription.position();
         let piece = read(&*store, |view| self.piece_of(view));
         // Check the generation after the read, because the read may already have seen a replaced state.
         if store.generation() != self.subscription.generation() {
