@@ -126,7 +126,7 @@ fn a_request_stays_below_its_ceilings_of_allocations_and_system_calls() {
     );
 }
 
-/// A new node fills its disk reserve in the background, and those allocations would count as the first requests'.
+/// A new node fills its disk reserve in the background. The test must not count the allocations of that work.
 fn wait_for_disk_reserve(node: &Node) {
     let slices = || fs::read_dir(node.data_dir().join("reserve")).map_or(0, Iterator::count);
     eventually(DEADLINE, "the reserve has stopped growing", || {

@@ -42,7 +42,7 @@ pub enum GapKind {
 
 /// What a report knows apart from the row of one process.
 pub(crate) trait Evidence {
-    /// Whether a process is running, or is named as missing anyway.
+    /// Whether the process is still running, or the report already lists its node as missing.
     fn may_run(&self, run: &Run) -> bool;
 
     /// Whether a node is listed, or has a row that tells of a time after `known_s`.

@@ -18,7 +18,7 @@ pub fn trusted_time(cluster: &Cluster) -> TrustedTime {
     cluster.time.trusted()
 }
 
-/// Returns the time of the wall clock, or the trusted time while a jump of the wall clock is not believed yet.
+/// Returns the time of the wall clock. After that clock has jumped, it returns the trusted time until the jump is accepted.
 pub fn believed_time_ms(cluster: &Cluster) -> u64 {
     if cluster.time.jump().is_some_and(|jump| !jump.is_over) {
         trusted_time(cluster).as_ms()

@@ -40,7 +40,7 @@ pub(super) struct TargetFilter {
     aliases: Aliases,
     /// The size of the frames of an unfinished head that the codec has been given.
     passed_head_bytes: usize,
-    /// The number of heads that have ended in `held`, as every head does that was unfinished at some time.
+    /// The number of request heads whose last frame has passed through `held`. It tells one unfinished head from the next.
     ended_heads: u64,
 }
 
